@@ -60,17 +60,17 @@ type EvidenceKind string
 
 // The kinds of evidence. The value of each is an answer to the question beside it.
 const (
-	EvidenceReport      EvidenceKind = "report"       // did its agent report to the master lately?
-	EvidenceGossip      EvidenceKind = "gossip"       // does the gossip layer hold it for alive?
+	EvidenceReport      EvidenceKind = "report"       // did its agent report to the master recently?
+	EvidenceGossip      EvidenceKind = "gossip"       // does gossip list it as alive?
 	EvidenceProbeAgent  EvidenceKind = "probe-agent"  // does its agent answer this observer?
 	EvidenceProbeHelper EvidenceKind = "probe-helper" // does its helper answer this observer?
 	EvidenceProbeTCP    EvidenceKind = "probe-tcp"    // does its network stack answer this observer?
-	EvidenceAgentBeat   EvidenceKind = "agent-beat"   // does its agent's beat move on a store?
-	EvidenceHelperBeat  EvidenceKind = "helper-beat"  // does its helper's beat move on a store?
+	EvidenceAgentBeat   EvidenceKind = "agent-beat"   // does its agent's storage heartbeat advance?
+	EvidenceHelperBeat  EvidenceKind = "helper-beat"  // does its helper's storage heartbeat advance?
 	EvidenceDisk        EvidenceKind = "disk"         // do its VMs' disks change?
 	EvidencePower       EvidenceKind = "power"        // is its chassis power on?
 	EvidenceLeft        EvidenceKind = "left"         // did its agent leave on purpose?
-	EvidenceIsolated    EvidenceKind = "isolated"     // does its own beat say it is isolated?
+	EvidenceIsolated    EvidenceKind = "isolated"     // does its own heartbeat say it is isolated?
 	EvidenceObserver    EvidenceKind = "observer"     // can the observer trust its own paths?
 )
 
@@ -79,7 +79,7 @@ type Evidence struct {
 	Kind     EvidenceKind  `json:"kind"`
 	Subject  HostID        `json:"subject"`
 	Observer HostID        `json:"observer"`
-	Store    string        `json:"store,omitempty"` // of a beat: where it was read
+	Store    string        `json:"store,omitempty"` // of a heartbeat: where it was read
 	Value    Tri           `json:"value"`
 	Age      time.Duration `json:"-"` // by the observer's own monotonic clock
 	Detail   string        `json:"detail,omitempty"`
@@ -126,17 +126,17 @@ type Verdict string
 const (
 	VerdictUnknown     Verdict = "unknown"      // no conclusion; the reason is given beside it
 	VerdictHealthy     Verdict = "healthy"      // both paths alive
-	VerdictSuspect     Verdict = "suspect"      // silent, and being looked at
-	VerdictStorageLost Verdict = "storage-lost" // agent answers, its beats stopped
+	VerdictSuspect     Verdict = "suspect"      // silent, and being probed
+	VerdictStorageLost Verdict = "storage-lost" // agent answers, its heartbeats stopped
 	VerdictStopped     Verdict = "stopped"      // agent was stopped on purpose
 	VerdictShutdown    Verdict = "shutdown"     // host is shutting down in good order
-	VerdictIsolated    Verdict = "isolated"     // no network, beats move and say isolated
-	VerdictPartitioned Verdict = "partitioned"  // no network to us, beats move and see others
-	VerdictAgentDown   Verdict = "agent-down"   // helper lives, agent does not
-	VerdictUnreachable Verdict = "unreachable"  // no network, no beat, but its VMs write
+	VerdictIsolated    Verdict = "isolated"     // no network; its storage heartbeat reports isolation
+	VerdictPartitioned Verdict = "partitioned"  // no network to us, but its storage heartbeat advances
+	VerdictAgentDown   Verdict = "agent-down"   // the helper runs, the agent does not
+	VerdictUnreachable Verdict = "unreachable"  // no network, no heartbeat, but its VMs write
 	VerdictFailed      Verdict = "failed"       // all paths silent, long enough: fence it
 	VerdictDead        Verdict = "dead"         // proved, by its devices, its watchdog, a newer boot or a person
 )
 
-// Actionable says whether the verdict alone may lead to fencing or restart.
+// Actionable reports whether the verdict alone may lead to fencing or restart.
 func (v Verdict) Actionable() bool { return v == VerdictFailed || v == VerdictDead }

@@ -1,14 +1,13 @@
 package haven
 
-// VMFacts is what a VM's definition tells about how it is to be treated and
-// where it can run. The agent of its host reads them; the ledger keeps them
-// beside the definition, so that planning needs no XML.
+// VMFacts has a VM's policy and requirements, as read from its definition by the agent of its host. The
+// ledger stores them beside the definition, so that planning needs no XML.
 type VMFacts struct {
 	// Version is that of the reader, FactsVersion or an older one; 0 when nobody has
 	// read the definition.
 	Version int `json:"version,omitempty"`
-	// HasPolicy says that there is a haven element in its metadata, and Policy what it
-	// says. PolicyError tells what is wrong with the element; Policy is empty then.
+	// HasPolicy is set if its metadata has a haven element, and Policy is the content. If the element is
+	// invalid, PolicyError gives the reason and Policy is empty.
 	HasPolicy   bool   `json:"has_policy,omitempty"`
 	Policy      Policy `json:"policy,omitzero"`
 	PolicyError string `json:"policy_error,omitempty"`
@@ -40,13 +39,13 @@ type VMNeeds struct {
 	Writes []WritableDisk `json:"writes,omitempty" level:"4"`
 }
 
-// HostOffers is what a host has for VMs, in the words of VMNeeds. A list that is
-// nil was not told, and nothing is judged on it; one that is empty says none.
+// HostOffers lists a host's capabilities, in the terms of VMNeeds. A nil list was not reported and rules
+// out no VM. An empty list means that the host has none.
 type HostOffers struct {
 	MachineTypes []string `json:"machine_types,omitzero"`
 	CPUModels    []string `json:"cpu_models,omitzero"`
 	Networks     []string `json:"networks,omitzero"`
-	// QEMU and Libvirt are their versions, such as "7.2.17"; empty when not told.
+	// QEMU and Libvirt are their versions, such as "7.2.17"; empty if not reported.
 	QEMU    string `json:"qemu,omitempty"`
 	Libvirt string `json:"libvirt,omitempty"`
 }

@@ -22,12 +22,12 @@ import (
 var ErrClosed = errors.New("cluster is closed")
 
 const (
-	// tellTimeout bounds each of the two broadcasts and the direct notices of a
-	// leave. In a quiet network they take less than one second.
-	tellTimeout = 2 * time.Second
+	// leaveTimeout bounds each of the two broadcasts and the direct notices of a leave. In a quiet network
+	// they take less than one second.
+	leaveTimeout = 2 * time.Second
 	// closeTimeout bounds how long Close waits for a leave that is under way: it
 	// takes two broadcasts at most.
-	closeTimeout = 2*tellTimeout + time.Second
+	closeTimeout = 2*leaveTimeout + time.Second
 	// maxLines bounds the lines of memberlist's log that wait for the handler.
 	maxLines = 256
 )
@@ -44,34 +44,34 @@ type Cluster struct {
 
 	events   chan Event
 	lines    chan string
-	mailed   chan struct{} // 1: mail has something
-	metaSet  chan struct{} // 1: meta was changed
-	announce chan struct{} // 1: held by who announces this agent's meta or leave
+	queued   chan struct{} // capacity 1; signals queued events
+	metaSet  chan struct{} // capacity 1; signals changed meta
+	announce chan struct{} // capacity 1; a lock for announcing this agent's meta or leave
 	stop     chan struct{} // closed when Close begins
 	closed   chan struct{} // closed when Close is done
 
 	// mu is taken inside memberlist's callbacks, under memberlist's own lock: no
 	// method of list may be called with it held.
-	mu      sync.Mutex
-	table   *table
-	live    []haven.HostID // see Live; nil when it has to be copied anew
-	silence silence
-	mail    mailbox
-	meta    Meta
-	raw     []byte            // meta encoded
-	parting haven.LeaveReason // announced, while this agent is a member still
-	running bool
-	leaving bool
-	closing bool
-	joining map[haven.HostID]struct{}
-	joinErr map[haven.HostID]string
-	work    sync.WaitGroup // joins and notices under way; added to under mu while not closing
+	mu           sync.Mutex
+	table        *table
+	live         []haven.HostID // cache for Live; nil if outdated
+	silence      silence
+	queue        eventQueue
+	meta         Meta
+	raw          []byte            // meta encoded
+	pendingLeave haven.LeaveReason // a leave that was announced, but has not happened yet
+	running      bool
+	leaving      bool
+	closing      bool
+	joining      map[haven.HostID]struct{}
+	joinErr      map[haven.HostID]string
+	work         sync.WaitGroup // joins and notices under way; added to under mu while not closing
 
 	stats stats
 }
 
-// New checks the configuration, opens the sockets and starts the gossip. Until
-// Run it answers others but joins nobody. Close must be called, by Run or else.
+// New checks the configuration, opens the sockets and starts gossip. Until Run is called, it answers other
+// members but joins none. The caller must call Run or Close.
 func New(cfg Config) (*Cluster, error) {
 	cfg, err := cfg.prepare()
 	if err != nil {
@@ -80,12 +80,12 @@ func New(cfg Config) (*Cluster, error) {
 	c := &Cluster{
 		cfg: cfg, log: cfg.Log,
 		events: make(chan Event), lines: make(chan string, maxLines),
-		mailed: make(chan struct{}, 1), metaSet: make(chan struct{}, 1),
+		queued: make(chan struct{}, 1), metaSet: make(chan struct{}, 1),
 		announce: make(chan struct{}, 1), stop: make(chan struct{}), closed: make(chan struct{}),
 		table:   newTable(time.Now(), cfg.Host, cfg.Peers),
 		joining: make(map[haven.HostID]struct{}), joinErr: make(map[haven.HostID]string),
 	}
-	c.stats.tell = cfg.OnDrop
+	c.stats.onDrop = cfg.OnDrop
 	c.cfg.OnDrop = c.stats.drop
 	if c.meta, c.raw, err = firstMeta(cfg.Meta); err != nil {
 		return nil, fmt.Errorf("cluster configuration: %w", err)
@@ -147,7 +147,7 @@ func (c *Cluster) memberlistConfig() *memberlist.Config {
 		PushPullInterval: t.PushPullInterval * time.Duration(max(len(c.cfg.Peers), stretchFrom)) / stretchFrom,
 
 		GossipVerifyIncoming: true, GossipVerifyOutgoing: true,
-		EnableCompression: false, // It costs more CPU than the octets are worth.
+		EnableCompression: false, // It costs more CPU than the bytes are worth.
 		HandoffQueueDepth: 1024, UDPBufferSize: 1400, QueueCheckInterval: 30 * time.Second,
 	}
 }
@@ -166,7 +166,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, loop := range []func(context.Context){c.deliver, c.announceLoop, c.rejoinLoop, c.hailLoop, c.logLoop} {
+	for _, loop := range []func(context.Context){c.deliver, c.announceLoop, c.rejoinLoop, c.pingAllLoop, c.logLoop} {
 		wg.Go(func() { loop(ctx) })
 	}
 	select {
@@ -180,10 +180,8 @@ func (c *Cluster) Run(ctx context.Context) error {
 	return err
 }
 
-// Close stops the gossip without a word, so that others find out by probing;
-// call Leave first to part in good order. It can be called any number of times
-// and takes a few milliseconds, or as long as a leave that is under way (five
-// seconds at most).
+// Close stops gossip without an announcement, so others see a failure; call Leave first for a clean exit.
+// It is idempotent. It takes a few milliseconds, or up to five seconds while a leave is in progress.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	first := !c.closing
@@ -214,8 +212,7 @@ func (c *Cluster) Close() error {
 // them, and reads Members then.
 func (c *Cluster) Events() <-chan Event { return c.events }
 
-// Members returns what is known of all configured hosts, this one included, and
-// of strangers, sorted by host.
+// Members returns all configured hosts, including this one, and any unknown members, sorted by host.
 func (c *Cluster) Members() []Member {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -232,8 +229,8 @@ func (c *Cluster) Member(host haven.HostID) Member {
 	return c.table.member(time.Now(), host)
 }
 
-// Live returns the members that can be trusted, this one included, sorted. It is for
-// reading only, and costs nothing while nobody changes.
+// Live returns the trusted members, including this one, sorted. The slice is cached and must not be
+// modified.
 func (c *Cluster) Live() []haven.HostID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,15 +250,15 @@ func (c *Cluster) Voters() []haven.HostID {
 	return c.table.voters()
 }
 
-// KnowsLedger returns another configured host, alive or not, whose last word was that it knows a
-// ledger; empty when there is none.
+// KnowsLedger returns another configured host, alive or not, that last reported knowing a ledger. It
+// returns "" if there is none.
 func (c *Cluster) KnowsLedger() haven.HostID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	t := c.table
-	for _, hosts := range [][]haven.HostID{t.council, t.sorted()} { // As a rule the first few tell.
+	for _, hosts := range [][]haven.HostID{t.informed, t.sorted()} { // The first few usually suffice.
 		for _, id := range hosts {
-			if e := t.members[id]; e.meta.Ledger && id != t.self && t.stranger(id, e) == StrangerNone {
+			if e := t.members[id]; e.meta.Ledger && id != t.self && t.mismatch(id, e) == StrangerNone {
 				return id
 			}
 		}
@@ -269,8 +266,8 @@ func (c *Cluster) KnowsLedger() haven.HostID {
 	return ""
 }
 
-// Master returns the newest master that a live member knows of, or that proclaimed itself
-// lately; empty when there is none. What this agent itself told last is no hint.
+// Master returns the newest master that another live member knows of or that recently announced itself, or
+// "" if there is none.
 func (c *Cluster) Master() haven.HostID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -280,9 +277,9 @@ func (c *Cluster) Master() haven.HostID {
 	return c.table.master(time.Now())
 }
 
-// SetMeta changes what is told about this agent. It returns at once; the
-// newest value is announced within MetaInterval, and values in between may
-// never be. It returns ErrClosed after a leave, or why m cannot be told.
+// SetMeta changes this agent's metadata and returns at once. The newest value is announced within
+// MetaInterval; values in between may be skipped. It returns ErrClosed after a leave, or an error if m
+// cannot be encoded.
 func (c *Cluster) SetMeta(m Meta) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -294,7 +291,7 @@ func (c *Cluster) setMeta(m Meta) error {
 	if c.closing || c.leaving {
 		return ErrClosed
 	}
-	m.Session, m.Leave = c.meta.Session, c.parting
+	m.Session, m.Leave = c.meta.Session, c.pendingLeave
 	raw, err := m.encode()
 	if err != nil {
 		return fmt.Errorf("set meta: %w", err)
@@ -306,19 +303,18 @@ func (c *Cluster) setMeta(m Meta) error {
 	return nil
 }
 
-// Announce tells others that this agent is about to leave, and why, while it
-// stays a member; with LeaveNone it takes that back. Should the agent be gone
-// without another word, it has left. It returns at once, as SetMeta does.
+// Announce publishes that this agent is about to leave, and why, while it stays a member. LeaveNone
+// withdraws that. If the agent then disappears, it counts as left, not dead. It returns at once.
 func (c *Cluster) Announce(reason haven.LeaveReason) error {
 	if _, err := leaveCode(reason); err != nil {
 		return fmt.Errorf("announce: %w", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	before := c.parting
-	c.parting = reason
+	before := c.pendingLeave
+	c.pendingLeave = reason
 	if err := c.setMeta(c.meta); err != nil {
-		c.parting = before
+		c.pendingLeave = before
 		return fmt.Errorf("announce: %w", err)
 	}
 	return nil
@@ -340,24 +336,24 @@ func (c *Cluster) change(f func(t *table, now time.Time) []Event) {
 	lost := 0
 	if !c.closing {
 		c.live = nil
-		lost = c.mail.push(f(c.table, time.Now()))
+		lost = c.queue.push(f(c.table, time.Now()))
 	}
 	c.mu.Unlock()
 	if lost > 0 {
 		c.stats.drop(DropEvent)
 	}
-	poke(c.mailed)
+	poke(c.queued)
 }
 
 // deliver moves events from the queue to the consumer.
 func (c *Cluster) deliver(ctx context.Context) {
 	for {
 		c.mu.Lock()
-		e, ok := c.mail.pop()
+		e, ok := c.queue.pop()
 		c.mu.Unlock()
 		if !ok {
 			select {
-			case <-c.mailed:
+			case <-c.queued:
 			case <-ctx.Done():
 				return
 			}
@@ -371,8 +367,7 @@ func (c *Cluster) deliver(ctx context.Context) {
 	}
 }
 
-// announceLoop tells others about changed meta, not more often than once in
-// MetaInterval.
+// announceLoop publishes changed metadata, at most once per MetaInterval.
 func (c *Cluster) announceLoop(ctx context.Context) {
 	for {
 		select {
@@ -406,7 +401,7 @@ func (c *Cluster) announceMeta(ctx context.Context) {
 	}
 }
 
-// announced says whether memberlist has taken over the newest meta.
+// announced reports whether memberlist has taken over the newest meta.
 func (c *Cluster) announced() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

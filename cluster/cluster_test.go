@@ -250,7 +250,7 @@ func TestLeaveSaysWhy(t *testing.T) {
 				if err := leaver.Leave(t.Context(), reason); err != nil {
 					t.Error(err)
 				}
-				if d := time.Since(start); d > 2*tellTimeout {
+				if d := time.Since(start); d > 2*leaveTimeout {
 					t.Errorf("leaving took %v", d)
 				}
 				if err := leaver.Leave(t.Context(), haven.LeaveUninstall); err != nil {
@@ -314,7 +314,7 @@ func TestLeaveReasonSurvivesLoss(t *testing.T) {
 
 // memberlist's timers of suspicion go on after it was shut down, and would find
 // everybody dead.
-func TestAfterCloseTheViewStandsStill(t *testing.T) {
+func TestMembersDoNotChangeAfterClose(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, l *lab) {
 		l.startAll()
 		waitFor(t, 5*time.Second, "join", l.complete)
@@ -337,7 +337,7 @@ func TestLeaveIsBoundedWhenNobodyAnswers(t *testing.T) {
 		l.net.set(func() { l.net.cut = func(from, to netip.Addr) bool { return isHost(from, 1) || isHost(to, 1) } })
 		start := time.Now()
 		_ = l.agents[0].Leave(t.Context(), haven.LeaveStopped)
-		if d := time.Since(start); d > 2*tellTimeout+100*time.Millisecond {
+		if d := time.Since(start); d > 2*leaveTimeout+100*time.Millisecond {
 			t.Errorf("leaving took %v", d)
 		}
 		start = time.Now()
@@ -566,7 +566,7 @@ func TestHostilePeerWithTheKey(t *testing.T) {
 				t.Errorf("%s counted no refused member: %v", a.id, a.Health().Drops)
 			}
 		}
-		// Raw octets at the sockets, with and without a proper label.
+		// Raw bytes at the sockets, with and without a proper label.
 		h := l.net.host("10.0.0.200")
 		pc, err := h.ListenPacket("udp", "10.0.0.200:1")
 		if err != nil {

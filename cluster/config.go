@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// Config says who this agent is and whom it looks for.
+// Config identifies this agent and its peers.
 type Config struct {
 	// Cluster is the cluster's name, 1 to 64 printable bytes. It labels all
 	// gossip and is bound into its encryption: agents of another cluster, even
@@ -25,8 +25,8 @@ type Config struct {
 	Host haven.HostID
 	// Bind is the literal address and port of the sockets, TCP and UDP.
 	Bind netip.AddrPort
-	// Advertise is what others are told to send to. Its zero value means Bind,
-	// which must then be a specific address.
+	// Advertise is the address that other members send to. The zero value means Bind, which must then be a
+	// specific address.
 	Advertise netip.AddrPort
 	// Keys are the gossip keys. The first encrypts; every one decrypts. There is
 	// at least one and there are at most MaxKeys.
@@ -34,7 +34,7 @@ type Config struct {
 	// Peers are the configured hosts with their gossip addresses. This agent
 	// itself may be among them.
 	Peers map[haven.HostID]netip.AddrPort
-	// Meta is what is told about this agent at first.
+	// Meta is this agent's initial metadata.
 	Meta Meta
 	// Timing has the protocol's times. Its zero value means DefaultTiming.
 	Timing Timing
@@ -42,20 +42,19 @@ type Config struct {
 	Net netx.Stack
 	// Log is where this package and memberlist write.
 	Log *slog.Logger
-	// OnDrop is told of each thing that was thrown away, by kind: one of the
-	// Drop… words. It is called from inside the protocol and must not block. It
-	// may be nil.
+	// OnDrop, if set, is called with a Drop constant for each dropped item. It runs inside the protocol
+	// and must not block.
 	OnDrop func(kind string)
 }
 
-// The kinds of what is thrown away.
+// The kinds of dropped items.
 const (
 	DropPacket  = "packet"  // a datagram too long for gossip
 	DropStream  = "stream"  // a connection above the bound of open ones, or one that sent too much
 	DropSocket  = "socket"  // a read or accept that failed
 	DropSecret  = "secret"  // a message with another key, or none
 	DropLabel   = "label"   // a message of another cluster
-	DropMember  = "member"  // an announcement of a member that cannot be one
+	DropMember  = "member"  // an announcement of an invalid member
 	DropMessage = "message" // a malformed message of an authenticated peer
 	DropEvent   = "event"   // events replaced by one EventResync
 	DropLog     = "log"     // lines of memberlist's log
@@ -213,7 +212,7 @@ func checkPeers(peers map[haven.HostID]netip.AddrPort, self haven.HostID, own ne
 // only.
 type Key []byte
 
-// ID names the key without telling it: the first 8 bytes of a SHA-256 in hex.
+// ID identifies the key without revealing it: the first 8 bytes of a SHA-256 in hex.
 func (k Key) ID() string {
 	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), k...))
 	return hex.EncodeToString(sum[:8])

@@ -26,8 +26,8 @@ func nodeAddr(ip net.IP, port uint16) netip.AddrPort {
 	return netip.AddrPortFrom(a.Unmap(), port)
 }
 
-// NotifyAlive refuses members that cannot be: they would be passed on to
-// others, or, being too long for a packet, wait for that for ever.
+// NotifyAlive refuses invalid members. They would be passed on to others or, if too long for a packet,
+// stay queued for ever.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	err := d.admit(n)
 	if err != nil {
@@ -66,10 +66,10 @@ func (d *delegate) NotifyConflict(existing, other *memberlist.Node) {
 	})
 }
 
-// NotifyMsg takes a direct message: a proclamation, or a leave notice.
+// NotifyMsg handles a direct message: a master announcement or a leave notice.
 func (d *delegate) NotifyMsg(b []byte) {
-	if p, err := decodeProclamation(b); err == nil {
-		d.c.change(func(t *table, now time.Time) []Event { return t.proclaim(now, p) })
+	if p, err := decodeAnnouncement(b); err == nil {
+		d.c.change(func(t *table, now time.Time) []Event { return t.announceMaster(now, p) })
 		return
 	}
 	n, err := decodeNotice(b)

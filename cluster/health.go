@@ -10,14 +10,12 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// Health is what this agent can tell about its own part in the gossip.
+// Health describes how well gossip works for this agent.
 type Health struct {
-	// Score is memberlist's local health: 0 is well, up to 7 the more its own
-	// probes fail in ways that point at this host. An agent with a score is a
-	// poor witness of others' deaths.
+	// Score is memberlist's local health, from 0 (healthy) to 7. It rises when probes fail in ways that
+	// point at this host, which makes its reports of dead members less reliable.
 	Score int `json:"score"`
-	// Suspected and CalledDead count how often others held this agent for
-	// suspect, or dead, and it refuted them.
+	// Suspected and CalledDead count how often this agent refuted being suspect, or dead.
 	Suspected  uint64 `json:"suspected"`
 	CalledDead uint64 `json:"called_dead"`
 	// Configured and Alive count the configured hosts, this one included. Alone
@@ -28,7 +26,7 @@ type Health struct {
 	// Unjoined has the configured hosts that are not alive at their address,
 	// each with the error of the last attempt to join it, if one failed.
 	Unjoined map[haven.HostID]string `json:"unjoined,omitempty"`
-	// Drops counts what was thrown away since the start, by Drop… word.
+	// Drops counts the dropped items since the start, by Drop constant.
 	Drops map[string]uint64 `json:"drops,omitempty"`
 }
 
@@ -48,17 +46,16 @@ func (c *Cluster) Health() Health {
 	return h
 }
 
-// Alone says whether no other configured host is alive at its address, or none answers
-// when all are called.
+// Alone reports whether no other configured host is alive at its address, or none answers pings.
 func (c *Cluster) Alone() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.cutOff() || c.table.alone()
 }
 
-// stats counts. Its lock is taken under any other and covers nothing else.
+// stats holds the counters. Its lock may be taken under any other.
 type stats struct {
-	tell       func(kind string)
+	onDrop     func(kind string)
 	mu         sync.Mutex
 	suspected  uint64
 	calledDead uint64
@@ -72,7 +69,7 @@ func (s *stats) drop(kind string) {
 	}
 	s.drops[kind]++
 	s.mu.Unlock()
-	s.tell(kind)
+	s.onDrop(kind)
 }
 
 func (s *stats) refuted(dead bool) {

@@ -43,7 +43,7 @@ func (c *Cluster) Ring() []Key {
 var ErrKeyTooNew = errors.New("the primary gossip key was not installed here before: other agents may not have it yet")
 
 // SetKeys makes these the installed keys, the first of them the one that encrypts,
-// and says whether anything changed. The first must have been installed before, so
+// and reports whether anything changed. The first must have been installed before, so
 // that no agent begins to talk in a key that nobody else had the time to learn. An
 // error changes nothing, unless it is of the key ring itself.
 func (c *Cluster) SetKeys(keys []Key) (changed bool, err error) {

@@ -15,11 +15,9 @@ import (
 // maxJobs bounds the joins, and the notices, that are under way at once.
 const maxJobs = 16
 
-// Leave tells everybody why this agent is about to leave, and leaves. Close
-// follows. It takes about one second among live members and four at most, or
-// until the deadline of ctx. An error says that members may see this agent as
-// dead, or as left without a reason; it has left all the same. A second Leave
-// returns nil at once. The reason must not be empty.
+// Leave announces the reason to all members and leaves; call Close afterwards. It takes about one second,
+// and at most four or until the deadline of ctx. After an error the agent has still left, but members may
+// see it as dead or miss the reason. A second call returns nil at once. The reason must not be empty.
 func (c *Cluster) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	if code, err := leaveCode(reason); err != nil || code == 0 {
 		return fmt.Errorf("leave: invalid reason %q", reason)
@@ -39,12 +37,12 @@ func (c *Cluster) Leave(ctx context.Context, reason haven.LeaveReason) error {
 	// memberlist drops the meta's broadcast as soon as that of the leave is queued,
 	// here and in whoever passes it on, so the reason also goes straight to all.
 	notices := c.sendNotices(ctx, reason)
-	errTell := c.list.UpdateNode(within(ctx, tellTimeout))
+	errUpdate := c.list.UpdateNode(within(ctx, leaveTimeout))
 	errNotice := <-notices
-	if errTell != nil && errNotice == nil {
-		errTell = nil // Everybody has it by the other way.
+	if errUpdate != nil && errNotice == nil {
+		errUpdate = nil // The direct notices reached everyone.
 	}
-	if err := errors.Join(errTell, c.list.Leave(within(ctx, tellTimeout))); err != nil {
+	if err := errors.Join(errUpdate, c.list.Leave(within(ctx, leaveTimeout))); err != nil {
 		return fmt.Errorf("leave: %w", err)
 	}
 	return nil
@@ -79,8 +77,8 @@ func within(ctx context.Context, limit time.Duration) time.Duration {
 	return max(limit, time.Millisecond)
 }
 
-// sendNotices tells every live member of the leave. The channel gets one value,
-// within tellTimeout: nil if all members were told.
+// sendNotices sends the leave to every live member. The channel gets one value within leaveTimeout: nil if
+// all sends succeeded.
 func (c *Cluster) sendNotices(ctx context.Context, reason haven.LeaveReason) <-chan error {
 	result := make(chan error, 1)
 	c.mu.Lock()
@@ -97,7 +95,7 @@ func (c *Cluster) sendNotices(ctx context.Context, reason haven.LeaveReason) <-c
 		result <- err
 		return result
 	}
-	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	if !c.goWork(func() {
 		defer cancel()
 		result <- c.sendAll(ctx, to, msg)
@@ -108,8 +106,8 @@ func (c *Cluster) sendNotices(ctx context.Context, reason haven.LeaveReason) <-c
 	return result
 }
 
-// sendAll sends msg to each of the members, some at a time. It returns when all
-// are told or ctx ends; sends under way then end by their own deadline.
+// sendAll sends msg to the members, a few at a time. It returns when all sends have ended or ctx has;
+// sends in progress then end at their own deadline.
 func (c *Cluster) sendAll(ctx context.Context, to []*memberlist.Node, msg []byte) error {
 	slots := make(chan struct{}, maxJobs)
 	sent := make(chan error, len(to))

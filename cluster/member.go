@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// State is what gossip holds a member for.
+// State is a member's state according to gossip.
 type State string
 
 // The states of a member. Suspicion is internal to memberlist and not shown: a
@@ -15,24 +15,24 @@ type State string
 const (
 	StateUnknown State = "unknown" // a configured host that was not seen since this agent started
 	StateAlive   State = "alive"   // it answers, or somebody says so
-	StateDead    State = "dead"    // it stopped answering without a word
+	StateDead    State = "dead"    // it stopped answering without an announcement
 	StateLeft    State = "left"    // it said that it would leave, and is gone
 )
 
-// Stranger says why a member is not simply one of the configured hosts.
+// Stranger is the reason why a member does not count as a configured host.
 type Stranger string
 
-// The reasons to be a stranger.
+// The reasons for an unknown member.
 const (
 	StrangerNone    Stranger = ""        // it is a configured host, where it should be
 	StrangerName    Stranger = "name"    // no host of this name is configured
 	StrangerAddress Stranger = "address" // the host is configured with another address
 )
 
-// Member is what this agent knows from gossip about one host. All of it is
-// hearsay: nothing destructive may follow from it alone.
+// Member is what gossip reports about one host. It is unverified, so nothing destructive may follow from
+// it alone.
 type Member struct {
-	// Host is a configured host's id, or the name that a stranger gave itself.
+	// Host is a configured host's ID, or the name that an unknown member claims.
 	Host haven.HostID
 	// Addr is where gossip has it; invalid while it was never seen.
 	Addr netip.AddrPort
@@ -50,13 +50,12 @@ type Member struct {
 	// Conflicts counts the claims to this name from another address while this
 	// member was alive or not long dead.
 	Conflicts uint64
-	// Meta is the last announcement that could be read. MetaError tells why the
-	// newest could not be.
+	// Meta is the last readable announcement. MetaError is set if the newest was unreadable.
 	Meta      Meta
 	MetaError string
 }
 
-// Trusted says whether the member is alive, configured and readable, so that
+// Trusted reports whether the member is alive, configured and readable, so that
 // hints in its meta are worth following.
 func (m Member) Trusted() bool {
 	return m.State == StateAlive && m.Stranger == StrangerNone && m.MetaError == ""
@@ -88,13 +87,13 @@ type Event struct {
 // maxEvents bounds the events that wait for the consumer.
 const maxEvents = 256
 
-// mailbox is the queue between the protocol's callbacks, which must not wait,
-// and the consumer, which may. It is not safe for concurrent use.
-type mailbox struct{ events []Event }
+// eventQueue lies between the protocol's callbacks, which must not block, and the consumer, which may. It
+// is not safe for concurrent use.
+type eventQueue struct{ events []Event }
 
 // push appends events. When they do not fit, all that wait are replaced by one
 // EventResync, and push returns how many were lost.
-func (m *mailbox) push(events []Event) int {
+func (m *eventQueue) push(events []Event) int {
 	if len(m.events)+len(events) <= maxEvents {
 		m.events = append(m.events, events...)
 		return 0
@@ -104,7 +103,7 @@ func (m *mailbox) push(events []Event) int {
 	return lost
 }
 
-func (m *mailbox) pop() (Event, bool) {
+func (m *eventQueue) pop() (Event, bool) {
 	if len(m.events) == 0 {
 		m.events = nil // Give the memory of a burst back.
 		return Event{}, false

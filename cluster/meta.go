@@ -8,24 +8,23 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Meta is what a member tells about itself through gossip. It is a hint: the
-// key to the gossip is shared by all members, so any of them could have
-// written it. Whoever acts on it asks the host or the ledger first.
+// Meta is the metadata that a member publishes through gossip. It is only a hint: all members share the
+// key, so any could have written it. Check with the host or the ledger before acting on it.
 type Meta struct {
-	// Boot names the running boot of the host's kernel, at most 64 octets.
+	// Boot names the running boot of the host's kernel, at most 64 bytes.
 	Boot haven.BootID
 	// Session is drawn at random at each start of the agent. This package
 	// sets it; a value given to SetMeta is not used.
 	Session uint64
-	// Server is the agent's Raft server id, at most 64 octets; empty if it has none.
+	// Server is the agent's Raft server id, at most 64 bytes; empty if it has none.
 	Server string
 	// APIPort is the TCP port of the agent's API; 0 while it has none.
 	APIPort uint16
 	// Role is hypervisor or witness; empty counts as hypervisor.
 	Role haven.Role
-	// Voter says that the agent believes itself to be a Raft voter.
+	// Voter means that the agent believes itself to be a Raft voter.
 	Voter bool
-	// Ledger says that the agent knows a ledger; Generation is that ledger's.
+	// Ledger means that the agent knows a ledger; Generation is that ledger's.
 	Ledger     bool
 	Generation uint64
 	// Master is the host that the agent last saw as master, in MasterTerm; empty
@@ -35,16 +34,16 @@ type Meta struct {
 	// Leave is set by an agent that is about to leave. This package sets it; a
 	// value given to SetMeta is not used.
 	Leave haven.LeaveReason
-	// Version is that of the agent, for people, at most 64 octets.
+	// Version is that of the agent, for people, at most 64 bytes.
 	Version string
-	// DataDiskLow says that the disk of the agent's data directory is nearly full or full.
+	// DataDiskLow means that the disk of the agent's data directory is nearly full or full.
 	DataDiskLow bool
 }
 
 // The encoding, version 1:
 //
 //	version 1 | flags 1 | leave 1 | API port 2 | session 8 | generation uvarint |
-//	master term: generation uvarint, term uvarint | boot, server, master, version: length 1, octets
+//	master term: generation uvarint, term uvarint | boot, server, master, version: length 1, bytes
 //
 // Exactly one encoding stands for each value. A newer agent may set further flags and
 // put more behind it, which is passed over: so it can add what others need not know.
@@ -93,7 +92,7 @@ func leaveReason(code byte) (haven.LeaveReason, bool) {
 	return haven.LeaveNone, false
 }
 
-// encode checks and encodes m. The result is at most 315 octets, well below the
+// encode checks and encodes m. The result is at most 315 bytes, well below the
 // 512 that gossip carries.
 func (m Meta) encode() ([]byte, error) {
 	leave, err := leaveCode(m.Leave)
@@ -184,7 +183,7 @@ type metaReader struct {
 
 func (d *metaReader) uvarint() uint64 {
 	v, n := binary.Uvarint(d.rest)
-	// A last octet of zero pads the number, a second form of the same value.
+	// A last byte of zero pads the number, a second form of the same value.
 	if n <= 0 || (n > 1 && d.rest[n-1] == 0) {
 		d.bad, d.rest = true, nil
 		return 0
@@ -207,7 +206,7 @@ func (d *metaReader) string() string {
 	return s
 }
 
-// plain says whether s is short and printable, so that it can be shown in a
+// plain reports whether s is short and printable, so that it can be shown in a
 // log or a table whoever wrote it.
 func plain(s string) bool {
 	if len(s) > maxMetaString {
@@ -221,11 +220,11 @@ func plain(s string) bool {
 	return true
 }
 
-// A notice is a member's word, sent straight to every other, that it is about to
+// A notice is a member's message, sent straight to every other, that it is about to
 // leave. Gossip alone may bring the leave to a member before the reason, and a
 // reason that comes second is dropped with the old incarnation.
 //
-//	'L' 1 | version 1 | leave 1 | session 8 | host: length 1, octets
+//	'L' 1 | version 1 | leave 1 | session 8 | host: length 1, bytes
 type notice struct {
 	host    string
 	session uint64

@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// SetPeers replaces the configured hosts; see [Config.Peers]. A host that is taken out is a
-// stranger while it lives, and is then forgotten.
+// SetPeers replaces the configured hosts; see [Config.Peers]. A removed host is an unknown member while it
+// is alive, and is then forgotten.
 func (c *Cluster) SetPeers(peers map[haven.HostID]netip.AddrPort) error {
 	peers, err := checkPeers(peers, c.cfg.Host, c.cfg.Advertise)
 	if err != nil {
@@ -38,7 +38,7 @@ func (t *table) setPeers(now time.Time, peers map[haven.HostID]netip.AddrPort) (
 	for id := range old {
 		if _, stays := peers[id]; !stays {
 			t.members[id].removed = true
-			t.file(now, id)
+			t.reindex(now, id)
 			t.forgetRemoved(id)
 		}
 	}
@@ -51,8 +51,8 @@ func (t *table) setPeers(now time.Time, peers map[haven.HostID]netip.AddrPort) (
 			continue
 		}
 		t.members[id].removed = false
-		t.file(now, id)
-		events = append(events, t.tell(now, EventJoined, id, "it was added to the configured hosts")...)
+		t.reindex(now, id)
+		events = append(events, t.event(now, EventJoined, id, "it was added to the configured hosts")...)
 	}
 	return events
 }

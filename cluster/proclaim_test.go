@@ -17,7 +17,7 @@ func TestProclaim(t *testing.T) {
 		a.Proclaim(haven.Term{Generation: 1, Term: 5})
 		waitFor(t, time.Second, "the master is known", func() bool { return b.Master() == "h1" && c.Master() == "h1" })
 		b.Proclaim(haven.Term{Generation: 1, Term: 4})
-		waitFor(t, 2*proclaimedFor, "it is forgotten", func() bool {
+		waitFor(t, 2*announcementTTL, "it is forgotten", func() bool {
 			if c.Master() == "h2" {
 				t.Fatal("an earlier master counts")
 			}
@@ -27,9 +27,9 @@ func TestProclaim(t *testing.T) {
 }
 
 func FuzzDecodeProclamation(f *testing.F) {
-	f.Add(proclamation{"kvm-01", haven.Term{Generation: 1, Term: 7}}.encode())
+	f.Add(masterAnnouncement{"kvm-01", haven.Term{Generation: 1, Term: 7}}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if p, err := decodeProclamation(b); err == nil && !bytes.Equal(p.encode(), b) {
+		if p, err := decodeAnnouncement(b); err == nil && !bytes.Equal(p.encode(), b) {
 			t.Fatalf("%x reads as %+v, which is written as %x", b, p, p.encode())
 		}
 	})

@@ -40,7 +40,7 @@ func (c *Cluster) joinMissing() time.Duration {
 	if alone && len(missing) > 0 {
 		wait = t.RejoinAlone + rand.N(t.RejoinAlone/4+1)
 	}
-	// The order is drawn anew each time, so that hosts which are down for long and
+	// The order is drawn again each time, so that hosts which are down for long and
 	// take their whole timeout do not keep the same others waiting.
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	earlier := len(c.joining)
@@ -62,8 +62,8 @@ func (c *Cluster) joinMissing() time.Duration {
 	return wait
 }
 
-// joinGap lies between the beginnings of two joins. An exchange tells of all members, so that
-// as a rule the first one makes the others needless; and it takes the longer the more they are.
+// joinGap is the delay between the starts of two joins. One exchange brings all members, so the first
+// usually makes the others unnecessary. It takes longer in a larger cluster.
 func joinGap(hosts int) time.Duration {
 	return max(25*time.Millisecond, time.Duration(hosts)*400*time.Microsecond)
 }
@@ -73,7 +73,7 @@ func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {
 	open := sleep(c.transport.ctx, wait)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if open && !c.leaving && c.table.peers[id].IsValid() && !c.table.atHome(id) {
+	if open && !c.leaving && c.table.peers[id].IsValid() && !c.table.joined(id) {
 		return true
 	}
 	delete(c.joining, id)

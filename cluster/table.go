@@ -12,31 +12,29 @@ import (
 )
 
 const (
-	// maxStrangers bounds the members that are not configured. Whoever has the
-	// key can invent any number of them.
-	maxStrangers = 64
-	// strangerMemory is how long a stranger that is gone is remembered.
-	strangerMemory = 10 * time.Minute
+	// maxUnknown limits the members that are not configured. Anyone with the key could invent any number.
+	maxUnknown = 64
+	// unknownTTL is how long an unknown member is kept after it has gone.
+	unknownTTL = 10 * time.Minute
 	// conflictQuiet is the least time between two conflict events of one name.
 	conflictQuiet = time.Minute
 )
 
-// table is what is known of all members: a pure machine that takes what
-// memberlist tells and answers with what changed. memberlist itself shows only
-// live members, and forgets dead ones after half a minute.
+// table holds the state of all members. It is a pure state machine that turns memberlist's callbacks into
+// events. memberlist itself lists only live members, and forgets dead ones after 30 s.
 type table struct {
 	self    haven.HostID
 	peers   map[haven.HostID]netip.AddrPort
 	members map[haven.HostID]*entry
-	// names are those of members, sorted; nil when they have to be sorted anew.
+	// names caches the sorted keys of members; nil if outdated.
 	names []haven.HostID
-	// live are the members that can be trusted, sorted, and council those of them that
-	// vote or know a master. Both are kept up change by change: they are asked for several
-	// times a second, and in a cluster that starts each host hears of every other one.
-	live, council []haven.HostID
-	// proclaimed is the newest that came, at proclaimedAt.
-	proclaimed   proclamation
-	proclaimedAt time.Time
+	// live has the trusted members, sorted, and informed those of them that vote or know a master. Both
+	// are updated incrementally: they are read several times a second, and at a cluster's start every host
+	// hears of every other.
+	live, informed []haven.HostID
+	// announced is the newest master announcement, received at announcedAt.
+	announced   masterAnnouncement
+	announcedAt time.Time
 }
 
 // entry is what is remembered of one member.
@@ -47,9 +45,8 @@ type entry struct {
 	meta    Meta
 	raw     []byte // the newest announcement, readable or not
 	metaErr string
-	// said is the newest leave notice. It counts only while its session is
-	// that of meta.
-	said       notice
+	// notice is the newest leave notice. It counts only while its session is that of meta.
+	notice     notice
 	conflicts  uint64
 	conflictAt time.Time
 	removed    bool // it was configured, and is no more
@@ -62,8 +59,8 @@ func (e *entry) leave() haven.LeaveReason {
 		return haven.LeaveNone // The meta that can be read is an older one.
 	case e.meta.Leave != haven.LeaveNone:
 		return e.meta.Leave
-	case e.said.session == e.meta.Session:
-		return e.said.reason
+	case e.notice.session == e.meta.Session:
+		return e.notice.reason
 	}
 	return haven.LeaveNone
 }
@@ -76,17 +73,17 @@ func newTable(now time.Time, self haven.HostID, peers map[haven.HostID]netip.Add
 	return t
 }
 
-// forgetStrangers drops strangers that have been gone for long.
-func (t *table) forgetStrangers(now time.Time) {
+// forgetUnknown drops unknown members that have been gone for unknownTTL.
+func (t *table) forgetUnknown(now time.Time) {
 	for id, e := range t.members {
-		if _, ok := t.peers[id]; !ok && e.state != StateAlive && now.Sub(e.since) > strangerMemory {
+		if _, ok := t.peers[id]; !ok && e.state != StateAlive && now.Sub(e.since) > unknownTTL {
 			delete(t.members, id)
 			t.names = nil
 		}
 	}
 }
 
-// admits says whether an announcement of a member with this name is let in.
+// admits returns an error if a member with this name may not be added.
 func (t *table) admits(now time.Time, name string) error {
 	if name == "" || !plain(name) {
 		return fmt.Errorf("name is not 1 to %d printable ASCII bytes", maxMetaString)
@@ -94,14 +91,14 @@ func (t *table) admits(now time.Time, name string) error {
 	if t.members[haven.HostID(name)] != nil {
 		return nil
 	}
-	t.forgetStrangers(now)
-	if len(t.members)-len(t.peers) >= maxStrangers {
-		return fmt.Errorf("there are %d unknown members already", maxStrangers)
+	t.forgetUnknown(now)
+	if len(t.members)-len(t.peers) >= maxUnknown {
+		return fmt.Errorf("there are %d unknown members already", maxUnknown)
 	}
 	return nil
 }
 
-// alive takes a member's announcement: it joined, came back, or told new meta.
+// alive handles a member that joined, came back or changed its metadata.
 func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
 	id := haven.HostID(name)
 	e := t.members[id]
@@ -112,7 +109,7 @@ func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byt
 		e = &entry{state: StateUnknown, since: now}
 		t.members[id], t.names = e, nil
 	}
-	defer t.file(now, id)
+	defer t.reindex(now, id)
 	before, was, left, unreadable := e.meta, e.state, e.leave(), e.metaErr
 	e.addr = addr
 	if !bytes.Equal(raw, e.raw) || e.raw == nil {
@@ -128,21 +125,20 @@ func (t *table) alive(now time.Time, name string, addr netip.AddrPort, raw []byt
 	if was == StateAlive {
 		detail := ""
 		if before.Leave = e.meta.Leave; before == e.meta && e.metaErr == unreadable && e.leave() == left {
-			return nil // The notice told it before.
+			return nil // Its leave notice already caused this event.
 		}
 		if before.Session != e.meta.Session {
 			detail = "the agent was restarted"
 		}
-		return t.tell(now, EventUpdated, id, detail)
+		return t.event(now, EventUpdated, id, detail)
 	}
 	e.state, e.since = StateAlive, now
-	// A notice of the session that ended says nothing about one that goes on:
-	// the same session coming back did not leave, it was cut off or thought so.
-	e.said = notice{}
-	return t.tell(now, EventJoined, id, "")
+	// Drop any leave notice: a session that comes back has not left.
+	e.notice = notice{}
+	return t.event(now, EventJoined, id, "")
 }
 
-// gone takes memberlist's word that a member is no longer there.
+// gone handles memberlist's report that a member has gone.
 func (t *table) gone(now time.Time, name string) []Event {
 	e := t.members[haven.HostID(name)]
 	if e == nil || e.state != StateAlive {
@@ -152,16 +148,16 @@ func (t *table) gone(now time.Time, name string) []Event {
 	if e.leave() != haven.LeaveNone {
 		e.state = StateLeft
 	}
-	t.file(now, haven.HostID(name))
+	t.reindex(now, haven.HostID(name))
 	defer t.forgetRemoved(haven.HostID(name))
-	return t.tellGone(now, haven.HostID(name))
+	return t.goneEvent(now, haven.HostID(name))
 }
 
-// file brings the lists of live members up to date for one that changed.
-func (t *table) file(now time.Time, id haven.HostID) {
+// reindex updates the lists of live members after one changed.
+func (t *table) reindex(now time.Time, id haven.HostID) {
 	m := t.member(now, id)
 	t.live = listed(t.live, id, m.Trusted())
-	t.council = listed(t.council, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
+	t.informed = listed(t.informed, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
 }
 
 // listed returns a sorted list with a host in it, or without.
@@ -175,13 +171,13 @@ func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 	return list
 }
 
-// master is the newest one that another live member knows of, or that proclaimed itself lately.
+// master returns the newest master that another live member knows of, or that recently announced itself.
 func (t *table) master(now time.Time) (master haven.HostID) {
 	var term haven.Term
-	if e := t.members[t.proclaimed.master]; e != nil && e.state != StateDead && e.state != StateLeft && now.Sub(t.proclaimedAt) < proclaimedFor {
-		master, term = t.proclaimed.master, t.proclaimed.term
+	if e := t.members[t.announced.master]; e != nil && e.state != StateDead && e.state != StateLeft && now.Sub(t.announcedAt) < announcementTTL {
+		master, term = t.announced.master, t.announced.term
 	}
-	for _, id := range t.council {
+	for _, id := range t.informed {
 		if m := &t.members[id].meta; id != t.self && m.Master != "" && (master == "" || term.Older(m.MasterTerm)) {
 			master, term = m.Master, m.MasterTerm
 		}
@@ -191,31 +187,31 @@ func (t *table) master(now time.Time) (master haven.HostID) {
 
 // voters are the live members that say that they vote, sorted.
 func (t *table) voters() []haven.HostID {
-	return slices.DeleteFunc(slices.Clone(t.council), func(id haven.HostID) bool { return !t.members[id].meta.Voter })
+	return slices.DeleteFunc(slices.Clone(t.informed), func(id haven.HostID) bool { return !t.members[id].meta.Voter })
 }
 
-func (t *table) tellGone(now time.Time, id haven.HostID) []Event {
+func (t *table) goneEvent(now time.Time, id haven.HostID) []Event {
 	kind := EventDied
 	if t.members[id].state == StateLeft {
 		kind = EventLeft
 	}
-	return t.tell(now, kind, id, "")
+	return t.event(now, kind, id, "")
 }
 
-// notice takes a member's direct word that it is about to leave. It may come
-// before or after the leave itself, or long after, when it says nothing.
+// notice handles a member's leave notice. It may arrive before or after the leave itself, and is ignored
+// if it is from an earlier session.
 func (t *table) notice(now time.Time, n notice) []Event {
 	id := haven.HostID(n.host)
 	e := t.members[id]
 	if e == nil || e.metaErr != "" || e.state == StateUnknown || n.session != e.meta.Session || e.leave() != haven.LeaveNone {
 		return nil
 	}
-	e.said = n
+	e.notice = n
 	if e.state == StateDead {
-		e.state = StateLeft // Since it went is unchanged.
-		return t.tellGone(now, id)
+		e.state = StateLeft // It keeps the time at which it went.
+		return t.goneEvent(now, id)
 	}
-	return t.tell(now, EventUpdated, id, "it is about to leave")
+	return t.event(now, EventUpdated, id, "it is about to leave")
 }
 
 // conflict takes a refused claim to a member's name from another address.
@@ -238,8 +234,8 @@ func (t *table) conflict(now time.Time, name string, addr netip.AddrPort, raw []
 	return []Event{{Kind: EventConflict, Member: t.member(now, id), Detail: detail}}
 }
 
-// tell makes the event about a member; those about strangers are of one kind.
-func (t *table) tell(now time.Time, kind EventKind, id haven.HostID, detail string) []Event {
+// event returns the event about a member. For an unknown member, the kind is always EventStranger.
+func (t *table) event(now time.Time, kind EventKind, id haven.HostID, detail string) []Event {
 	m := t.member(now, id)
 	if m.Stranger != StrangerNone {
 		if detail == "" {
@@ -255,12 +251,12 @@ func (t *table) member(now time.Time, id haven.HostID) Member {
 	return Member{
 		Host: id, Addr: e.addr, Self: id == t.self,
 		State: e.state, Age: now.Sub(e.since), Leave: e.leave(),
-		Stranger: t.stranger(id, e), Conflicts: e.conflicts,
+		Stranger: t.mismatch(id, e), Conflicts: e.conflicts,
 		Meta: e.meta, MetaError: e.metaErr,
 	}
 }
 
-func (t *table) stranger(id haven.HostID, e *entry) Stranger {
+func (t *table) mismatch(id haven.HostID, e *entry) Stranger {
 	want, ok := t.peers[id]
 	switch {
 	case !ok:
@@ -279,7 +275,7 @@ func (t *table) sorted() []haven.HostID {
 	return t.names
 }
 
-// all returns every member, by host: all configured ones, and strangers.
+// all returns all configured and unknown members, sorted by host.
 func (t *table) all(now time.Time) []Member {
 	out := make([]Member, len(t.members))
 	for i, id := range t.sorted() {
@@ -295,7 +291,7 @@ func (t *table) missing() (out []haven.HostID, alone bool) {
 		return nil, t.alone()
 	}
 	for id := range t.peers {
-		if id != t.self && !t.atHome(id) {
+		if id != t.self && !t.joined(id) {
 			out = append(out, id)
 		}
 	}
@@ -303,18 +299,18 @@ func (t *table) missing() (out []haven.HostID, alone bool) {
 	return out, t.alone()
 }
 
-// alone says whether no other configured host is alive at its address.
+// alone reports whether no other configured host is alive at its address.
 func (t *table) alone() bool {
 	for id := range t.peers {
-		if id != t.self && t.atHome(id) {
+		if id != t.self && t.joined(id) {
 			return false
 		}
 	}
 	return true
 }
 
-// atHome says whether a configured host is alive at its address.
-func (t *table) atHome(id haven.HostID) bool {
+// joined reports whether a configured host is alive at its address.
+func (t *table) joined(id haven.HostID) bool {
 	e := t.members[id]
 	return e != nil && e.state == StateAlive && e.addr == t.peers[id]
 }

@@ -161,13 +161,13 @@ func TestTable(t *testing.T) {
 	}
 }
 
-func TestTableStrangers(t *testing.T) {
+func TestTableUnknownMembers(t *testing.T) {
 	tab := testTable()
-	for i := range 3 * maxStrangers {
+	for i := range 3 * maxUnknown {
 		tab.alive(at(1), fmt.Sprintf("evil-%d", i), addrX, nil)
 	}
-	if n := len(tab.members); n != 2+maxStrangers {
-		t.Errorf("%d members, want %d", n, 2+maxStrangers)
+	if n := len(tab.members); n != 2+maxUnknown {
+		t.Errorf("%d members, want %d", n, 2+maxUnknown)
 	}
 	if tab.admits(at(2), "evil-new") == nil || tab.admits(at(2), "b") != nil || tab.admits(at(2), "evil-1") != nil {
 		t.Error("a full table must refuse new strangers, and nobody else")
@@ -181,7 +181,7 @@ func TestTableStrangers(t *testing.T) {
 		t.Errorf("stranger shows as %+v", m)
 	}
 	tab.gone(at(3), "evil-1")
-	if err := tab.admits(at(3).Add(strangerMemory+1), "evil-new"); err != nil {
+	if err := tab.admits(at(3).Add(unknownTTL+1), "evil-new"); err != nil {
 		t.Errorf("a stranger long gone still takes room: %v", err)
 	}
 }
@@ -256,7 +256,7 @@ func TestTableProperty(t *testing.T) {
 }
 
 func TestMailbox(t *testing.T) {
-	var m mailbox
+	var m eventQueue
 	for i := range maxEvents {
 		if m.push([]Event{{Kind: EventJoined, Detail: fmt.Sprint(i)}}) != 0 {
 			t.Fatal("lost too early")

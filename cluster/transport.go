@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxPacket is the longest datagram of gossip: memberlist fills 1,400 octets
+	// maxPacket is the longest datagram of gossip: memberlist fills 1,400 bytes
 	// and adds less than 150 for label, checksum and encryption.
 	maxPacket = 2048
 	// maxStreams bounds the open connections that others have made.
@@ -273,7 +273,7 @@ type stream struct {
 	net.Conn
 	owner  *transport
 	inward bool
-	left   int // octets that may still come; used by the one reader only
+	left   int // bytes that may still come; used by the one reader only
 }
 
 func (s *stream) Read(p []byte) (int, error) {

@@ -9,17 +9,15 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// Backend does the I/O of one kind of store. It lives in the child process, where
-// every call may block for as long as the storage does: a Child gives up on the
-// process, not on the call. Calls come one at a time.
+// Backend does the I/O of one kind of store. It runs in the child process, where a call may block for as
+// long as the storage does: Child abandons the process, not the call. Calls are never concurrent.
 //
-// A context that has ended makes a method return its error before it touches the
-// storage, and between two of several touches; a backend that can bound a single
-// touch by it does so too. storetest.Run is the test that each backend passes.
+// A method checks its context before each storage access, and uses it to bound the access where it can.
+// Every backend must pass storetest.Run.
 type Backend interface {
-	// ReadAll reads the identity and every record; see Device. A record that
-	// cannot be read is in the result with its Err. A damaged record whose host
-	// cannot be told has an empty Host. No host and writer comes twice.
+	// ReadAll reads the identity and every record; see Device. An unreadable record is returned with its
+	// Err, and a damaged one whose host is unknown has an empty Host. Each pair of host and writer appears
+	// at most once.
 	ReadAll(ctx context.Context) (Contents, error)
 	// Write writes one record in place; see Device. It makes sure, each time,
 	// that the storage is still the store that the record is for.
@@ -27,19 +25,18 @@ type Backend interface {
 	// WritePill puts a pill into a host's mailbox; see Mailer. It makes sure of the
 	// store as Write does.
 	WritePill(ctx context.Context, pill RawPill) error
-	// Init makes a store. When something is there that options do not name,
-	// it changes nothing and returns ErrNotEmpty with the identity of the
-	// store that is there, if it is one.
+	// Init creates a store. If the location has data that options do not name, it changes nothing and
+	// returns ErrNotEmpty, with the identity of any existing store.
 	Init(ctx context.Context, options InitOptions) (Identity, error)
-	// Check reads everything and tries a write that no reader takes for a beat.
+	// Check reads everything and tries a write that no reader takes for a heartbeat.
 	Check(ctx context.Context) (CheckReport, error)
-	// Close lets go of everything that is open. The backend is not used again.
+	// Close releases all resources. The backend is not used again.
 	Close() error
 }
 
 // OpenOptions say which store a backend serves.
 type OpenOptions struct {
-	// Path is where the store is, in the words of its type.
+	// Path is the store's location, in the syntax of its type.
 	Path string
 	// Cluster is the cluster that the store must belong to; empty takes any.
 	Cluster string
@@ -93,28 +90,26 @@ func (o OpenOptions) Known(names ...string) error {
 // InitOptions say what store is made.
 type InitOptions struct {
 	Cluster string `json:"cluster"`
-	// Replace names, word for word, what may be given up: the cluster of the
-	// store that is there now, or what the backend says it must name where
-	// something else is. Empty gives up nothing.
+	// Replace must name exactly what may be overwritten: the cluster of the existing store or, for other
+	// data, the name in the backend's error. If it is empty, nothing is.
 	Replace string `json:"replace,omitempty"`
-	// Erase names, word for word, a device and the cluster that it is for, as
-	// EraseName makes it: then foreign data may be given up. Only backends of raw
-	// devices take it.
+	// Erase allows overwriting foreign data if it equals the EraseName of the device and cluster. Only
+	// backends for raw devices accept it.
 	Erase string `json:"erase,omitempty"`
 	// Slots is how many hosts a store with numbered places takes; 0 leaves it to
 	// the backend.
 	Slots int `json:"slots,omitempty"`
 }
 
-// EraseName is what InitOptions.Erase must say to give up foreign data at path.
+// EraseName returns the value of InitOptions.Erase that allows overwriting foreign data at path.
 func EraseName(path, cluster string) string { return path + ":" + cluster }
 
-// CheckReport is what a look at a store found. The latencies are of one record.
+// CheckReport is the result of a store check. The latencies are for one record.
 type CheckReport struct {
 	Identity     Identity      `json:"identity"`
 	FileSystem   string        `json:"file_system"` // or what else holds the store, for people
 	Local        bool          `json:"local"`       // it is of a kind that only one host can use
-	Direct       bool          `json:"direct"`      // the page cache is passed by
+	Direct       bool          `json:"direct"`      // the page cache is bypassed
 	Records      int           `json:"records"`
 	Valid        int           `json:"valid"`
 	Slots        int           `json:"slots,omitempty"` // places for hosts, where they are numbered

@@ -8,7 +8,7 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// Writer says which of a host's two processes writes a beat. They write
+// Writer says which of a host's two processes writes a heartbeat. They write
 // separate records, so that a dead agent on a live host shows.
 type Writer uint8
 
@@ -44,7 +44,7 @@ func ParseWriter(s string) (Writer, error) {
 // record names the store it was written for.
 type StoreID [16]byte
 
-// IsZero says whether there is no identity.
+// IsZero reports whether there is no identity.
 func (id StoreID) IsZero() bool { return id == StoreID{} }
 
 // String is the ID in the form of a UUID.
@@ -63,59 +63,57 @@ func (id *StoreID) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// Beat is what one writer says about its host.
+// Beat is the content of one heartbeat.
 type Beat struct {
 	Store  StoreID      `json:"store"`
 	Host   haven.HostID `json:"host"`
 	Writer Writer       `json:"writer"`
 
-	// Boot, State and Incarnation name the life of the writer. Incarnation
-	// only ever grows for one State.
+	// Boot, State and Incarnation identify the writer's process run. Incarnation only grows for one State.
 	Boot        haven.BootID      `json:"boot"`
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
-	// Machine tells a reboot from another machine that uses the host's name.
+	// Machine distinguishes a reboot from another machine that uses the host's name.
 	Machine Machine `json:"machine,omitzero"`
-	// Sequence counts the writes that were tried in this life, from 1.
+	// Sequence counts the attempted writes of this process run, from 1.
 	Sequence uint64 `json:"sequence"`
-	// Interval is the time the writer means to leave between two beats.
+	// Interval is the time the writer means to leave between two heartbeats.
 	Interval time.Duration `json:"interval_ns"`
 
 	Term        haven.Term   `json:"term"`             // the highest it has seen
 	Master      haven.HostID `json:"master,omitempty"` // which master it sees; empty when none
 	KnowsLedger bool         `json:"knows_ledger"`     // it is, or was, part of a cluster that has a ledger
 	Isolated    bool         `json:"isolated"`         // it sees nobody on the network
-	// Releasing says that it is isolated and stops its VMs, as configured: those
+	// Releasing means that it is isolated and stops its VMs, as configured: those
 	// that are not among VMs are gone, and it does not start them again by itself.
 	Releasing bool `json:"releasing,omitempty"`
-	// Resetting says that it obeys a pill and resets the machine now. It proves
-	// nothing: a host that says so lived when it said it, and the reset may fail.
+	// Resetting is set if the host is obeying a poison pill. It proves nothing: the host was running when
+	// it wrote this, and the reset may fail.
 	Resetting bool              `json:"resetting,omitempty"`
-	Left      haven.LeaveReason `json:"left,omitempty"` // set in the last beat before a stop on purpose
+	Left      haven.LeaveReason `json:"left,omitempty"` // set in the last heartbeat before a stop on purpose
 	// Watchdog is the timeout of the armed watchdog, or 0 when none is armed.
 	Watchdog time.Duration `json:"watchdog_ns,omitempty"`
 
-	// VMs are the VMs that run, sorted by id. Complete says that these are
-	// all: the VM manager answered and the ids fit. An absent id means
-	// nothing otherwise.
+	// VMs are the running VMs, sorted by ID. Complete is set if the hypervisor answered and all IDs fit.
+	// Otherwise a missing ID means nothing.
 	VMs      []haven.VMID `json:"vms"`
 	Complete bool         `json:"complete"`
 	// Departed are the VMs that were migrated away last.
 	Departed haven.Departures `json:"departed,omitzero"`
-	// MayDepart says that one of VMs may be leaving although Departed does not name it.
+	// MayDepart means that one of VMs may be leaving although Departed does not name it.
 	MayDepart bool `json:"may_depart,omitempty"`
 	// Disks has the disk checksums of VMs, as far as they fit. Its map is shared and must not be changed.
 	Disks haven.DiskSums `json:"disks,omitzero"`
 }
 
-// life is what a sequence counts within.
-type life struct {
+// processRun identifies one run of a writer. Sequence numbers are comparable only within it.
+type processRun struct {
 	boot        haven.BootID
 	state       haven.StateID
 	incarnation haven.Incarnation
 }
 
-func (b *Beat) life() life { return life{b.Boot, b.State, b.Incarnation} }
+func (b *Beat) run() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
 
 // RawBeat is one record as it is on a store.
 type RawBeat struct {
@@ -125,11 +123,11 @@ type RawBeat struct {
 	// the record was read, or what the ledger assigned to its writer. 0 is
 	// unknown.
 	Slot uint16
-	Data []byte // RecordSize octets, or nil when Err says why not
+	Data []byte // RecordSize bytes, or nil when Err says why not
 	Err  error  // of reading this one record
 }
 
-// uuidParts are where the octets of a UUID are in its text.
+// uuidParts are where the bytes of a UUID are in its text.
 func uuidParts() [5][3]int {
 	return [5][3]int{{0, 4, 0}, {4, 6, 9}, {6, 8, 14}, {8, 10, 19}, {10, 16, 24}}
 }

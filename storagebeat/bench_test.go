@@ -10,7 +10,7 @@ import (
 )
 
 // BenchmarkInterval is what a store costs an agent each interval: one write and
-// one read of everybody's two beats, through a real child, and judging them.
+// one read of everybody's two heartbeats, through a real child, and judging them.
 func BenchmarkInterval(b *testing.B) {
 	for _, n := range []int{3, 16, 50, 200} {
 		b.Run(fmt.Sprintf("hosts=%d", n), func(b *testing.B) {

@@ -47,11 +47,11 @@ func (tr *track) resumes(b Beat, start time.Time) bool {
 	if b.Boot == tr.beat.Boot {
 		return false
 	}
-	if f := tr.former; f != nil && f.beat.life() == b.life() && b.Sequence > f.beat.Sequence {
+	if f := tr.former; f != nil && f.beat.run() == b.run() && b.Sequence > f.beat.Sequence {
 		tr.former = &formerRecord{beat: b, read: start}
 	}
-	if b.life() != tr.rival {
-		tr.rival, tr.rivalSequence = b.life(), b.Sequence
+	if b.run() != tr.rival {
+		tr.rival, tr.rivalSequence = b.run(), b.Sequence
 	}
 	return b.Sequence > tr.rivalSequence
 }

@@ -47,7 +47,7 @@ type ChildConfig struct {
 	// Timeout bounds each operation, with whatever bound its context has. It
 	// has to be positive.
 	Timeout time.Duration
-	// Stderr takes what a failing child says; nil drops it.
+	// Stderr receives the child's error output; nil discards it.
 	Stderr *os.File
 }
 
@@ -159,7 +159,7 @@ func (c *Child) SetSlot(slot uint16) { c.slot.Store(uint32(slot)) }
 
 // ReadProbe reads the first block of a file or block device, given by an
 // absolute path, past the page cache where that works. It does not touch the
-// store. A hung file hangs this child: use another one than that of the beats.
+// store. A hung file hangs this child: use another one than that of the heartbeats.
 func (c *Child) ReadProbe(ctx context.Context, path string) (Probe, error) {
 	if !filepath.IsAbs(path) {
 		return Probe{}, fmt.Errorf("probe %q: path is not absolute", path)
@@ -185,7 +185,7 @@ func (c *Child) Init(ctx context.Context, options InitOptions) (Identity, error)
 	return *resp.Identity, err
 }
 
-// Check looks at the store and tries a write beside the beats.
+// Check looks at the store and tries a write beside the heartbeats.
 func (c *Child) Check(ctx context.Context) (CheckReport, error) {
 	resp, err := c.do(ctx, request{Op: opCheck})
 	if resp.Check == nil {
@@ -299,7 +299,7 @@ func (c *Child) ready(ctx context.Context) error {
 	return nil
 }
 
-// pause waits for d and says whether ctx lasted as long.
+// pause waits for d and reports whether ctx lasted as long.
 func pause(ctx context.Context, d time.Duration) bool {
 	if d <= 0 {
 		return ctx.Err() == nil

@@ -504,7 +504,7 @@ func TestNewChildRefusals(t *testing.T) {
 }
 
 // TestChildOutlivesTheStopOfItsParentAndNotItsEnd: SIGTERM to the whole unit must
-// not take the child before the farewell is written; the end of the parent must.
+// not take the child before the final heartbeat is written; the end of the parent must.
 func TestChildOutlivesTheStopOfItsParentAndNotItsEnd(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	c, err := NewChild(ChildConfig{

@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 )
 
-// Identify returns a string by which hosts can tell whether they see the same file,
-// directory or block device at an absolute path. It opens nothing and does not touch the
-// store. A hung file hangs this child: do not use the one that writes heartbeats.
+// Identify returns a string that hosts can compare to find out whether they see the same file, directory
+// or block device at an absolute path. It opens nothing and does not touch the store. A hung file hangs
+// this child: do not use the one that writes heartbeats.
 func (c *Child) Identify(ctx context.Context, path string) (string, error) {
 	if !filepath.IsAbs(path) {
 		return "", fmt.Errorf("identify %q: path is not absolute", path)

@@ -25,15 +25,13 @@ type Probe struct {
 	Latency time.Duration `json:"latency_ns"`
 }
 
-// ChildMain is the whole life of a store's child process. A program calls it at
-// once when it was started with its hidden store-child argument, with what
-// follows that argument: the store's type, path and cluster name, all empty for a
-// child that only probes files, then options as JSON. Types are the kinds of
-// stores that it serves, besides those in directories. It returns the exit code when stdin ends, which
-// is how the child learns that its parent is gone, even with an operation stuck.
+// ChildMain is the main function of a store's child process. A program calls it when started with its
+// hidden store-child argument. args are the store's type, path and cluster name, all empty for a child
+// that only probes files, and then the options as JSON. types are the supported kinds of store besides
+// directories. It returns the exit code when stdin closes, which is how the child notices that its parent
+// is gone, even during a stuck operation.
 //
-// It ignores the signals that ask the agent to stop: the agent's farewell is
-// still to be written then.
+// It ignores the signals that stop the agent, which still has its final heartbeat to write.
 func ChildMain(args []string, stdin io.Reader, stdout io.Writer, types ...Type) int {
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	return childMain(args, stdin, stdout, func(op) {}, types...)

@@ -10,12 +10,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// FileAttr is what the storage tells of a file without its being opened.
+// FileAttr has the attributes of a file that are available without opening it.
 type FileAttr = blockio.Attr
 
 // Stat asks the storage for a file's attributes, given by an absolute path, past
 // the kernel's attribute cache. It opens nothing and does not touch the store. A
-// hung file hangs this child: use another one than that of the beats.
+// hung file hangs this child: use another one than that of the heartbeats.
 func (c *Child) Stat(ctx context.Context, path string) (FileAttr, error) {
 	if !filepath.IsAbs(path) {
 		return FileAttr{}, fmt.Errorf("stat %q: path is not absolute", path)

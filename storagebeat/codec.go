@@ -73,7 +73,7 @@ const (
 
 var recordMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'B', 'T', '\n'}
 
-// Reasons why a record is no beat. None of them says anything about its host.
+// Reasons why a record is not a valid heartbeat. None is evidence about its host.
 var (
 	// ErrBlank is returned when nothing was written yet.
 	ErrBlank = errors.New("nothing was written here yet")
@@ -87,12 +87,12 @@ var (
 	ErrVersion = errors.New("unknown record version")
 )
 
-// The places of leave reasons are their numbers in the record.
+// The index of a leave reason is its number in the record.
 func leaveReasons() []haven.LeaveReason {
 	return []haven.LeaveReason{haven.LeaveNone, haven.LeaveStopped, haven.LeaveShutdown, haven.LeaveUninstall}
 }
 
-// Encode writes a beat into a record of RecordSize bytes. VM ids are sorted;
+// Encode writes a heartbeat into a record of RecordSize bytes. VM ids are sorted;
 // those that do not fit, or are no UUID, are left out and the record says that
 // it is not complete. It fails for names that are too long and values that
 // cannot be, which are faults of the caller.
@@ -156,7 +156,7 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	return nil
 }
 
-// namesOf are the names of a beat, in the order of its record.
+// namesOf are the names of a heartbeat, in the order of its record.
 func namesOf(b *Beat) [4]string {
 	return [4]string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)}
 }
@@ -187,7 +187,7 @@ func flagsOf(b *Beat) uint32 {
 	return f
 }
 
-// packVMs sorts the ids, drops doubles, and says whether it kept all others.
+// packVMs sorts the ids, drops doubles, and reports whether it kept all others.
 func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 	ids, all = make([][16]byte, 0, len(vms)), true
 	for _, vm := range vms {
@@ -210,7 +210,7 @@ func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 // program: its errors are ErrBlank, ErrTorn, ErrForeign and ErrVersion, wrapped with what was found.
 func Decode(r []byte) (Beat, error) { return decode(r, &Beat{}) }
 
-// decode shares with an earlier beat the names and the list that are the same: they seldom
+// decode shares with an earlier heartbeat the names and the list that are the same: they seldom
 // change, and are read every second.
 func decode(r []byte, earlier *Beat) (Beat, error) {
 	if len(r) != RecordSize {
@@ -242,8 +242,8 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 	return b, nil
 }
 
-// sameButNewer says whether a record begins with what this program would write, but for its
-// checksum and for what only a newer program writes. Every beat that is read is compared:
+// sameButNewer reports whether a record begins with what this program would write, but for its
+// checksum and for what only a newer program writes. Every heartbeat that is read is compared:
 // nothing is copied.
 func sameButNewer(own, r []byte) bool {
 	if binary.LittleEndian.Uint32(own[offFlags:]) != binary.LittleEndian.Uint32(r[offFlags:])&(flagEnd-1) {
@@ -259,7 +259,7 @@ func sameButNewer(own, r []byte) bool {
 	return true
 }
 
-// ascending says whether a list has so many VM ids, sorted and each once, and nothing else.
+// ascending reports whether a list has so many VM ids, sorted and each once, and nothing else.
 func ascending(list []byte, vms int) bool {
 	for at := 16; at < 16*vms; at += 16 {
 		if bytes.Compare(list[at-16:at], list[at:at+16]) >= 0 {
@@ -363,7 +363,7 @@ func decodeAt(store StoreID, raw RawBeat, earlier *Beat) (Beat, error) {
 	return b, nil
 }
 
-// whole says whether the record, a beat or a pill, is what one single write left.
+// whole reports whether a heartbeat or pill record is intact, and not torn between two writes.
 func whole(r []byte) bool {
 	return binary.LittleEndian.Uint32(r[offSum:]) == checksum(r) &&
 		([8]byte(r) == pillMagic || bytes.Equal(r[offSequence:offSequence+8], r[offNumbers+8:offNumbers+16]))
@@ -378,9 +378,8 @@ func checksum(r []byte) uint32 {
 
 func blank(r []byte) bool { return bytes.Count(r, []byte{0}) == len(r) }
 
-// Claims says whose record this seems to be, sound or not: it begins as a record of
-// the store does and names a host. A write that was torn leaves as much, because
-// all of that lies in one sector.
+// Claims returns the host that a possibly damaged record of this store names. A torn write keeps the store
+// ID and host name together, because they are in one sector.
 func Claims(store StoreID, r []byte) (haven.HostID, bool) {
 	if len(r) != RecordSize || [8]byte(r) != recordMagic || StoreID(r[offStore:offStore+16]) != store {
 		return "", false

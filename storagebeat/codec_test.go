@@ -290,7 +290,7 @@ func TestRecordKeepsEverything(t *testing.T) {
 	})
 }
 
-// TestDamageIsSeen: no damaged record is ever taken for a beat (P5).
+// TestDamageIsSeen: no damaged record is ever taken for a heartbeat (P5).
 func TestDamageIsSeen(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a := drawBeat(t)
@@ -385,8 +385,8 @@ func withoutNewer(r []byte) []byte {
 	return r
 }
 
-// P1: a list that is shared with the beat before is never another than the record's own.
-func TestEarlierBeatChangesNothing(t *testing.T) {
+// P1: a list that is shared with the heartbeat before is never another than the record's own.
+func TestEarlierHeartbeatChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := drawBeat(t)
 		record, err := Encode(b)

@@ -25,9 +25,8 @@ type Device interface {
 	Write(ctx context.Context, beat RawBeat) error
 }
 
-// HostReader is a Device, or a Backend, that can read a part of a store: a host that
-// judges nobody needs few records, and a thousand hosts that read all of them would
-// keep any storage busy.
+// HostReader is a Device or Backend that can read part of a store. A host that evaluates no others needs
+// few records, and a thousand hosts reading all of them would overload the storage.
 type HostReader interface {
 	// ReadHosts is as ReadAll for the records and mailboxes of some hosts. Each of
 	// theirs that is there is in the result, and none of others.
@@ -60,7 +59,7 @@ type Entry struct {
 	Writer string `json:"writer"`
 	Slot   uint16 `json:"slot,omitempty"`
 	Beat   *Beat  `json:"beat,omitempty"`
-	Error  string `json:"error,omitempty"` // why there is no beat
+	Error  string `json:"error,omitempty"` // why there is no heartbeat
 }
 
 // PillEntry is one mailbox that was used, decoded for people.
@@ -135,7 +134,7 @@ func toWire(err error) *wireError {
 	}
 	w := &wireError{Text: err.Error()}
 	for code, is := range coded() {
-		// ErrNoIdentity and its kind are more telling than what they wrap.
+		// ErrNoIdentity and the like are more specific than what they wrap.
 		if errors.Is(err, is) && (w.Code == "" || code < w.Code) {
 			w.Code = code
 		}

@@ -42,7 +42,7 @@ const (
 // It lives in the child process, because every call in it may block for ever. It
 // is not safe for concurrent use.
 //
-// Files stay open from beat to beat, for speed and so that a beat needs no name
+// Files stay open from heartbeat to heartbeat, for speed and so that a heartbeat needs no name
 // lookup. But a handle may outlive its file: so each record that did not
 // change since the last time is read again through a fresh one, which is also when
 // network file systems ask the server. Silence is never an old handle's.
@@ -132,11 +132,10 @@ func (d *dirStore) readNames(id Identity, names []string, optional bool) Content
 	return c
 }
 
-// identify reads the identity through its name, every time: this is what tells
-// a mount that went away from the mount itself.
+// identify reads the identity file by name each time, to detect a mount that has gone.
 func (d *dirStore) identify() (Identity, error) {
 	var id Identity
-	err := again(func() error {
+	err := retryStale(func() error {
 		text, err := d.fs.identity(d.path)
 		if err == nil {
 			id, err = DecodeIdentity(text)
@@ -157,9 +156,9 @@ func (d *dirStore) identify() (Identity, error) {
 	return id, nil
 }
 
-// list returns the names in the directory of beats, sorted.
+// list returns the names in the directory of heartbeats, sorted.
 func (d *dirStore) list() (names []string, err error) {
-	err = again(func() error {
+	err = retryStale(func() error {
 		names, err = d.fs.names(filepath.Join(d.path, beatsName), maxFiles+1)
 		return err
 	})
@@ -226,7 +225,7 @@ func (r recordReader) read(fs files, path string, h *openBeat) readRecord {
 		// means the same file.
 		_ = h.f.Close()
 	}
-	if err := again(func() (err error) { h, err = r.fresh(fs, path); return err }); err != nil {
+	if err := retryStale(func() (err error) { h, err = r.fresh(fs, path); return err }); err != nil {
 		return readRecord{err: err}
 	}
 	h.last = [RecordSize]byte(r.buf)
@@ -252,7 +251,7 @@ func (r recordReader) fresh(fs files, path string) (*openBeat, error) {
 
 func (r recordReader) into(f file) error {
 	clear(r.buf)
-	_, err := f.ReadAt(r.buf, 0) // A short file reads as zeros: blank or torn, never a beat.
+	_, err := f.ReadAt(r.buf, 0) // A short file reads as zeros: blank or torn, never a heartbeat.
 	return err
 }
 
@@ -267,7 +266,7 @@ func (d *dirStore) write(raw RawBeat) error {
 	if err != nil {
 		return fmt.Errorf("heartbeat for store %s: %w", id.ID, err)
 	}
-	if err = again(func() error { return d.writeBeat(name, raw.Data) }); err != nil {
+	if err = retryStale(func() error { return d.writeBeat(name, raw.Data) }); err != nil {
 		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, err)
 	}
 	d.written[name] = bytes.Clone(raw.Data)
@@ -293,7 +292,7 @@ func (d *dirStore) writePill(raw RawPill) error {
 		err = nil
 	}
 	if err == nil {
-		err = again(func() error { return d.writeBeat(name, raw.Data) })
+		err = retryStale(func() error { return d.writeBeat(name, raw.Data) })
 	}
 	if err != nil {
 		return fmt.Errorf("write pill: %w", err)
@@ -323,7 +322,7 @@ func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 
 // openForWriting opens a record's file, and makes it when it is not there. The
 // first record gives it its full size, and all others go to the same place, so a
-// store that fills up later cannot stop the beats.
+// store that fills up later cannot stop the heartbeats.
 func (d *dirStore) openForWriting(name string) (file, error) {
 	f, err := d.fs.open(d.beatPath(name), blockio.Create)
 	if err != nil {
@@ -340,7 +339,7 @@ func (d *dirStore) openForWriting(name string) (file, error) {
 	return f, nil
 }
 
-// drop closes everything; the next operation opens anew.
+// drop closes everything; the next operation opens again.
 func (d *dirStore) drop() {
 	for name := range d.reading {
 		d.dropReading(name)

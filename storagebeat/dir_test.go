@@ -42,7 +42,7 @@ func put(t testing.TB, d *dirStore, b Beat) {
 	}
 }
 
-// sequences reads all and returns host.writer → sequence, 0 for what is no beat.
+// sequences reads all and returns host.writer → sequence, 0 for what is no heartbeat.
 func sequences(t testing.TB, d *dirStore) map[string]uint64 {
 	t.Helper()
 	c, err := d.readAll()
@@ -190,7 +190,7 @@ func TestDirSeesReplacedFiles(t *testing.T) {
 	}
 }
 
-// TestDirSeesAnotherStoreAtItsPath: beats for the new store do not go to the old
+// TestDirSeesAnotherStoreAtItsPath: heartbeats for the new store do not go to the old
 // one, which others may still write to.
 func TestDirSeesAnotherStoreAtItsPath(t *testing.T) {
 	path, old := makeStore(t, "prod")
@@ -216,7 +216,7 @@ func TestDirSeesAnotherStoreAtItsPath(t *testing.T) {
 }
 
 // TestDirReadBackReopensTheWriter: where a name lookup is answered from a cache, as
-// over NFS, the own beat read back tells that writes go elsewhere.
+// over NFS, the own heartbeat read back tells that writes go elsewhere.
 func TestDirReadBackReopensTheWriter(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
@@ -274,7 +274,7 @@ func TestDirSingleRecordsFailAlone(t *testing.T) {
 	}
 }
 
-func TestDirRefusesBeatsOfElsewhere(t *testing.T) {
+func TestDirRefusesForeignHeartbeats(t *testing.T) {
 	path, id := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
 	good := beatOf(id.ID, "kvm-01", WriterAgent, 1)
@@ -600,8 +600,8 @@ func TestInit(t *testing.T) {
 	})
 }
 
-// TestReinitForgetsOldBeats: beats of the store that was are nobody's sign of life.
-func TestReinitForgetsOldBeats(t *testing.T) {
+// TestReinitForgetsOldHeartbeats: heartbeats of the store that was are nobody's sign of life.
+func TestReinitForgetsOldHeartbeats(t *testing.T) {
 	path, old := makeStore(t, "prod")
 	d := newDirStore(path, "prod")
 	put(t, d, beatOf(old.ID, "kvm-01", WriterAgent, 1))

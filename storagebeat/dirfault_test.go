@@ -101,7 +101,7 @@ func (f *faultyFile) WriteAt(p []byte, off int64) error {
 	return f.file.WriteAt(p, off)
 }
 
-// faultyStore is a store with two hosts' beats, whose files are open.
+// faultyStore is a store with two hosts' heartbeats, whose files are open.
 func faultyStore(t testing.TB) (*dirStore, *faulty, StoreID) {
 	t.Helper()
 	path, id := makeStore(t, "prod")
@@ -114,7 +114,7 @@ func faultyStore(t testing.TB) (*dirStore, *faulty, StoreID) {
 }
 
 // What a file system has forgotten, as after a restart of its server, is asked for
-// once more at once: the beat is not late for that.
+// once more at once: the heartbeat is not late for that.
 func TestDirReopensStaleHandles(t *testing.T) {
 	for _, what := range []string{"read", "open", "identity", "names"} {
 		t.Run("reading: "+what, func(t *testing.T) {
@@ -157,7 +157,7 @@ func TestDirReopensStaleHandles(t *testing.T) {
 }
 
 // P5: a store that takes no writes is still read, and written to again at the first
-// beat after it takes them.
+// heartbeat after it takes them.
 func TestDirThatTakesNoWrites(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.EROFS, syscall.ENOSPC, syscall.EDQUOT, syscall.EACCES, syscall.EPERM, syscall.ETIMEDOUT} {
 		for _, what := range []string{"write", "create", "sync"} {
@@ -263,7 +263,7 @@ func TestDirSurvivesAServerRestart(t *testing.T) {
 	}
 }
 
-// A first write that fails half-way leaves a file that is no beat, and the next one
+// A first write that fails half-way leaves a file that is no heartbeat, and the next one
 // makes it one.
 func TestDirHalfMadeRecord(t *testing.T) {
 	d, f, id := faultyStore(t)
@@ -353,7 +353,7 @@ func TestDirUnderAnyFaults(t *testing.T) {
 }
 
 // TestDirWithoutDirectIO: where a file system refuses to pass the page cache by,
-// beats go through it, and the check says so.
+// heartbeats go through it, and the check says so.
 func TestDirWithoutDirectIO(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("mounting needs root")

@@ -28,9 +28,8 @@ type file interface {
 	Close() error
 }
 
-// again does something once more when a network file system says that what it
-// knew of a name is out of date: the next try asks the server.
-func again(f func() error) error {
+// retryStale calls f once more after ESTALE, which makes a network file system ask the server.
+func retryStale(f func() error) error {
 	err := f()
 	if errors.Is(err, syscall.ESTALE) {
 		err = f()
@@ -44,7 +43,7 @@ type osFiles struct{}
 func (osFiles) open(path string, mode blockio.Mode) (file, error) {
 	f, err := blockio.Open(path, mode)
 	if err != nil {
-		return nil, err // and not a file that is none
+		return nil, err // not a typed nil
 	}
 	return f, nil
 }

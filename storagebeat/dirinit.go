@@ -71,7 +71,7 @@ func unlessExists(path string, mkdir error) error {
 	return mkdir
 }
 
-// mayInit says whether a store may be made at path, and whether an identity is
+// mayInit reports whether a store may be made at path, and whether an identity is
 // replaced by that.
 func mayInit(path string, opt InitOptions) (old Identity, replace bool, err error) {
 	old, err = readIdentity(path)
@@ -152,7 +152,7 @@ func removeBeats(path string) error {
 }
 
 // check looks at a store and tries it with a record of its own name, which is
-// no beat and is removed again.
+// no heartbeat and is removed again.
 func (d *dirStore) check() (CheckReport, error) {
 	started := time.Now()
 	c, err := d.readAll()

@@ -53,7 +53,7 @@ func (id Identity) Check() error {
 	return nil
 }
 
-// EncodeIdentity writes an identity as text, of at most 4096 octets.
+// EncodeIdentity writes an identity as text, of at most 4096 bytes.
 func EncodeIdentity(id Identity) ([]byte, error) {
 	if err := id.Check(); err != nil {
 		return nil, err

@@ -12,9 +12,9 @@ import (
 // Mailbox is what a Monitor last read of its own host's mailbox on one store.
 type Mailbox struct {
 	Store string    // the store's configured name
-	Read  time.Time // start of the last good read of the store, as long ago as it is, suspension included; zero when there was none
+	Read  time.Time // start of the last good read, corrected for suspend; zero if there was none
 	Pill  *Pill     // what is in it; nil when there is nothing, or nothing that is a pill for this host
-	Err   error     // why what is in it is no pill: nothing follows from it
+	Err   error     // why the content is not a valid pill; it is then ignored
 }
 
 // Mailbox returns what was last read of this host's mailbox. A store that cannot
@@ -48,9 +48,9 @@ func (m *Monitor) takeMail(start time.Time, c Contents) {
 	}
 }
 
-// Post seals a pill for this store and puts it into its host's mailbox. It fails
-// while it is not known which store this is. An end of ctx does not break off a
-// write, which would cost the beats their child process; that has its own bound.
+// Post signs a pill for this store and writes it to its host's mailbox. It fails while the store's
+// identity is unknown. Cancelling ctx does not interrupt the write, which would kill the child process
+// that writes heartbeats; the write has its own timeout.
 func (m *Monitor) Post(ctx context.Context, p Pill, key []byte) error {
 	mailer, ok := m.dev.(Mailer)
 	if !ok {
@@ -81,7 +81,7 @@ func (m *Monitor) Post(ctx context.Context, p Pill, key []byte) error {
 	return nil
 }
 
-// BeatNow asks for a beat before the next one is due. It never blocks.
+// BeatNow asks for a heartbeat before the next one is due. It never blocks.
 func (m *Monitor) BeatNow() {
 	select {
 	case m.early <- struct{}{}:

@@ -31,34 +31,33 @@ type MonitorConfig struct {
 	// without Self.
 	Hosts []haven.HostID
 
-	// Interval is the time between two beats. StaleAfter is how long a beat
-	// must stand still to be stale; it has to be at least 3 intervals.
+	// Interval is the time between two heartbeats. StaleAfter is how long one must be unchanged to be
+	// stale, at least 3 intervals.
 	Interval   time.Duration
 	StaleAfter time.Duration
 	// Timeout bounds one operation on the store. It should be at least one interval and
 	// less than StaleAfter, or one slow operation makes this host look stale.
 	Timeout time.Duration
 
-	// WriteOnly leaves out reading others, for a writer that judges nobody. Of
-	// its snapshots only what tells about writes means anything.
+	// WriteOnly skips reading other hosts, for a writer that evaluates none. Only the fields about writes
+	// are then meaningful in its snapshots.
 	WriteOnly bool
 
-	// Focus is asked before each read for the hosts whose records are wanted beside this host's;
-	// nil, as function or result, is for all. Of the others nothing is known then. A device that
-	// cannot read a part reads all. failed tells of the read before. It must not block.
+	// Focus is called before each read, and returns the hosts to read besides this one; all others are
+	// then unknown. A nil function or result means all, as does a device that is not a HostReader. failed
+	// is set if the previous read failed. It must not block.
 	Focus func(failed bool) []haven.HostID
 
 	// Paused is asked before each write, which is skipped if it returns true. It is optional, and
 	// must not block.
 	Paused func() bool
 
-	// Wrote is told of each beat that was written, before the next content is asked
-	// for; nil for nobody. It must not block.
+	// Wrote, if set, is called with each written heartbeat, before the next content is requested. It must
+	// not block.
 	Wrote func(Beat)
 
-	// Boottime is a clock that goes on while the machine is suspended, as the
-	// monotonic one does not: what was read before is as old as it is. Nil means that
-	// the machine is never suspended.
+	// Boottime is a clock that, unlike the monotonic one, runs during suspend, so that earlier readings
+	// get their true age. Nil means that the machine never suspends.
 	Boottime func() time.Duration
 }
 
@@ -79,8 +78,8 @@ func (c MonitorConfig) check() error {
 	return err
 }
 
-// Monitor keeps one store: it writes the own beat every interval, reads all
-// beats, and holds what follows from them.
+// Monitor writes this host's heartbeat to one store every interval, reads all heartbeats there, and
+// evaluates them.
 type Monitor struct {
 	cfg     MonitorConfig
 	dev     Device
@@ -91,7 +90,7 @@ type Monitor struct {
 	timing  atomic.Pointer[Timing] // replaces the times in cfg
 
 	// Those below belong to Run.
-	every      time.Duration // the interval that beats declare
+	every      time.Duration // the interval that heartbeats declare
 	store      StoreID       // zero until the first read
 	own        Own
 	lastRead   time.Time
@@ -133,12 +132,11 @@ func NewMonitor(cfg MonitorConfig, dev Device, content func() Beat, log *slog.Lo
 	return m, nil
 }
 
-// Run keeps the store until ctx ends. Then, if the content says that this is a
-// farewell, it writes one more beat. It returns at most two timeouts after ctx
-// ended, and always nil: no state of a store stops a monitor.
+// Run writes and reads until ctx ends. If the content then announces a stop, it writes a final heartbeat.
+// It returns within two timeouts of the end of ctx, and always nil: no store error stops a monitor.
 func (m *Monitor) Run(ctx context.Context) error {
-	// What is under way when ctx ends is finished: to break it off would cost
-	// a child, and the farewell with it.
+	// Finish the current operation even if ctx ends: cancelling it would kill the child, and lose the
+	// final heartbeat.
 	work := context.WithoutCancel(ctx)
 	ticker := time.NewTicker(m.every)
 	defer ticker.Stop()
@@ -148,7 +146,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 			ticker.Reset(every)
 		}
 		due := time.Now().Add(m.every)
-		m.beat(work)
+		m.heartbeat(work)
 		if !m.cfg.WriteOnly && ctx.Err() == nil {
 			m.read(work)
 		}
@@ -160,7 +158,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// wait waits for the next beat, and reads in between when it is nudged.
+// wait waits for the next heartbeat, and reads in between when it is nudged.
 func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due time.Time) {
 	for {
 		select {
@@ -178,14 +176,14 @@ func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due tim
 	}
 }
 
-// ReadNow asks for a read before the next one is due, when a suspicion makes a part
-// of an interval matter. It never blocks, and does nothing when the read would
-// begin less than apart after the last one, or would keep the next beat back.
+// ReadNow requests an extra read, for when a suspicion makes a fraction of an interval matter. It never
+// blocks. It does nothing if the last read began less than apart ago, or the read would delay the next
+// heartbeat.
 func (m *Monitor) ReadNow(apart time.Duration) {
 	m.mu.Lock()
 	fresh := m.tracker.good && time.Since(m.tracker.start) < apart
 	m.mu.Unlock()
-	if fresh { // So it is most of the time, and not worth waking anybody.
+	if fresh { // This is the usual case, so avoid waking Run.
 		return
 	}
 	select {
@@ -219,8 +217,8 @@ func (m *Monitor) focus() []haven.HostID {
 // Snapshot returns what is known now. It never blocks on the store.
 func (m *Monitor) Snapshot() Snapshot { return m.SnapshotOver(nil) }
 
-// SnapshotOver is Snapshot for who asks many times a second: it writes over the Hosts of an
-// earlier one, which nobody may use any more.
+// SnapshotOver is Snapshot for frequent callers. It overwrites earlier, the Hosts of a snapshot that is no
+// longer in use.
 func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -252,8 +250,8 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	return s
 }
 
-// beat writes one beat. Before the first one it reads, to learn which store this is.
-func (m *Monitor) beat(ctx context.Context) {
+// heartbeat writes one heartbeat. Before the first it reads the store's identity.
+func (m *Monitor) heartbeat(ctx context.Context) {
 	if m.store.IsZero() {
 		m.read(ctx)
 	}
@@ -295,7 +293,7 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 	if err == nil && m.cfg.Wrote != nil {
 		m.cfg.Wrote(b)
 	}
-	m.tell(ctx, opWrite, was, err)
+	m.logChange(ctx, opWrite, was, err)
 }
 
 func (m *Monitor) read(ctx context.Context) {
@@ -319,7 +317,7 @@ func (m *Monitor) read(ctx context.Context) {
 	})
 	end := time.Now()
 	if took := end.Sub(start); err == nil && took > m.timing.Load().Timeout {
-		// This process stood still. When the store was looked at is not known well enough.
+		// This process stalled, so the time of the reading is too uncertain.
 		err = fmt.Errorf("read took %s: %w", took.Round(time.Millisecond), ErrTimeout)
 	}
 	if err == nil && c.Identity.Cluster != m.cfg.Cluster {
@@ -342,7 +340,7 @@ func (m *Monitor) read(ctx context.Context) {
 	}
 	m.tracker.Step(Reading{Start: start, End: end, Err: err, Store: c.Identity.ID, Hosts: hosts, Beats: c.Beats, Own: m.own})
 	m.mu.Unlock()
-	m.tell(ctx, opRead, was, err)
+	m.logChange(ctx, opRead, was, err)
 }
 
 // operate runs one operation and notes whether the store answers at all.
@@ -367,8 +365,8 @@ func (m *Monitor) operate(ctx context.Context, f func(context.Context) error) (s
 	return start, err
 }
 
-// tell logs changes between working and not working.
-func (m *Monitor) tell(ctx context.Context, o op, was, err error) {
+// logChange logs when a store fails or recovers.
+func (m *Monitor) logChange(ctx context.Context, o op, was, err error) {
 	switch {
 	case errors.Is(err, ErrSlotTaken) && !errors.Is(was, ErrSlotTaken):
 		m.log.ErrorContext(ctx, "another host's record is in this host's slot; not writing heartbeats to this store", "operation", o, "error", err)

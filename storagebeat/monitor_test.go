@@ -340,7 +340,7 @@ func TestMonitorAndItsStoresIdentity(t *testing.T) {
 	})
 }
 
-func TestFarewell(t *testing.T) {
+func TestFinalHeartbeat(t *testing.T) {
 	last := func(d *disk) Beat {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -496,7 +496,7 @@ func TestMonitorConfigRefusals(t *testing.T) {
 }
 
 // A slot that is another host's is an error of its own, also after another one.
-func TestMonitorTellsOfATakenSlot(t *testing.T) {
+func TestMonitorLogsATakenSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		dev := &refusing{err: ErrNoSlot}
@@ -524,7 +524,7 @@ func TestMonitorTellsOfATakenSlot(t *testing.T) {
 	})
 }
 
-// refusing is a store that takes no beats.
+// refusing is a store that takes no heartbeats.
 type refusing struct {
 	mu  sync.Mutex
 	err error
@@ -591,9 +591,9 @@ func (d *slowDevice) Write(context.Context, RawBeat) error {
 	return nil
 }
 
-// TestReadNowKeepsNoBeatBack guards P4: on a slow store, who asks for more reads does not make
-// its own beat look stale.
-func TestReadNowKeepsNoBeatBack(t *testing.T) {
+// TestReadNowDelaysNoHeartbeat guards P4: on a slow store, who asks for more reads does not make
+// its own heartbeat look stale.
+func TestReadNowDelaysNoHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dev := &slowDevice{takes: 800 * time.Millisecond}
 		m, err := NewMonitor(MonitorConfig{

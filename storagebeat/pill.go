@@ -13,8 +13,8 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// A mailbox is a host's place on a store in which a master leaves it a word: the
-// poison pill. It is no beat, and no reader of beats looks at it.
+// A mailbox is a host's record on a store in which the master can place a poison pill. Readers of
+// heartbeats ignore it.
 
 var (
 	// ErrNoMailbox is returned for a store that has no place for a host's pill.
@@ -35,16 +35,16 @@ type Pill struct {
 	Attempt  uint32           `json:"attempt"`
 	Term     haven.Term       `json:"term"`
 	By       haven.HostID     `json:"by"`
-	// Withdrawn says that the pill was taken back: nothing is asked any more.
+	// Withdrawn means that the pill was taken back: nothing is asked any more.
 	Withdrawn bool `json:"withdrawn,omitempty"`
-	// Seal shows who wrote it: one who has the cluster's key. See Pill.Sealed.
+	// Seal is an HMAC that shows that the writer has the cluster's key. See Pill.Sealed.
 	Seal [sha256.Size]byte `json:"-"`
 }
 
 // RawPill is what one mailbox holds, as it is on a store.
 type RawPill struct {
 	Host haven.HostID // whose mailbox it is
-	Data []byte       // RecordSize octets, or nil when Err says why not
+	Data []byte       // RecordSize bytes, or nil when Err says why not
 	Err  error        // of reading this one
 }
 
@@ -59,16 +59,16 @@ type Mailer interface {
 // The layout of a pill; numbers are little-endian. What is not used is zero. All
 // that is used lies in one sector, so that a write is never seen by halves.
 //
-//	  0  magic              8 octets
+//	  0  magic              8 bytes
 //	  8  version            u16
 //	 12  checksum           u32, CRC-32C of the record with this field zero
 //	 16  flags              u32
 //	 20  attempt            u32
-//	 24  store id           16 octets
+//	 24  store id           16 bytes
 //	 40  generation, term   u64 each
-//	 64  host, boot, by     64 octets each: length u8, then text
-//	256  incident           128 octets: length u8, then text
-//	384  seal               32 octets
+//	 64  host, boot, by     64 bytes each: length u8, then text
+//	256  incident           128 bytes: length u8, then text
+//	384  seal               32 bytes
 //	416  reserved
 const (
 	offPillAttempt  = 20
@@ -85,7 +85,7 @@ const (
 
 var pillMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'P', 'L', '\n'}
 
-// EncodePill writes a pill into a record of RecordSize octets. It fails for names
+// EncodePill writes a pill into a record of RecordSize bytes. It fails for names
 // that are missing or too long, which are faults of the caller.
 func EncodePill(p Pill) ([]byte, error) {
 	if _, err := haven.ParseHostID(string(p.Host)); err != nil {
@@ -190,8 +190,8 @@ func DecodePillAt(store StoreID, raw RawPill) (Pill, error) {
 	return p, nil
 }
 
-// MayReplace says whether a pill may be written over what a mailbox holds. What
-// is no pill of this host and store is no reason against it.
+// MayReplace returns an error if the mailbox holds a pill of a newer term for this host and store.
+// Anything else may be overwritten.
 func (p Pill) MayReplace(there []byte) error {
 	old, err := DecodePillAt(p.Store, RawPill{Host: p.Host, Data: there})
 	if err == nil && p.Term.Older(old.Term) {
@@ -224,7 +224,7 @@ func (p Pill) Sealed(key []byte) (Pill, error) {
 	return p, nil
 }
 
-// SealedBy says whether the pill bears the seal of one of the keys. All others may
+// SealedBy reports whether the pill bears the seal of one of the keys. All others may
 // come from anybody who can write to the store.
 func (p Pill) SealedBy(keys ...[]byte) bool {
 	ok := false

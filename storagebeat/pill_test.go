@@ -225,7 +225,7 @@ func (p *postbox) WritePill(_ context.Context, raw RawPill) error {
 	return p.err
 }
 
-// What is in mailboxes changes nothing about beats: neither who is there nor
+// What is in mailboxes changes nothing about heartbeats: neither who is there nor
 // whether a record is missing or nameless.
 func TestTrackerSeesNoPills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -34,22 +34,21 @@ type HostView struct {
 	Helper View         `json:"helper"`
 }
 
-// View is one beat as this reader sees it.
+// View is one heartbeat as this reader sees it.
 type View struct {
-	// Moving answers: does this beat move? Yes when its sequence was seen to
-	// change within the stale time; No when it stood still for the stale time
-	// while beats of other hosts moved; Unknown otherwise.
+	// Moving is Yes if the sequence number was seen to change within the stale time, No if it was
+	// unchanged for that long while other hosts' heartbeats advanced, and otherwise Unknown.
 	Moving haven.Tri `json:"moving"`
-	// Still says that the beat never moved since this reader first read it, for so long
-	// that a writer would have moved it. Moving is Unknown then, because nothing tells here
-	// whether anybody is to write it: a reader may have begun after its writer died.
+	// Still is set if the heartbeat has not changed since it was first read, for at least the stale time.
+	// Moving is Unknown then: the reader cannot know whether a writer should exist, and may have started
+	// after it died.
 	Still bool `json:"still,omitempty"`
-	// Undated says that Beat may have been stale when it was first read: no read showed the
-	// record in the stale time before. It may as well have been new, so Moving and Age take it
-	// for that (P5); but it does not show that its writer lives.
+	// Undated is set if Beat may already have been stale when it was first read, because the record was
+	// not read in the stale time before. It may also have been new, which Moving and Age assume (P5), but
+	// it does not show that the writer is running.
 	Undated bool `json:"undated,omitempty"`
-	// Late is by how much Age may be less than for a reader that sees the record each interval:
-	// Beat was not there yet an interval before Age and Late together. It is 0 while reads are in time.
+	// Late is by how much Age may be less than for a reader that reads every interval: Beat is younger
+	// than Age + Late + one interval. It is 0 while reads are on time.
 	Late time.Duration `json:"late_ns,omitempty"`
 	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
 	Took time.Duration `json:"-"`
@@ -59,51 +58,47 @@ type View struct {
 	// sequence: the host's last known sign of life here is at least this old.
 	// Without one it counts from the first read of the record. 0 when !Seen.
 	Age time.Duration `json:"age_ns"`
-	// Silent is the time for which it is certain that no new beat arrived
-	// while the store took beats from other hosts: it counts from the end of
+	// Silent is the time for which it is certain that no new heartbeat arrived
+	// while the store took heartbeats from other hosts: it counts from the end of
 	// the read that last saw a new sequence to the start of the last one that
 	// saw another host's. Any doubt sets it back to 0.
 	Silent time.Duration `json:"silent_ns"`
-	// Lively says that other hosts' beats move on this store right now, so
-	// that silence means something here.
+	// Lively is set if other hosts' heartbeats advance on this store now, so that silence is evidence.
 	Lively bool `json:"lively"`
-	// Seen says that a valid record was read; Beat is the newest one.
+	// Seen means that a valid record was read; Beat is the newest one.
 	Seen bool `json:"seen"`
-	// Whole says that the last good read showed a valid record, and it is Beat.
+	// Whole means that the last good read showed a valid record, and it is Beat.
 	Whole bool `json:"whole,omitempty"`
-	// Missing says that there is no record at all: this writer never wrote here.
+	// Missing means that there is no record at all: this writer never wrote here.
 	Missing bool `json:"missing"`
 	Beat    Beat `json:"beat"`
-	// Left is the reason in the last beat, if it was a farewell and still
-	// stands. Such a beat is not expected to move.
+	// Left is the stop reason in the current heartbeat, if any. Such a heartbeat is not expected to
+	// advance.
 	Left haven.LeaveReason `json:"left,omitempty"`
 
 	former    *formerRecord // see Former
 	formerAge time.Duration
 }
 
-// Health is what the reader knows of the store and of its own way to it.
+// Health describes the store and the reader's path to it.
 type Health struct {
 	ID StoreID `json:"id"` // zero while the identity is not known
-	// Readable answers: did the last read succeed, and lately?
+	// Readable is whether the last read succeeded and is recent.
 	Readable haven.Tri `json:"readable"`
-	// OwnReadBack answers: did the last read show the beat that this reader
-	// wrote last?
+	// OwnReadBack is whether the last read returned the heartbeat that this reader wrote last.
 	OwnReadBack haven.Tri `json:"own_read_back"`
 	// Problem says what is wrong, for people; empty when nothing is.
 	Problem string `json:"problem,omitempty"`
 	// Outage says why this looks like a failure of the store and not of a
-	// host: it cannot be read, or all other hosts' beats stopped. Empty
+	// host: it cannot be read, or all other hosts' heartbeats stopped. Empty
 	// when it does not.
 	Outage string `json:"outage,omitempty"`
-	// OthersMoving and OthersStopped count the other configured hosts with a
-	// moving beat, and those with beats that moved once, stand still now and
-	// did not say farewell.
+	// OthersMoving counts the other configured hosts whose heartbeat advances, and OthersStopped those
+	// whose heartbeats once did and have stopped without an announcement.
 	OthersMoving  int `json:"others_moving"`
 	OthersStopped int `json:"others_stopped"`
-	// Alone says that at most one other host is configured here. Nobody is
-	// left to vouch for the store when that one is judged, so the own beat
-	// read back does.
+	// Alone is set if at most one other host is configured here. No third host can then show that the
+	// store works, so reading back the own heartbeat is enough.
 	Alone bool `json:"alone,omitempty"`
 
 	ReadAge      time.Duration `json:"read_age_ns"`      // since the start of the last good read, suspension included; 0 when none
@@ -116,15 +111,14 @@ type Health struct {
 	HungFor time.Duration `json:"hung_ns"`
 }
 
-// Trusted says whether the reader may judge others by this store: it reads
-// back its own beat and sees another host's move (P6, observer rule).
+// Trusted reports whether the reader may evaluate others by this store: it reads back its own heartbeat
+// and sees another host's advance (P6, observer rule).
 func (h Health) Trusted() bool {
 	return h.Readable == haven.Yes && h.OwnReadBack == haven.Yes && (h.OthersMoving > 0 || h.Alone)
 }
 
-// Evidence renders what the snapshot says about all hosts but the observer.
-// A moving beat is as old as its last seen change; that a beat stands still, or
-// is not known, is as old as the last read.
+// Evidence returns the snapshot's evidence about all hosts but the observer. The age of an advancing
+// heartbeat is that of its last change, and of any other that of the last read.
 func (s Snapshot) Evidence(observer haven.HostID) []haven.Evidence {
 	var out []haven.Evidence
 	for _, h := range s.Hosts {
@@ -171,6 +165,6 @@ const (
 	whyNameless = "there is a damaged record that names no host, which may be this one"
 )
 
-func whyStill(silent time.Duration) string {
+func whyStopped(silent time.Duration) string {
 	return fmt.Sprintf("stopped for %s while other hosts' heartbeats went on", plain.Duration(silent))
 }

@@ -11,30 +11,29 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// ErrOlder says that a record is older than one that was read before: a write
+// ErrOlder means that a record is older than one that was read before: a write
 // that landed late, a restored file, or a writer that should be gone.
 var ErrOlder = errors.New("older than what was read before")
 
-// pastLives is how many superseded lives of one writer are remembered. A
-// record of a life older than these would be taken for a new one, and would
-// still have to move before it counts.
-const pastLives = 16
+// pastRuns is how many superseded process runs of one writer are remembered. A record of an even older run
+// would be taken for a new one, but would still have to advance before it counts.
+const pastRuns = 16
 
-// TrackerConfig says whose beats are judged, and how. Hosts are the hosts that
-// are expected to write to this store; only their beats show that it works.
+// TrackerConfig says whose heartbeats are evaluated, and how. Hosts are the hosts that
+// are expected to write to this store; only their heartbeats show that it works.
 type TrackerConfig struct {
 	Self     haven.HostID
 	Writer   Writer
 	Hosts    []haven.HostID
-	Interval time.Duration // of the beats
-	// StaleAfter is how long a beat must stand still to be stale. It is never
-	// less than 3 of the intervals that the beat itself declares.
+	Interval time.Duration // of the heartbeats
+	// StaleAfter is how long a heartbeat must be unchanged to be stale. At least 3 of the heartbeat's own
+	// intervals apply.
 	StaleAfter time.Duration
 }
 
 // Readings further apart than this do not show what happened between them, and
-// a beat of another host that changed longer ago than this does not show that
-// the store works now. A healthy beat read once an interval shows a change
+// a heartbeat of another host that changed longer ago than this does not show that
+// the store works now. A healthy heartbeat read once an interval shows a change
 // after at most two, because the phases of writer and reader drift.
 func (c TrackerConfig) maxGap() time.Duration { return c.Interval * 5 / 2 }
 
@@ -72,30 +71,30 @@ type key struct {
 	writer Writer
 }
 
-// track is all that is remembered of one beat.
+// track is all that is remembered of one heartbeat.
 type track struct {
-	seen    bool // a valid record was read; beat is the newest
+	seen    bool // a valid record was read; the next field has the newest
 	beat    Beat
-	moved   bool          // its sequence was seen to change in this life
-	start   time.Time     // of the read that last saw a new sequence, or the first record of a life
-	shown   time.Time     // start of the last read that showed beat
+	moved   bool          // its sequence number was seen to change in this process run
+	start   time.Time     // of the read that last saw a new sequence number, or a run's first record
+	shown   time.Time     // start of the last read that returned this record
 	lapsed  bool          // it was stale when the timing changed, and has not changed since
 	undated bool          // see View.Undated
 	late    time.Duration // see View.Late
 	took    time.Duration // see View.Took
 	quiet   time.Time     // from when on silence counts
 	problem error         // why the last good reading showed no valid record; nil when it did
-	past    []life        // lives that ended
-	moving  string        // what is told of beat while it moves: made once, and asked for ten times a second
+	past    []processRun  // process runs that ended
+	moving  string        // cached View.Why while it advances, which is read ten times a second
 
 	former *formerRecord
 	// rival is the superseded writer of another boot that was read last; see resumes.
-	rival         life
+	rival         processRun
 	rivalSequence uint64
 }
 
-// Tracker judges from readings of one store which beats move. It is pure: it has
-// no clock, does no I/O, and is not safe for concurrent use.
+// Tracker finds out from the readings of one store which heartbeats advance. It has no clock or I/O, and
+// is not safe for concurrent use.
 type Tracker struct {
 	cfg      TrackerConfig
 	store    StoreID
@@ -104,14 +103,13 @@ type Tracker struct {
 	expected map[haven.HostID]bool // those of cfg, but for the reader
 	// read has the hosts whose records the last good reading was to show; nil for all.
 	read []haven.HostID
-	// names has the hosts of cfg and of tracks that are read, sorted; nil when it has to
-	// be made anew.
+	// names caches the sorted hosts of cfg and tracks that are read; nil if outdated.
 	names []haven.HostID
-	// latest are the expected hosts whose beats were seen to move last, at most
-	// two and the latest first: one of them is not the subject, whoever that is.
-	latest []sighting
-	// nameless says that the last good reading showed a damaged record whose host
-	// cannot be told: then no host's record is missing for sure.
+	// latest has the two expected hosts whose heartbeats advanced most recently, newest first. For any
+	// subject, one of them is another host.
+	latest []lastChange
+	// nameless is set if the last good reading had a damaged record of an unknown host. No host's record
+	// is then known to be missing.
 	nameless bool
 
 	good       bool      // there was a good reading
@@ -129,15 +127,14 @@ func NewTracker(cfg TrackerConfig) *Tracker {
 	return t
 }
 
-// sighting is when a host's beat was last seen to move.
-type sighting struct {
+// lastChange is when a host's heartbeat was last seen to advance.
+type lastChange struct {
 	host haven.HostID
 	at   time.Time
 }
 
-// SetHosts changes the hosts that are expected to write to this store. Leave
-// out a host that is known to be down for good: when no other is left, the own
-// beat must stand in for those of others.
+// SetHosts changes the hosts that are expected to write to this store. Leave out hosts that are known to
+// be down, so that the reader's own heartbeat verifies the store when no other is left.
 func (t *Tracker) SetHosts(hosts []haven.HostID) {
 	t.cfg.Hosts, t.names = slices.Clone(hosts), nil
 	t.hosts, t.expected = make(map[haven.HostID]bool, len(hosts)), make(map[haven.HostID]bool, len(hosts))
@@ -155,18 +152,17 @@ func (t *Tracker) rank() {
 	t.latest = t.latest[:0]
 	for k, tr := range t.tracks {
 		if tr.moved && t.expected[k.host] {
-			t.sighted(sighting{k.host, tr.start})
+			t.addLatest(lastChange{k.host, tr.start})
 		}
 	}
 }
 
-// sighted puts a sighting in its place among the latest, if it has one there. A host
-// has two beats, and one place.
-func (t *Tracker) sighted(s sighting) {
+// addLatest inserts a change into latest, if it is recent enough. A host's two heartbeats share one entry.
+func (t *Tracker) addLatest(s lastChange) {
 	if n := len(t.latest); n == 2 && !s.at.After(t.latest[1].at) {
 		return
 	}
-	if i := slices.IndexFunc(t.latest, func(l sighting) bool { return l.host == s.host }); i >= 0 {
+	if i := slices.IndexFunc(t.latest, func(l lastChange) bool { return l.host == s.host }); i >= 0 {
 		if !s.at.After(t.latest[i].at) {
 			return
 		}
@@ -200,17 +196,17 @@ func (t *Tracker) Step(r Reading) {
 	follows := t.good && t.err == nil && r.Start.Sub(t.start) <= t.cfg.maxGap()
 	changed := t.take(r)
 	t.good, t.err, t.start, t.end = true, nil, r.Start, r.End
-	t.own, t.ownWhy = t.judgeOwn(r)
+	t.own, t.ownWhy = t.checkOwn(r)
 	t.rank()
 	for k, tr := range t.tracks {
-		if changed[k] || tr.problem != nil || !follows || !t.lively(k.host) {
+		if changed[k] || tr.problem != nil || !follows || !t.othersAdvance(k.host) {
 			tr.quiet = r.End
 		}
 	}
 }
 
-// focus forgets the hosts that are not read any more. Nobody knows what they write
-// from now on, so it begins anew with them when they are read again.
+// focus forgets the hosts that are no longer read. Their writes go unseen, so tracking restarts when they
+// are read again.
 func (t *Tracker) focus(hosts []haven.HostID) {
 	if (hosts == nil) == (t.read == nil) && slices.Equal(hosts, t.read) {
 		return
@@ -223,12 +219,12 @@ func (t *Tracker) focus(hosts []haven.HostID) {
 	}
 }
 
-// reads says whether the records of a host are read.
+// reads reports whether the records of a host are read.
 func (t *Tracker) reads(host haven.HostID) bool {
 	return t.read == nil || slices.Contains(t.read, host)
 }
 
-// take stores the records of a reading and returns which beats showed something new.
+// take stores the records of a reading and returns which heartbeats showed something new.
 func (t *Tracker) take(r Reading) map[key]bool {
 	present, changed := make(map[key]bool, len(r.Beats)), make(map[key]bool, len(r.Beats))
 	t.nameless = false
@@ -271,10 +267,10 @@ func (t *Tracker) take(r Reading) map[key]bool {
 	return changed
 }
 
-// take stores one valid record and says whether it is new.
+// take stores one valid record and reports whether it is new.
 func (tr *track) take(b Beat, start time.Time) bool {
 	tr.problem = nil
-	if tr.seen && b.life() == tr.beat.life() {
+	if tr.seen && b.run() == tr.beat.run() {
 		switch cmp.Compare(b.Sequence, tr.beat.Sequence) {
 		case 0:
 			return false
@@ -292,31 +288,31 @@ func (tr *track) take(b Beat, start time.Time) bool {
 			return false
 		}
 		if b.Boot != tr.beat.Boot {
-			tr.former, tr.rival = &formerRecord{tr.beat, tr.start, tr.undated}, life{}
+			tr.former, tr.rival = &formerRecord{tr.beat, tr.start, tr.undated}, processRun{}
 		}
-		tr.past = append(tr.past, tr.beat.life())
+		tr.past = append(tr.past, tr.beat.run())
 		if older {
 			tr.past = nil // They were not in the order of time.
-		} else if len(tr.past) > pastLives {
+		} else if len(tr.past) > pastRuns {
 			tr.past = slices.Delete(tr.past, 0, 1)
 		}
 	}
-	// A new life is a new baseline: it has to move before it counts.
+	// A new process run is a new baseline: its heartbeat must advance before it counts.
 	tr.seen, tr.beat, tr.moved, tr.start = true, b, false, start
 	return true
 }
 
-// superseded says whether a record of another life is of an earlier one.
+// superseded reports whether a record of another process run is from an earlier one.
 func (tr *track) superseded(b Beat) bool {
 	if b.State == tr.beat.State && b.Incarnation < tr.beat.Incarnation {
 		return true
 	}
-	return slices.ContainsFunc(tr.past, func(p life) bool {
+	return slices.ContainsFunc(tr.past, func(p processRun) bool {
 		return p.boot == b.Boot && b.Boot != tr.beat.Boot || p.state == b.State && b.State != tr.beat.State
 	})
 }
 
-func (t *Tracker) judgeOwn(r Reading) (haven.Tri, string) {
+func (t *Tracker) checkOwn(r Reading) (haven.Tri, string) {
 	if r.Own.Attempted == 0 {
 		return haven.Unknown, ""
 	}
@@ -331,7 +327,7 @@ func (t *Tracker) judgeOwn(r Reading) (haven.Tri, string) {
 	if err != nil {
 		return haven.No, fmt.Sprintf("own heartbeat was written but cannot be read: %v", err)
 	}
-	if b.life() != (life{r.Own.Boot, r.Own.State, r.Own.Incarnation}) {
+	if b.run() != (processRun{r.Own.Boot, r.Own.State, r.Own.Incarnation}) {
 		return haven.No, fmt.Sprintf("another writer uses this host's name: boot %s, incarnation %d", b.Boot, b.Incarnation)
 	}
 	// A write that was given up may still have landed.
@@ -341,19 +337,18 @@ func (t *Tracker) judgeOwn(r Reading) (haven.Tri, string) {
 	return haven.Yes, ""
 }
 
-// alone says whether no host but the reader and the subject is expected here.
-// Then the reader's own beat vouches for the store, else those of the others.
+// alone reports whether only the reader and the subject are expected here. If so, the reader's own
+// heartbeat verifies the store; otherwise those of the others do.
 func (t *Tracker) alone(subject haven.HostID) bool {
 	return len(t.expected) == 0 || len(t.expected) == 1 && t.expected[subject]
 }
 
-// pair says whether the reader has to judge one host all alone.
+// pair reports whether at most one other host is expected here.
 func (t *Tracker) pair() bool { return len(t.expected) <= 1 }
 
-// liveUntil is the start of the last reading that saw the beat of a host that
-// vouches for the store when subject is judged move. The subject's silence counts
-// up to then: what happened on the store later is not known.
-func (t *Tracker) liveUntil(subject haven.HostID) (at time.Time, ok bool) {
+// verifiedUntil returns the start of the last reading in which the store was shown to work, by a heartbeat
+// other than subject's (see alone). The subject's silence counts only up to then.
+func (t *Tracker) verifiedUntil(subject haven.HostID) (at time.Time, ok bool) {
 	if t.alone(subject) {
 		if subject == t.cfg.Self {
 			return time.Time{}, false
@@ -373,8 +368,8 @@ func (t *Tracker) liveUntil(subject haven.HostID) (at time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-// lively says whether other hosts' beats moved lately when the store was last read.
-func (t *Tracker) lively(subject haven.HostID) bool {
-	at, ok := t.liveUntil(subject)
+// othersAdvance reports whether other hosts' heartbeats had advanced recently at the last read.
+func (t *Tracker) othersAdvance(subject haven.HostID) bool {
+	at, ok := t.verifiedUntil(subject)
 	return ok && t.start.Sub(at) <= t.cfg.maxGap()
 }

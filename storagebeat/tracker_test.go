@@ -15,7 +15,7 @@ type shelf struct {
 	id    StoreID
 	now   time.Time
 	beats map[key]Beat
-	raw   map[key]RawBeat // shown instead of the beat
+	raw   map[key]RawBeat // shown instead of the heartbeat
 	own   Own
 	tr    *Tracker
 }
@@ -42,7 +42,7 @@ func newShelf(t testing.TB, hosts ...haven.HostID) *shelf {
 	return s
 }
 
-// write makes hosts' agents write one beat each.
+// write makes hosts' agents write one heartbeat each.
 func (s *shelf) write(hosts ...haven.HostID) {
 	for _, h := range hosts {
 		k := key{h, WriterAgent}
@@ -104,7 +104,7 @@ func (s *shelf) want(h haven.HostID, moving haven.Tri, why string) {
 	}
 }
 
-func TestTrackerJudges(t *testing.T) {
+func TestTrackerEvaluates(t *testing.T) {
 	setB := func(s *shelf, f func(*Beat)) { s.edit("b", f) }
 	for _, tc := range []struct {
 		name   string
@@ -368,7 +368,7 @@ func TestSilenceAndAge(t *testing.T) {
 	}
 }
 
-func TestFarewellAndEvidence(t *testing.T) {
+func TestFinalHeartbeatAndEvidence(t *testing.T) {
 	s := newShelf(t)
 	s.rounds(3, "a", "b", "c")
 	s.edit("b", func(b *Beat) { b.Left = haven.LeaveShutdown })
@@ -408,7 +408,7 @@ func TestFarewellAndEvidence(t *testing.T) {
 	}
 }
 
-func TestTrackerForgetsStrangersAndOldLives(t *testing.T) {
+func TestTrackerForgetsUnknownHostsAndOldRuns(t *testing.T) {
 	s := newShelf(t)
 	for i := range 100 {
 		s.edit("b", func(b *Beat) { b.Incarnation++ })
@@ -421,8 +421,8 @@ func TestTrackerForgetsStrangersAndOldLives(t *testing.T) {
 	if n := len(s.tr.tracks); n != 3 {
 		t.Errorf("%d beats are remembered, want 3", n)
 	}
-	if n := len(s.tr.tracks[key{"b", WriterAgent}].past); n != pastLives {
-		t.Errorf("%d past lives, want %d", n, pastLives)
+	if n := len(s.tr.tracks[key{"b", WriterAgent}].past); n != pastRuns {
+		t.Errorf("%d past lives, want %d", n, pastRuns)
 	}
 }
 
@@ -450,7 +450,7 @@ func TestTrackerNamelessRecordMayBeAnybodys(t *testing.T) {
 // TestUndated guards P5: what changed while the reader did not see it counts as new, and is
 // marked as of any age until the next change.
 func TestUndated(t *testing.T) {
-	for name, blind := range map[string]func(*shelf){
+	for name, unreadable := range map[string]func(*shelf){
 		"reads fail":   func(s *shelf) { s.fail(10 * time.Second) },
 		"none is made": func(s *shelf) { s.now = s.now.Add(10 * time.Second) },
 		"it is torn": func(s *shelf) {
@@ -477,7 +477,7 @@ func TestUndated(t *testing.T) {
 		s.round("a", "b", "c")
 		want("before", haven.Yes, false)
 		s.write("b")
-		blind(s)
+		unreadable(s)
 		s.rounds(3, "a", "c")
 		want("afterwards", haven.Yes, true)
 		s.rounds(5, "a", "c")

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/test/property"
 )
 
-// The twin judges from the whole history of readings by the definitions, with
+// The twin evaluates from the whole history of readings by the definitions, with
 // nothing carried from one reading to the next. It is slow and plain.
 
 type twin struct {
@@ -39,7 +39,7 @@ func (w twin) decode(store StoreID, raw RawBeat) (Beat, error) {
 	return d.beat, d.err
 }
 
-// record is what one reading showed of one beat.
+// record is what one reading showed of one heartbeat.
 type record struct {
 	ok      bool // valid, and not older than what was there before
 	fresh   bool // the first of its life, or a later one than before
@@ -67,7 +67,7 @@ func (w twin) good() (rs []Reading, follows []bool) {
 	return rs, follows
 }
 
-// records says what each reading showed of one beat.
+// records says what each reading showed of one heartbeat.
 func (w twin) records(rs []Reading, k key) []record {
 	var out []record
 	var accepted []Beat
@@ -88,7 +88,7 @@ func (w twin) records(rs []Reading, k key) []record {
 			switch {
 			case !obsolete(accepted, b):
 				rival = Beat{}
-			case rival.life() != b.life():
+			case rival.run() != b.run():
 				rival = b
 			case b.Sequence > rival.Sequence: // That boot is still running.
 				accepted, rival = nil, Beat{}
@@ -99,7 +99,7 @@ func (w twin) records(rs []Reading, k key) []record {
 			continue
 		}
 		rec := record{ok: true, beat: b}
-		if len(accepted) == 0 || accepted[len(accepted)-1].life() != b.life() {
+		if len(accepted) == 0 || accepted[len(accepted)-1].run() != b.run() {
 			rec.fresh = true
 		} else {
 			rec.changed = b.Sequence > accepted[len(accepted)-1].Sequence
@@ -111,10 +111,10 @@ func (w twin) records(rs []Reading, k key) []record {
 	return out
 }
 
-// obsolete says whether a record is older than any that was accepted before.
+// obsolete reports whether a record is older than any that was accepted before.
 func obsolete(accepted []Beat, b Beat) bool {
 	for i, a := range accepted {
-		if a.life() == b.life() && a.Sequence > b.Sequence || a.State == b.State && a.Incarnation > b.Incarnation {
+		if a.run() == b.run() && a.Sequence > b.Sequence || a.State == b.State && a.Incarnation > b.Incarnation {
 			return true
 		}
 		for _, later := range accepted[i:] {
@@ -398,7 +398,7 @@ func (w *drawnWorld) show(t *rapid.T, k key) (RawBeat, bool) {
 
 // TestSilenceIsNeverClaimedWrongly guards P5 and P6 against the truth. Writers
 // write and stall, the whole store stalls, reads are slow. The reader never claims a
-// longer silence than there was up to its last read, and never calls a beat stale
+// longer silence than there was up to its last read, and never calls a heartbeat stale
 // because the store stalled.
 func TestSilenceIsNeverClaimedWrongly(t *testing.T) {
 	stale, outages := 0, 0
@@ -438,7 +438,7 @@ func TestSilenceIsNeverClaimedWrongly(t *testing.T) {
 
 const worldTick = 50 * time.Millisecond
 
-// stallingWorld is three hosts that beat about once a second on one store, and a reader.
+// stallingWorld is three hosts that heartbeat about once a second on one store, and a reader.
 type stallingWorld struct {
 	tr         *Tracker
 	now        time.Time
@@ -451,7 +451,7 @@ type stallingWorld struct {
 }
 
 type stallingHost struct {
-	next  time.Time // when its next beat is due
+	next  time.Time // when its next heartbeat is due
 	stall time.Time // until when it does nothing
 	wrote []time.Time
 }
@@ -478,7 +478,7 @@ func (h *stallingHost) wroteBefore(at time.Time) time.Time {
 	return h.wrote[0]
 }
 
-// tick passes some time and says whether a read ended in it.
+// tick passes some time and reports whether a read ended in it.
 func (w *stallingWorld) tick(t *rapid.T) bool {
 	w.now = w.now.Add(worldTick)
 	ticks := func(from, to int, what string) time.Duration {

@@ -79,7 +79,7 @@ type wireBeat struct {
 	Error  *wireError   `json:"e,omitempty"`
 }
 
-// wirePill announces one of the records that follow those of the beats, unless it
+// wirePill announces one of the records that follow those of the heartbeats, unless it
 // has an error.
 type wirePill struct {
 	Host  haven.HostID `json:"h"`

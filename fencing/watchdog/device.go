@@ -18,7 +18,7 @@ var (
 	ErrBusy = errors.New("another process has the watchdog open, such as systemd (RuntimeWatchdogSec) or sbd")
 	// ErrNoWayOut is returned when the device, once started, cannot be stopped.
 	ErrNoWayOut = errors.New("the watchdog cannot be stopped once it runs (nowayout)")
-	// ErrSoft is returned of a timer in the kernel that it watches over.
+	// ErrSoft is returned for a software watchdog, which depends on the kernel that it monitors.
 	ErrSoft = errors.New("it is a software watchdog, which stops if the kernel hangs; set fencing.watchdog.allow_softdog to use it anyway")
 	// ErrUnable is returned when the device cannot do what is needed.
 	ErrUnable = errors.New("the watchdog cannot be used")
@@ -39,8 +39,8 @@ type Finder struct {
 	Dev string
 }
 
-// Check says what of a device is known without opening it, which would start it:
-// whether it could ever be used. A nil error promises nothing.
+// Check returns an error if the device is known to be unusable. It does not open the device, which would
+// start it, so Open can still fail.
 func (f Finder) Check(path string) error {
 	if nowayout, ok := f.attribute(path, "nowayout"); ok && nowayout != "0" {
 		return fmt.Errorf("watchdog %s: %w", path, ErrNoWayOut)
@@ -54,8 +54,7 @@ func (f Finder) Check(path string) error {
 	return nil
 }
 
-// attribute reads what sysfs tells of a device: the kernel's first one is also
-// called watchdog, without a number.
+// attribute reads a device's sysfs attribute. "watchdog" is another name for watchdog0.
 func (f Finder) attribute(path, name string) (string, bool) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -71,8 +70,8 @@ func (f Finder) attribute(path, name string) (string, bool) {
 	return strings.TrimSpace(string(text)), err == nil
 }
 
-// Open opens a device, which starts it, or pets one that runs. With takeOver it
-// asks for nothing that the device must be able to do: it runs already.
+// Open opens a device, which starts it or pets it. With takeOver it skips the capability checks, because
+// the device is already running.
 func (f Finder) Open(path string, takeOver bool) (*Device, error) {
 	if !takeOver {
 		if err := f.Check(path); err != nil {
@@ -87,7 +86,7 @@ func (f Finder) Open(path string, takeOver bool) (*Device, error) {
 		return nil, fmt.Errorf("open watchdog %s: %w", path, err)
 	}
 	d := &Device{path: path, fd: fd}
-	if err := d.look(f); err != nil && !takeOver {
+	if err := d.inspect(f); err != nil && !takeOver {
 		// It was just started, and nobody relies on it.
 		return nil, errors.Join(fmt.Errorf("watchdog %s: %w", path, err), d.MagicClose())
 	}
@@ -116,9 +115,8 @@ type Device struct {
 	Identity string
 }
 
-// look finds out what the device is and whether it can do what is needed, and clears
-// its pretimeout.
-func (d *Device) look(f Finder) error {
+// inspect identifies the device, checks its capabilities and clears its pretimeout.
+func (d *Device) inspect(f Finder) error {
 	info, err := unix.IoctlGetWatchdogInfo(d.fd)
 	if err != nil {
 		return fmt.Errorf("%w: cannot read its capabilities: %w", ErrUnable, err)
@@ -164,8 +162,7 @@ func (d *Device) SetTimeout(t time.Duration) (time.Duration, error) {
 // Timeout is the device's own timeout.
 func (d *Device) Timeout() (time.Duration, error) { return d.seconds("timeout", unix.WDIOC_GETTIMEOUT) }
 
-// Left is the time until the device fires, in whole seconds. Many devices cannot
-// tell.
+// Left returns the time until the device fires, in whole seconds. Many devices do not support this.
 func (d *Device) Left() (time.Duration, error) { return d.seconds("time left", unix.WDIOC_GETTIMELEFT) }
 
 func (d *Device) seconds(what string, request uint) (time.Duration, error) {
@@ -176,7 +173,7 @@ func (d *Device) seconds(what string, request uint) (time.Duration, error) {
 	return time.Duration(n) * time.Second, nil
 }
 
-// Pet starts the device's count anew.
+// Pet restarts the device's countdown.
 func (d *Device) Pet() error { return d.write("pet", 0) }
 
 // MagicClose stops the device. One that is nowayout goes on.

@@ -1,6 +1,6 @@
-// Package watchdog is the host's side of the proof by time: it pets a watchdog
-// device only while the host has shown life to the cluster, so that whoever knows
-// when that was knows when the host was reset at the latest.
+// Package watchdog is the host's side of the watchdog proof. It pets the device only shortly after
+// a sign of life that the cluster can see: an answered report or a storage heartbeat. From the
+// last of these, the master can compute when the host must have been reset.
 //
 //   - Finder and Device are a thin driver of /dev/watchdog.
 //   - Keeper decides; it is pure.
@@ -17,22 +17,21 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Terms are those on which a device is kept.
+// Terms are the settings of a watchdog.
 type Terms struct {
 	Device string
-	// Timeout is the device's own (D). Silence is how long after the last life it
-	// is still petted (T).
+	// Timeout is the device's timeout. Silence is how long after the last sign of life it is still petted.
 	Timeout, Silence time.Duration
 	// KeepOpen has a holder keep the device open, so that the agent's exit does not pet it.
 	KeepOpen bool
 }
 
-// Bound is what a host may promise on these terms: from its last life to its reset.
+// Bound returns the longest time from a host's last sign of life to its reset.
 //
-// A pet is allowed only if the previous one was within Silence of the last life. However
-// long it is delayed, it arrives within Timeout of that one or the host is reset first. The
-// device then counts Timeout again. Without a holder the agent's exit closes the device,
-// which is one more pet and adds a third Timeout.
+// A pet is allowed only if the previous one was within Silence of the last sign of life. However long it
+// is delayed, it arrives within Timeout of that one or the host is reset first. The device then counts
+// Timeout again. Without a holder the agent's exit closes the device, which is one more pet and adds a
+// third Timeout.
 func Bound(t Terms) time.Duration {
 	b := t.Silence + 2*t.Timeout
 	if !t.KeepOpen {
@@ -66,16 +65,16 @@ type Keeper struct {
 	saved   uint64 // what is in the file
 	begun   time.Duration
 
-	life    time.Duration
-	alive   bool                     // there was life
-	stores  map[string]time.Duration // the last completed write to each
-	retired []string
-	says    map[string]bool // whether that beat said that the watchdog is armed
+	lastAlive    time.Duration
+	alive        bool                     // lastAlive is set
+	stores       map[string]time.Duration // the last completed write to each
+	retired      []string
+	reportsArmed map[string]bool // whether that heartbeat reported the watchdog armed
 
-	// The record names the process before this one until that is known to be gone.
+	// The record names the previous process until that is known to have exited.
 	self    Record
 	alone   bool
-	mine    uint64        // the version that names this one
+	mine    uint64        // the first version that names this process
 	opening uint64        // not 0: the version that must be saved before a device that is off is opened
 	open    bool          // it is open here
 	asked   time.Duration // the timeout that was asked of it here
@@ -84,30 +83,29 @@ type Keeper struct {
 
 	holding holding
 
-	// record.Standing is all that the ledger may hold. resolved says that the last
-	// answer showed exactly what is asked for, which is asked since declaredAt.
+	// record.Standing has every declaration that the ledger may hold. resolved is set if the master's last
+	// answer matched the current one, which was made at declaredAt.
 	declaredAt time.Duration
 	resolved   bool
 	pending    haven.Watchdog // asked for as soon as the version pendingAt is saved
 	pendingAt  uint64         // 0: nothing is pending
 
-	disarming  bool
-	disarmedAt time.Duration // since when beats say so
-	told       bool          // a beat that says so was written where the cluster looks
+	disarming     bool
+	disarmedAt    time.Duration // since when heartbeats report the disarm
+	disarmWritten bool          // such a heartbeat has reached a declared store
 
 	retryAt time.Duration
 	failure string // of the last action
-	refused string // why this device will never do
+	refused string // why this device is permanently unusable
 }
 
-// NewKeeper starts from what an earlier process of this boot left, if any. Of self
-// only the names of the boot and the process count. A nil want means that the
-// configuration has no watchdog.
+// NewKeeper resumes from the record that an earlier process of this boot left, if any. Only the boot and
+// process fields of self are used. A nil want means that no watchdog is configured.
 func NewKeeper(now time.Duration, want *Terms, self, left Record) *Keeper {
-	k := &Keeper{want: want, record: left, version: 1, begun: now, declaredAt: now, stores: map[string]time.Duration{}, says: map[string]bool{}}
+	k := &Keeper{want: want, record: left, version: 1, begun: now, declaredAt: now, stores: map[string]time.Duration{}, reportsArmed: map[string]bool{}}
 	k.self, k.record.Boot = self, self.Boot
 	if left.Armed {
-		k.life, k.alive = left.Life, true
+		k.lastAlive, k.alive = left.Life, true
 		if want != nil && want.Device == left.Device {
 			k.record.Silence = want.Silence
 		}
@@ -129,16 +127,16 @@ func (k *Keeper) SetTerms(want *Terms) {
 	}
 }
 
-// Step takes in what happened and says what is to be done now.
+// Step processes the input and returns the next action.
 func (k *Keeper) Step(now time.Duration, in Input) Output {
 	k.saved, k.retired = max(k.saved, in.Saved), in.Retired
 	k.finish(now, in.Done)
-	k.leave(now, in.Disarm)
+	k.updateDisarm(now, in.Disarm)
 	for _, h := range in.Heard {
-		k.hear(h)
+		k.onAnswer(h)
 	}
 	for _, w := range in.Wrote {
-		k.wrote(w)
+		k.onWrite(w)
 	}
 	k.declare(now)
 	if in.Alone && !k.alone {
@@ -147,7 +145,7 @@ func (k *Keeper) Step(now time.Duration, in Input) Output {
 		k.mine = k.version
 	}
 	out := Output{Do: Nothing, Next: now + time.Second}
-	k.act(now, &out)
+	k.nextAction(now, &out)
 	k.describe(now, &out)
 	return out
 }
@@ -155,7 +153,7 @@ func (k *Keeper) Step(now time.Duration, in Input) Output {
 // changed notes that the record is not what is in the file.
 func (k *Keeper) changed() { k.version++ }
 
-// finish takes in how the last action ended.
+// finish handles the result of the last action.
 func (k *Keeper) finish(now time.Duration, d Done) {
 	if d.Action == Nothing {
 		return
@@ -165,7 +163,7 @@ func (k *Keeper) finish(now time.Duration, d Done) {
 		return
 	}
 	k.touched = now
-	if d.Action == Stop { // the device is closed, well or not
+	if d.Action == Stop { // the device is closed even on an error
 		k.open = false
 	}
 	if d.Err != nil {
@@ -214,13 +212,13 @@ func (k *Keeper) failed(now time.Duration, d Done) {
 	}
 }
 
-// leave begins or ends a disarming. A longer timeout is a new arming too: what the
-// device makes of it is known only afterwards.
-func (k *Keeper) leave(now time.Duration, wanted bool) {
+// updateDisarm starts or ends disarming. A longer timeout also needs a disarm first, because the device's
+// rounding is known only after it is set.
+func (k *Keeper) updateDisarm(now time.Duration, wanted bool) {
 	r := &k.record
 	wanted = wanted || k.want == nil || k.refused != "" || k.holding.ended || r.Armed && (r.Device != k.want.Device || r.Asked < k.want.Timeout)
 	if wanted && !k.disarming {
-		k.disarmedAt, k.told = now, false
+		k.disarmedAt, k.disarmWritten = now, false
 	}
 	k.disarming = wanted
 	if wanted && k.opening > 0 {
@@ -229,10 +227,10 @@ func (k *Keeper) leave(now time.Duration, wanted bool) {
 	}
 }
 
-// hear takes in a master's answer.
-func (k *Keeper) hear(h Heard) {
+// onAnswer handles a master's answer.
+func (k *Keeper) onAnswer(h Heard) {
 	if h.Verified >= 0 {
-		k.lived(h.Sent - h.Verified)
+		k.markAlive(h.Sent - h.Verified)
 	}
 	r := &k.record
 	current := h.Sent >= k.declaredAt && h.Asked.Equal(r.Declared)
@@ -247,50 +245,50 @@ func (k *Keeper) hear(h Heard) {
 		}
 		k.changed()
 	case h.Holds.Armed():
-		// It binds, also when nobody here remembers it.
-		k.binds(h.Holds)
+		// The ledger's declaration must be honoured, even if this process did not make it.
+		k.addStanding(h.Holds)
 	}
 	if current && !h.Holds.Equal(r.Declared) {
 		k.resolved = false
 	}
 }
 
-// binds adds a promise to those that the ledger may hold.
-func (k *Keeper) binds(w haven.Watchdog) {
+// addStanding adds a declaration to those that the ledger may hold.
+func (k *Keeper) addStanding(w haven.Watchdog) {
 	if !slices.ContainsFunc(k.record.Standing, w.Equal) {
 		k.record.Standing = append(slices.Clone(k.record.Standing), w)
 		k.changed()
 	}
 }
 
-// wrote takes in a completed beat.
-func (k *Keeper) wrote(w Wrote) {
+// onWrite handles a completed heartbeat write.
+func (k *Keeper) onWrite(w Wrote) {
 	if w.Start >= k.stores[w.Store] {
-		k.stores[w.Store], k.says[w.Store] = w.Start, w.Said > 0
+		k.stores[w.Store], k.reportsArmed[w.Store] = w.Start, w.Said > 0
 	}
 	if !k.counts(w.Store) {
 		return
 	}
-	k.lived(w.Start)
+	k.markAlive(w.Start)
 	if k.disarming && w.Said == 0 && w.Start >= k.disarmedAt && len(k.record.Standing) > 0 {
-		k.told = true
+		k.disarmWritten = true
 	}
 }
 
-// counts says whether a write to the store is life: it must be so in all that the
-// ledger may hold.
+// counts reports whether a write to the store is a sign of life: every declaration that the ledger may
+// hold must list the store.
 func (k *Keeper) counts(store string) bool {
 	return !slices.ContainsFunc(k.record.Standing, func(s haven.Watchdog) bool { return !slices.Contains(s.Stores, store) })
 }
 
-func (k *Keeper) lived(at time.Duration) {
-	if !k.alive || at > k.life {
-		k.life, k.alive = at, true
+func (k *Keeper) markAlive(at time.Duration) {
+	if !k.alive || at > k.lastAlive {
+		k.lastAlive, k.alive = at, true
 	}
 }
 
-// silence is for how long after the last life the device is petted: as configured,
-// and never so long that a promise would be broken.
+// silence returns how long after the last sign of life the device is petted: as configured, but never so
+// long that a declared bound would be exceeded.
 func (k *Keeper) silence() time.Duration {
 	t := k.record.Silence
 	for _, s := range k.record.Standing {
@@ -305,20 +303,21 @@ func (k *Keeper) fresh(now time.Duration) bool {
 	if k.open {
 		now = k.touched
 	}
-	return k.alive && now-k.life < k.silence()
+	return k.alive && now-k.lastAlive < k.silence()
 }
 
 // mayStop reports whether the cluster no longer relies on the device.
-func (k *Keeper) mayStop() bool { return k.disarming && (len(k.record.Standing) == 0 || k.told) }
+func (k *Keeper) mayStop() bool {
+	return k.disarming && (len(k.record.Standing) == 0 || k.disarmWritten)
+}
 
-// declare decides what to ask the ledger for. What binds is on the record before
-// it is asked for.
+// declare decides what to register in the ledger. A declaration is saved in the record before it is sent.
 func (k *Keeper) declare(now time.Duration) {
 	ask := func(w haven.Watchdog) {
 		k.record.Declared, k.declaredAt, k.resolved, k.pendingAt = w, now, false, 0
 		k.changed()
 	}
-	next := k.promise(now)
+	next := k.declaration(now)
 	switch {
 	case !next.Armed():
 		if k.record.Declared.Armed() || k.pendingAt > 0 {
@@ -329,13 +328,13 @@ func (k *Keeper) declare(now time.Duration) {
 			ask(k.pending)
 		}
 	case !next.Equal(k.record.Declared) && (k.resolved || !k.record.Declared.Armed()):
-		k.binds(next)
+		k.addStanding(next)
 		k.pending, k.pendingAt = next, k.version
 	}
 }
 
-// promise is what the ledger should hold.
-func (k *Keeper) promise(now time.Duration) haven.Watchdog {
+// declaration returns what the ledger should hold.
+func (k *Keeper) declaration(now time.Duration) haven.Watchdog {
 	r := &k.record
 	switch {
 	case k.disarming || !r.Armed || k.opening > 0:
@@ -345,8 +344,8 @@ func (k *Keeper) promise(now time.Duration) haven.Watchdog {
 	}
 	var stores []string
 	for id, at := range k.stores {
-		// One whose last beat is from before the arming would contradict the promise.
-		if now-at <= forgetStore && (k.says[id] || slices.Contains(r.Declared.Stores, id)) {
+		// A store whose last heartbeat predates the arming would contradict the declaration.
+		if now-at <= forgetStore && (k.reportsArmed[id] || slices.Contains(r.Declared.Stores, id)) {
 			stores = append(stores, id)
 		}
 	}
@@ -364,14 +363,13 @@ func (k *Keeper) promise(now time.Duration) haven.Watchdog {
 	return haven.Watchdog{Bound: r.bound(r.Silence), Stores: stores}
 }
 
-// settled says whether the device has the timeout that is wanted, or what it makes
-// of it.
+// settled reports whether the wanted timeout has been set, although the device may have rounded it.
 func (k *Keeper) settled() bool {
 	return k.record.Timeout == k.want.Timeout || k.asked == k.want.Timeout
 }
 
-// act decides about the device.
-func (k *Keeper) act(now time.Duration, out *Output) {
+// nextAction decides what to do with the device.
+func (k *Keeper) nextAction(now time.Duration, out *Output) {
 	r := &k.record
 	switch {
 	case now < k.retryAt:
@@ -410,15 +408,14 @@ func (k *Keeper) act(now time.Duration, out *Output) {
 	}
 }
 
-// ready says that no other process can pet the device any more, and that the next
-// one will wait for the end of this one.
+// ready reports whether no other process can pet the device, and the next one will wait for this one to
+// exit.
 func (k *Keeper) ready() bool { return k.alone && k.saved >= k.mine }
 
-// arm opens a device that is off. Nothing may be declared of it then, not even by
-// mistake.
+// arm opens a stopped device, but only if the ledger is known to hold no declaration for it.
 func (k *Keeper) arm(now time.Duration, out *Output) {
 	r := &k.record
-	if !k.ready() || !k.resolved || r.Declared.Armed() || len(r.Standing) > 0 || len(k.stores) == 0 || !k.alive || now-k.life >= k.want.Silence {
+	if !k.ready() || !k.resolved || r.Declared.Armed() || len(r.Standing) > 0 || len(k.stores) == 0 || !k.alive || now-k.lastAlive >= k.want.Silence {
 		return
 	}
 	if k.opening == 0 {
@@ -431,11 +428,11 @@ func (k *Keeper) arm(now time.Duration, out *Output) {
 	}
 }
 
-// describe says how things stand.
+// describe fills in the status fields of out.
 func (k *Keeper) describe(now time.Duration, out *Output) {
 	r := &k.record
-	r.Life = k.life
-	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.resolved, k.life
+	r.Life = k.lastAlive
+	out.Record, out.Version, out.Declare, out.Agreed, out.Life = *r, k.version, r.Declared, k.resolved, k.lastAlive
 	out.Trouble = cmp.Or(k.refused, k.failure, k.holding.trouble)
 	bound := r.bound(r.Silence)
 	if r.Armed && k.opening == 0 && !k.disarming {
@@ -445,7 +442,7 @@ func (k *Keeper) describe(now time.Duration, out *Output) {
 	case !r.Armed || k.opening > 0:
 		out.State = Off
 	case !k.open:
-		out.State, out.Resets = Orphan, k.life+bound
+		out.State, out.Resets = Orphan, k.lastAlive+bound
 	case !k.fresh(now):
 		out.State, out.Resets = Silent, k.lastPet+r.Timeout
 	case k.disarming:

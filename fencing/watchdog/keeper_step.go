@@ -9,21 +9,21 @@ import (
 // Action is what is to be done with the device.
 type Action string
 
-// The actions. Each is over, well or not, before the next step.
+// The actions. Each completes or fails before the next step.
 const (
 	Nothing    Action = ""
 	Open       Action = "open"
 	SetTimeout Action = "set-timeout"
 	Pet        Action = "pet"
-	Stop       Action = "stop"    // close by magic
+	Stop       Action = "stop"    // magic close
 	Hold       Action = "hold"    // give the open device to the holder
 	Release    Action = "release" // make the holder close it
 )
 
 // Heard is the answer of a master to one of this host's reports.
 type Heard struct {
-	// Sent is a time before the report was made, by the boot-time clock. Asked is
-	// what it said.
+	// Sent is a time before the report was made, by the boot-time clock. Asked is the report's
+	// declaration.
 	Sent  time.Duration
 	Asked haven.Watchdog
 	// Verified is how long before its answer the master began to verify that it
@@ -33,11 +33,11 @@ type Heard struct {
 	Holds haven.Watchdog
 }
 
-// Wrote is a write of a beat that completed.
+// Wrote is a completed heartbeat write.
 type Wrote struct {
 	Store string
 	Start time.Duration // by the boot-time clock, at the latest when the write began
-	Said  time.Duration // the beat's word on the watchdog
+	Said  time.Duration // the watchdog bound in that heartbeat
 }
 
 // Done is how the last action ended.
@@ -60,33 +60,33 @@ type Input struct {
 	Saved uint64
 	// Retired are stores that are going out of use. They are declared only if there is no other.
 	Retired []string
-	// Alone says that the process that left the record is gone with all its files.
+	// Alone means that the process that left the record is gone with all its files.
 	Alone bool
 }
 
-// State is how the watchdog stands.
+// State is the state of the watchdog.
 type State string
 
 // The states.
 const (
 	Off       State = "off"        // nothing is armed
 	Armed     State = "armed"      // it runs and is petted
-	Silent    State = "silent"     // it runs and is not petted: no life
-	Disarming State = "disarming"  // it runs until the cluster knows that it will not
+	Silent    State = "silent"     // it runs and is not petted, for lack of a sign of life
+	Disarming State = "disarming"  // it runs until the cluster knows of the disarm
 	Orphan    State = "left-armed" // it runs, and is not open here
 )
 
-// Output is what is to be done, and what is to be told.
+// Output has the next action, and what to report to the cluster.
 type Output struct {
 	Do     Action
 	Device string // of Open
-	// TakeOver says that the device runs already.
+	// TakeOver means that the device runs already.
 	TakeOver bool
 	// Held means that Open must get the device from the holder, and fail with ErrNotHeld if the
 	// holder does not have it.
 	Held    bool
 	Timeout time.Duration // of SetTimeout
-	// Declare is for the next reports, Beat for the next beats.
+	// Declare is for the next reports, Beat for the next heartbeats.
 	Declare haven.Watchdog
 	Beat    time.Duration
 	// Record must be in the file before anything that needs its Version is done.
@@ -96,12 +96,12 @@ type Output struct {
 	Next time.Duration
 
 	State State
-	// Agreed says that the last answer of a master showed what is declared.
+	// Agreed means that the last answer of a master showed what is declared.
 	Agreed bool
-	// Life is the last life, if there was any.
+	// Life is the time of the last sign of life, if any.
 	Life time.Duration
-	// Resets is when the device fires at the latest unless life comes back; only
-	// in the states silent and left-armed.
+	// Resets is the latest time at which the device fires without a new sign of life. It is set only in
+	// the states silent and left-armed.
 	Resets time.Duration
 	// Trouble is what keeps the watchdog from being used, or from being petted.
 	Trouble string

@@ -55,7 +55,7 @@ type world struct {
 	since  time.Duration // when it came to hold that
 	acked  time.Duration // the latest sending, less the verification, of an answered report
 	landed map[string]time.Duration
-	beat   time.Duration // the newest beat's word
+	beat   time.Duration // the newest heartbeat's word
 	stops  int
 	armed  int // times that the ledger came to hold a promise
 
@@ -98,7 +98,7 @@ func (w *world) pass(d time.Duration) {
 }
 
 // check is the promise: a host of which the ledger holds an armed watchdog, and
-// whose newest beat does not take it back, was reset Bound after its last life at
+// whose newest heartbeat does not take it back, was reset Bound after its last life at
 // the latest (P1, P2).
 func (w *world) check(now time.Duration) {
 	if w.fired || !w.holds.Armed() || w.beat == 0 {
@@ -457,7 +457,7 @@ func armedBench(t *testing.T) *bench {
 func TestArmFirstThenDeclare(t *testing.T) { armedBench(t) }
 
 // A write to a store that was not declared is no life before the ledger has it (P1).
-func TestUndeclaredStoreIsNoLife(t *testing.T) {
+func TestUndeclaredStoreDoesNotKeepTheHostAlive(t *testing.T) {
 	b := armedBench(t)
 	b.now += 5 * time.Second
 	b.step(Input{Wrote: []Wrote{{Store: "B", Start: b.now, Said: b.out.Beat}}, Saved: b.out.Version})
@@ -474,7 +474,7 @@ func TestUndeclaredStoreIsNoLife(t *testing.T) {
 	}
 }
 
-// Disarming: the device is stopped when the ledger or a beat has it, not before.
+// Disarming: the device is stopped when the ledger or a heartbeat has it, not before.
 func TestDisarm(t *testing.T) {
 	b := armedBench(t)
 	held := b.out.Declare
@@ -569,7 +569,7 @@ func TestLongerTerms(t *testing.T) {
 }
 
 // What the ledger holds binds, also when nobody here remembers having asked for it.
-func TestForgottenPromise(t *testing.T) {
+func TestForgottenDeclaration(t *testing.T) {
 	b := &bench{t: t, k: NewKeeper(0, &terms, Record{Boot: boo, PID: 2}, Record{}), now: time.Second}
 	b.step(Input{Alone: true, Wrote: []Wrote{{Store: "A", Start: b.now}}})
 	forgotten := haven.Watchdog{Bound: 9 * time.Second, Stores: []string{"A"}}
@@ -585,7 +585,7 @@ func TestForgottenPromise(t *testing.T) {
 	}
 }
 
-// P4: while acknowledgements or beats go on, the host is not reset, stalls shorter
+// P4: while acknowledgements or heartbeats go on, the host is not reset, stalls shorter
 // than the device's timeout included.
 func TestLivingHostIsNotReset(t *testing.T) {
 	for _, path := range []string{"acknowledgements", "beats"} {

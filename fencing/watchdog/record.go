@@ -18,22 +18,21 @@ import (
 // the watchdog runs, and on which terms.
 type Record struct {
 	Boot haven.BootID `json:"boot"`
-	// PID and Started name the process, by its number and the kernel's time of its
-	// start: its end, whatever ends it, is one more pet.
+	// PID and Started identify the process by its number and start time. Its exit, for any reason, is one
+	// more pet.
 	PID     int    `json:"pid"`
 	Started uint64 `json:"started"`
 	Armed   bool   `json:"armed"`
 	Device  string `json:"device,omitempty"`
 	// Held is set once a holder has the device open, and until the device is stopped.
 	Held bool `json:"held,omitempty"`
-	// Silence and Timeout are in use; Asked is the timeout that the device was asked
-	// for. Life is the last one, by the boot-time clock.
+	// Silence and Timeout are in use; Asked is the timeout that was requested of the device. Life is the
+	// last sign of life, by the boot-time clock.
 	Silence time.Duration `json:"silence_ns,omitempty"`
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	Asked   time.Duration `json:"asked_ns,omitempty"`
 	Life    time.Duration `json:"life_ns,omitempty"`
-	// Declared is what was asked for last. Standing is all that the ledger may
-	// hold.
+	// Declared is the latest declaration. Standing has all that the ledger may hold.
 	Declared haven.Watchdog   `json:"declared,omitzero"`
 	Standing []haven.Watchdog `json:"standing,omitempty"`
 }
@@ -61,13 +60,13 @@ func (f File) Load(boot haven.BootID) (Record, error) {
 		return Record{}, fmt.Errorf("read watchdog state %s: %w", f, err)
 	}
 	if r.Boot != boot {
-		return Record{}, nil // a reset disarmed whatever it tells of
+		return Record{}, nil // The reboot disarmed that watchdog.
 	}
 	return r, nil
 }
 
-// Save replaces the record at once. It need not outlive a power cut: the watchdog
-// does not either.
+// Save replaces the record atomically. It need not survive a power cut, because the watchdog does not
+// either.
 func (f File) Save(r Record) error {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -93,7 +92,7 @@ func Process() (pid int, started uint64, err error) {
 	return pid, started, err
 }
 
-// Gone says whether a process has ended and closed all that it had open.
+// Gone reports whether a process has ended and closed all that it had open.
 func Gone(pid int, started uint64) bool {
 	state, begun, threads, err := processStat(pid)
 	if err != nil {

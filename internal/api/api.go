@@ -1,6 +1,6 @@
-// Package api serves Haven's HTTPS API. It knows how to tell who asks, what that
-// one may do, how long a body may be and how an error looks; what is answered
-// comes from the routes that it is given.
+// Package api serves Haven's HTTPS API. It authenticates and authorises requests,
+// limits their size and formats errors. The routes that it is given produce the
+// answers.
 package api
 
 import (

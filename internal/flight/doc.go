@@ -1,16 +1,13 @@
-// Package flight is the flight recorder: what the judge saw and concluded, step
-// by step, kept so that it can be judged again (P9).
+// Package flight is the flight recorder. It records the detector's inputs and results step by step, so
+// that they can be replayed (P9).
 //
-// A Tape takes each step of the judge down in the judge's own loop: it takes
-// evidence apart into numbers and keeps what changed, which needs no I/O and no
-// lock. Its blocks are self-contained: each begins with the judge's memory and a
-// whole input. A Recorder keeps the last minute of blocks in memory and, as long
-// as its agent is master, writes one file for each open incident: the minute
-// before, the minute around each change of a verdict, and a word on what was left
-// out. It never makes the judge wait: what a disk does not take in time is lost,
-// and the file says so (P8).
+// A Tape runs in the detection loop. It encodes each input as numbers and keeps the differences, without
+// I/O or locks. Its blocks are self-contained: each begins with the detector's state and a full input. A
+// Recorder keeps the last minute of blocks in memory. On the master it writes one file per open incident,
+// with the minute before it, the minute around each change of verdict, and a marker for each gap. It never
+// blocks detection: what the disk does not accept in time is dropped, and the file records that (P8).
 //
-// A recording is a gzip file of JSON lines; each block is a gzip member of its
-// own, so that a file that ends anywhere is readable up to there. Replay runs it
-// through the judge again, with the settings that it was recorded with or others.
+// A recording is a gzip file of JSON lines. Each block is a separate gzip member, so a truncated file is
+// readable up to the cut. Replay runs it through the detector again, with the recorded settings or others.
+// It compares verdicts, holds, evidence codes and numbers, but no sentences.
 package flight

@@ -149,7 +149,7 @@ func TestReplayFindsDifferences(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			changed := strings.Replace(whole, tt.from, tt.to, 1)
 			if tt.name == "another memory" {
-				// The second block: the first is where the judge begins.
+				// The second block: the first is where the detector begins.
 				at := strings.LastIndex(whole, `"trusted_since":`) + len(`"trusted_since":`)
 				changed = whole[:at] + "1" + whole[at:]
 				tt.want = "the detector's state"
@@ -434,9 +434,9 @@ func TestRingFitsMemory(t *testing.T) {
 	measure("one suspected", 70*time.Second)
 }
 
-// TestTermsAndLives: each master has its own file, and an agent that comes back
+// TestTermsAndProcessRuns: each master has its own file, and an agent that comes back
 // knows its recordings; one that a crash left is given its name.
-func TestTermsAndLives(t *testing.T) {
+func TestTermsAndProcessRuns(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "flight")
 	s := newStage(t, 12, 3)
 	r := newRecorder(t, s, Dir(dir))
@@ -691,7 +691,7 @@ func FuzzEvidence(f *testing.F) {
 	})
 }
 
-// BenchmarkTape is what recording costs each step of the judge with 50 hosts.
+// BenchmarkTape is what recording costs each step of the detector with 50 hosts.
 func BenchmarkTape(b *testing.B) {
 	s := newStage(b, 15, 50)
 	tape, err := newTape(func(*block) {})

@@ -8,10 +8,9 @@ import (
 	"strconv"
 )
 
-// plan says how values of one type are taken apart: into numbers, and into lists
-// of such values. It is made from the type, so that evidence which is added to it
-// is recorded without a change here, and it is written at the head of a recording,
-// so that one of another version can be read by the names.
+// plan describes how values of one type are flattened into numbers and lists. It is derived from the type,
+// so new evidence fields are recorded without a change here. It is written to a recording's header, so
+// that another version can match the fields by name.
 type plan struct {
 	Leaves []leaf `json:"leaves,omitempty"`
 	Lists  []list `json:"lists,omitempty"`
@@ -225,7 +224,7 @@ func (p *plan) build(n *node, v reflect.Value, table []string) error {
 	return nil
 }
 
-// same says whether two values are equal; a nil one is all zero and empty.
+// same reports whether two values are equal; a nil one is all zero and empty.
 func same(a, b *node) bool {
 	if a == nil {
 		a, b = b, a

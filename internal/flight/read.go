@@ -16,7 +16,7 @@ import (
 
 // Errors of a recording.
 var (
-	// ErrNotRecording is returned when a file is none.
+	// ErrNotRecording is returned for a file that is not a recording.
 	ErrNotRecording = errors.New("not a recording of Haven's flight recorder")
 	// ErrNewer is returned when a recording has a later format than this version
 	// reads.
@@ -54,7 +54,7 @@ type Reader struct {
 	begun   bool
 	prev    *node
 	table   []string
-	text    int // octets in table
+	text    int // bytes in table
 	marks   map[string]mark
 }
 
@@ -62,9 +62,9 @@ type Reader struct {
 const (
 	maxLine  = 16 << 20
 	maxTable = 1 << 17
-	maxText  = 64 << 20 // octets in the table
+	maxText  = 64 << 20 // bytes in the table
 	maxHosts = 1024     // as many as the ledger has
-	// maxPairs bounds hosts times observers: the judge looks at each pair.
+	// maxPairs bounds hosts times observers: the detector looks at each pair.
 	maxPairs = 1 << 17
 )
 
@@ -78,14 +78,14 @@ type Event struct {
 	End   *End
 }
 
-// Start is where recording begins, or begins again: what the judge remembered.
+// Start is the start of a block, with the detector's state.
 type Start struct {
 	First uint64
 	State detector.Snapshot
 	Judge detector.Config // in force during the block
 }
 
-// Step is one step of the judge.
+// Step is one step of the detector.
 type Step struct {
 	N     uint64
 	At    time.Duration

@@ -19,8 +19,8 @@ import (
 
 // What is recorded, and how much may wait.
 const (
-	// Around is how much is recorded before and after each change, and after the
-	// end: what other settings would have made of it comes later.
+	// Around is how much is recorded before and after each change, and after the incident's end: a replay
+	// with other settings may reach its verdict later.
 	Around = time.Minute
 	// ringBytes is what the past may take in memory. A minute of 50 hosts at
 	// the pace of a suspicion takes about half of it.
@@ -28,7 +28,7 @@ const (
 	// maxOpen is how many incidents are recorded at a time. A file has all hosts
 	// in it, so that more of them say little more.
 	maxOpen    = 8
-	sealedWait = 16  // blocks on their way from the judge
+	sealedWait = 16  // blocks on their way from the detector
 	diskWait   = 256 // jobs on their way to the disk
 	// diskBytes bounds what these may hold.
 	diskBytes = 8 << 20
@@ -63,7 +63,7 @@ type Recorder struct {
 
 	reading chan struct{} // holds one token while a piece is read
 
-	// The keeper's own.
+	// Owned by the goroutine in keep.
 	zip  *gzip.Writer
 	ring []packed
 	size int
@@ -73,7 +73,7 @@ type Recorder struct {
 	files map[haven.IncidentID]string // the latest recording of each
 }
 
-// packed is a block as it stands in a file.
+// packed is a compressed block.
 type packed struct {
 	first      uint64
 	steps      int
@@ -81,7 +81,7 @@ type packed struct {
 	data       []byte
 }
 
-// run is a recording, as the keeper sees it.
+// run is a recording in progress.
 type run struct {
 	Subject
 	name    string
@@ -109,10 +109,10 @@ func NewRecorder(cfg Config) (*Recorder, error) {
 	return r, err
 }
 
-// Tape is what the judge writes to.
+// Tape is what the detector writes to.
 func (r *Recorder) Tape() *Tape { return r.tape }
 
-// take takes a block from the judge, or drops it: the next has a greater number,
+// take takes a block from the detector, or drops it: the next has a greater number,
 // so that the gap shows.
 func (r *Recorder) take(b *block) {
 	select {
@@ -252,8 +252,8 @@ func (r *Recorder) finishAll() {
 // pack makes a block a part of a file.
 func (r *Recorder) pack(b *block) []byte {
 	head := line{Block: &blockLine{First: b.first, Wall: b.wall, State: b.state}}
-	if b.judge != r.cfg.Judge {
-		head.Block.Judge = &b.judge
+	if b.config != r.cfg.Judge {
+		head.Block.Judge = &b.config
 	}
 	return r.compress(append(append(quoted(head), '\n'), b.body...))
 }
@@ -291,7 +291,7 @@ func (r *Recorder) follow(s Subject, b *block) {
 			return
 		}
 	}
-	if b.stirred && !run.closed {
+	if b.changed && !run.closed {
 		run.until = b.end + Around
 	}
 	r.advance(run, b)
@@ -349,8 +349,8 @@ func (r *Recorder) begin(s Subject, b *block) *run {
 	return run
 }
 
-// write sends one block of the ring to the disk, with a word on what is missing
-// before it. It says whether the run goes on.
+// write queues one block of the ring for the disk, after a marker for any gap before it. It reports
+// whether the recording continues.
 func (r *Recorder) write(run *run, p packed) bool {
 	data := p.data
 	if run.started && p.first > run.next {
@@ -373,7 +373,7 @@ func (r *Recorder) write(run *run, p packed) bool {
 	return true
 }
 
-// finish ends a recording, and says whether that is on its way.
+// finish ends a recording, and reports whether that is on its way.
 func (r *Recorder) finish(run *run, why string) bool {
 	if run.ending == "" {
 		run.ending = why

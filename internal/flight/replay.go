@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// Round is one recorded step, judged again.
+// Round is one recorded step, evaluated again.
 type Round struct {
 	*Step
 	Line int
-	// Output is what the judge concludes with the recorded settings.
+	// Output is what the detector concludes with the recorded settings.
 	Output *detector.Output
 	// Other is what it concludes with other settings, if any were given.
 	Other *detector.Output
@@ -21,15 +21,15 @@ type Round struct {
 	Differs string
 }
 
-// Summary is what came of a replay.
+// Summary is the result of a replay.
 type Summary struct {
 	Steps   uint64
 	Blocks  int
-	Differ  uint64 // steps whose output is not the recorded one, or memory at the start of a block
+	Differ  uint64 // steps with a different output, and blocks with a different initial state
 	Where   string // the first of them
-	Checked bool   // whole outputs were compared; else verdicts and holds only
+	Checked bool   // all codes and numbers of each step were compared, not only verdicts and holds
 	Gaps    []GapAt
-	End     string // why the recording ended; empty if nobody said so
+	End     string // why the recording ended; empty if it has no end marker
 	// Stopped is why the rest of the recording could not be read: ErrCut or a
 	// LineError. All that came before it was replayed.
 	Stopped error
@@ -41,7 +41,7 @@ type GapAt struct {
 	Gap
 }
 
-// Replay judges a recording again, with its own settings, and with others beside
+// Replay evaluates a recording again, with its own settings, and with others beside
 // if other is not nil. It calls visit with each step and stops when that fails.
 func Replay(r *Reader, other *detector.Config, visit func(Round) error) (Summary, error) {
 	p := player{r: r, other: other, sum: Summary{Checked: r.Header.Output == shape() && len(r.Unknown) == 0}}
@@ -64,11 +64,11 @@ func Replay(r *Reader, other *detector.Config, visit func(Round) error) (Summary
 }
 
 type player struct {
-	r       *Reader
-	other   *detector.Config
-	sum     Summary
-	m, what *detector.Machine
-	next    uint64
+	r              *Reader
+	other          *detector.Config
+	sum            Summary
+	m, alternative *detector.Machine
+	next           uint64
 }
 
 func (p *player) take(ev Event, visit func(Round) error) error {
@@ -97,8 +97,8 @@ func appendGap(all []GapAt, g GapAt) []GapAt {
 	return all
 }
 
-// start goes on from what the judge remembered. Where nothing is missing, that
-// must be what this judge remembers, too. The other judge goes on with its own.
+// start begins a block. After a gap it restores the recorded state; otherwise the replayed state must
+// equal it. The detector with other settings keeps its own state.
 func (p *player) start(ev Event) error {
 	p.sum.Blocks++
 	if p.m == nil || ev.Block.First != p.next {
@@ -113,12 +113,12 @@ func (p *player) start(ev Event) error {
 	if err := p.m.SetConfig(ev.Block.Judge); err != nil {
 		return &LineError{ev.Line, fmt.Errorf("the recorded settings cannot be used: %w", err)}
 	}
-	if p.other != nil && p.what == nil {
+	if p.other != nil && p.alternative == nil {
 		m, err := detector.Restore(*p.other, ev.Block.State)
 		if err != nil {
 			return fmt.Errorf("the other settings cannot be used: %w", err)
 		}
-		p.what = m
+		p.alternative = m
 	}
 	p.next = ev.Block.First
 	return nil
@@ -154,8 +154,8 @@ func (p *player) step(ev Event) Round {
 	s := ev.Step
 	out := p.m.Step(s.At, s.Input)
 	round := Round{Step: s, Line: ev.Line, Output: &out}
-	if p.what != nil {
-		other := p.what.Step(s.At, s.Input)
+	if p.alternative != nil {
+		other := p.alternative.Step(s.At, s.Input)
 		round.Other = &other
 	}
 	p.sum.Steps++

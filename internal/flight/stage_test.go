@@ -104,7 +104,7 @@ func (s *stage) host(id haven.HostID) detector.Host {
 	return h
 }
 
-// step judges once, with the tape running, and does what the judge asks for.
+// step evaluates once, with the tape running, and does what the detector asks for.
 func (s *stage) step(tape *Tape, open []Subject) {
 	in := s.input()
 	tape.Before(s.m)

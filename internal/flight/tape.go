@@ -16,10 +16,10 @@ import (
 // Bounds of one block. A block is what can be lost at once, and what is kept or
 // left out as a whole.
 const (
-	blockTime  = 5 * time.Second
-	blockSteps = 512
-	blockBytes = 512 << 10
-	stirGap    = 500 * time.Millisecond // the least length of a block that ends early
+	blockTime    = 5 * time.Second
+	blockSteps   = 512
+	blockBytes   = 512 << 10
+	minBlockTime = 500 * time.Millisecond // the least length of a block that ends early
 )
 
 // block is a run of steps that can be replayed by itself.
@@ -29,9 +29,9 @@ type block struct {
 	begin, end time.Duration
 	wall       time.Time // of begin
 	state      detector.Snapshot
-	judge      detector.Config
+	config     detector.Config
 	body       []byte                       // a line for each step
-	stirred    bool                         // something changed in it that people are told of
+	changed    bool                         // a verdict, hold, suspicion or permission to fence changed in it
 	open       map[haven.IncidentID]Subject // open at any of its steps
 	now        []Subject                    // open at its last step
 }
@@ -43,7 +43,7 @@ type Subject struct {
 	Term     haven.Term       `json:"term"` // of the master that records
 }
 
-// mark is a conclusion, as short as it can be held against another.
+// mark is the decision about one host, in comparable form.
 type mark struct {
 	Host      haven.HostID  `json:"host"`
 	Verdict   haven.Verdict `json:"verdict"`
@@ -56,8 +56,7 @@ func markOf(j *detector.Judgement) mark {
 	return mark{j.Host, j.Verdict, j.Hold.Reason, j.Suspected, j.MayFence()}
 }
 
-// Tape takes down the steps of one Machine. It belongs to the loop that judges and
-// never waits.
+// Tape records the steps of one Machine. It belongs to the detection loop, and never blocks.
 type Tape struct {
 	plan   *plan
 	emit   func(*block) // takes a block that has ended; must not wait
@@ -82,13 +81,13 @@ func newTape(emit func(*block)) (*Tape, error) {
 
 // Before is called right before a step. A nil Tape does nothing.
 func (t *Tape) Before(m *detector.Machine) {
-	if t == nil || t.cur != nil && t.cur.judge == m.Config() {
+	if t == nil || t.cur != nil && t.cur.config == m.Config() {
 		return
 	}
 	if t.cur != nil { // A block has one configuration.
 		t.emit(t.cur)
 	}
-	t.cur = &block{first: t.steps, state: m.Snapshot(), judge: m.Config(), open: map[haven.IncidentID]Subject{}}
+	t.cur = &block{first: t.steps, state: m.Snapshot(), config: m.Config(), open: map[haven.IncidentID]Subject{}}
 	t.old, t.table, t.marks = node{}, map[string]int64{}, nil
 }
 
@@ -106,23 +105,22 @@ func (t *Tape) After(at time.Duration, wall time.Time, in *detector.Input, out *
 	b.steps++
 	t.steps++
 	first := b.steps == 1
-	stirred := t.line(b, at, in, out, first)
+	decisionChanged := t.line(b, at, in, out, first)
 	news := !slices.Equal(open, t.open)
 	t.open, b.now = open, open
 	for _, s := range open {
 		b.open[s.Incident] = s
 	}
-	b.stirred = b.stirred || stirred
+	b.changed = b.changed || decisionChanged
 	full := b.steps >= blockSteps || len(b.body) >= t.budget || at-b.begin >= blockTime
-	soon := b.stirred && len(b.open) > 0 && at-b.begin >= stirGap
+	soon := b.changed && len(b.open) > 0 && at-b.begin >= minBlockTime
 	if full || news || soon {
 		t.cur = nil
 		t.emit(b)
 	}
 }
 
-// stepLine is one step as it stands in a file. The evidence is written by hand:
-// most of it is numbers.
+// stepLine is one step in a file. It is mostly numbers, so Tape.line encodes it directly.
 type stepLine struct {
 	At      time.Duration `json:"at"`
 	In      []int64       `json:"in"`
@@ -131,8 +129,7 @@ type stepLine struct {
 	Sum     string        `json:"sum"`               // of the whole output
 }
 
-// line appends a step to the block, and says whether anything changed that people
-// are told of.
+// line appends a step to the block, and reports whether a decision changed.
 func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detector.Output, first bool) bool {
 	t.added = t.added[:0]
 	t.plan.fill(reflect.ValueOf(in).Elem(), &t.new, t.intern)
@@ -254,8 +251,7 @@ func sum(out *detector.Output) uint64 {
 // cannot be compared, but the detector's state at each block can.
 const textShape = "42feece71550fb63"
 
-// shape is a checksum of what an output is made of. Sums of outputs of different
-// shapes cannot be held against each other.
+// shape returns a checksum of the output's type. Sums are comparable only if their shapes are equal.
 func shape() string {
 	h := fnv.New64a()
 	var walk func(reflect.Type)

@@ -52,7 +52,7 @@ func (w *writer) run() {
 	}
 }
 
-// adopt gives recordings that a crash ended their names: they are readable.
+// adopt gives recordings that a crash interrupted their final names. They are readable.
 func (w *writer) adopt() error {
 	all, err := w.disk.List()
 	if err != nil {
@@ -109,12 +109,12 @@ func (w *writer) do(j job) {
 	}
 }
 
-// write appends a piece of a file whole, or not at all. What could not be written
-// is counted, and the count stands in front of what can be written again.
+// write appends a piece completely or not at all. Lost steps are counted, and the count is written before
+// the next piece that succeeds.
 func (f *openFile) write(w *writer, j job) {
 	data := j.data
 	if f.lost.Blocks > 0 && !f.bad {
-		data = append(pressed(line{Lost: &f.lost}), data...)
+		data = append(gzipLine(line{Lost: &f.lost}), data...)
 	}
 	var err error
 	if f.bad {
@@ -135,8 +135,8 @@ func (f *openFile) write(w *writer, j job) {
 	}
 }
 
-// pressed is a member of its own, for one line.
-func pressed(l line) []byte {
+// gzipLine compresses one line as a separate gzip member.
+func gzipLine(l line) []byte {
 	var buf bytes.Buffer
 	zip := gzip.NewWriter(&buf)
 	_, _ = fmt.Fprintf(zip, "%s\n", quoted(l)) // a Buffer takes everything

@@ -12,20 +12,18 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// agentChannel is the name of the line to a guest agent.
+// agentChannel is the name of the guest agent's channel.
 const agentChannel = "org.qemu.guest_agent.0"
 
 // pingSeconds is how long a guest agent is given to answer.
 const pingSeconds = 5
 
-// Heartbeat says whether the VM's guest agent answers. No means that the guest holds
-// its end of the line open and does not answer, as when its kernel hangs. A guest that
-// boots, or whose agent was stopped, has closed it: that is Unknown, as is all that
-// libvirtd does not tell.
+// Heartbeat reports whether the VM's guest agent answers. No means that the guest has the channel open and
+// does not answer, as when its kernel hangs. A guest that is booting, or whose agent was stopped, has
+// closed it. That is Unknown, as is anything that libvirtd does not report.
 //
-// Unlike [Client.AskAgent] it says how long libvirtd is to wait: for an agent that
-// answered before and then hangs, that would wait for ever, and keep a worker of it.
-// In return libvirt marks the VM as tainted, by a command that is not its own.
+// Unlike [Client.AskAgent] it sets a timeout. Without one, a hung guest agent blocks a libvirtd worker for
+// ever. The cost is that libvirt marks the VM as tainted by a custom command.
 func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 	_, err := askGuest(ctx, c, id, "ping guest agent", func(l *lv.Libvirt, d lv.Domain) (lv.OptString, error) {
 		return l.QEMUDomainAgentCommand(d, `{"execute":"guest-ping"}`, pingSeconds, 0)
@@ -85,7 +83,7 @@ func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 	return n, failed(op, err)
 }
 
-// activity adds up what speaks for a guest. Of a VM with disks those must be among it.
+// activity sums a guest's I/O counters. If the VM has disks, theirs must be present.
 func activity(params []lv.TypedParam) (sum uint64, err error) {
 	disks, disk, network := true, false, false
 	for _, p := range params {

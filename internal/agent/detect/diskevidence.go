@@ -40,10 +40,10 @@ type diskSuspect struct {
 }
 
 type diskObserver struct {
-	chosen time.Time
-	saw    time.Time // when it last reported seeing a file
-	disk   detector.Disk
-	told   bool
+	chosen   time.Time
+	saw      time.Time // when it last reported seeing a file
+	disk     detector.Disk
+	reported bool
 }
 
 func newDiskEvidence() *diskEvidence {
@@ -125,7 +125,7 @@ func (e *diskEvidence) record(host, observer haven.HostID, a peer.DiskAnswer, at
 	if a.Seen > 0 {
 		o.saw = at
 	}
-	o.told = true
+	o.reported = true
 	o.disk = detector.Disk{
 		Observer: observer, Active: a.Active, At: ago(arrived, max(0, a.Age.Duration())), Quiet: max(0, a.Quiet.Duration()),
 		Span: a.Span.Duration(), Why: a.Why,
@@ -142,7 +142,7 @@ func (e *diskEvidence) view(host haven.HostID) []detector.Disk {
 	}
 	var disks []detector.Disk
 	for _, o := range s.observers {
-		if o.told {
+		if o.reported {
 			disks = append(disks, o.disk)
 		}
 	}

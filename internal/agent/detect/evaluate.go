@@ -240,10 +240,10 @@ func gossipOf(m cluster.Member, at time.Duration) detector.Gossip {
 	return g
 }
 
-// standsStill treats a heartbeat as stopped if its reader has watched it long enough without ever
+// heartbeatState treats a heartbeat as stopped if its reader has watched it long enough without ever
 // seeing it move. Otherwise a host that hung while its readers restarted would never be declared
 // failed (P7).
-func standsStill(moving haven.Tri, still bool) haven.Tri {
+func heartbeatState(moving haven.Tri, still bool) haven.Tri {
 	if moving == haven.Unknown && still {
 		return haven.No
 	}
@@ -252,7 +252,7 @@ func standsStill(moving haven.Tri, still bool) haven.Tri {
 
 func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *storagebeat.View, at time.Duration) detector.Beat {
 	b := detector.Beat{
-		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: standsStill(v.Moving, lp.d.Heartbeats.CountsAsStopped(v.Still)),
+		Store: s.Store, Writer: w, Reader: lp.d.Host, Absent: v.Missing, Moving: heartbeatState(v.Moving, lp.d.Heartbeats.CountsAsStopped(v.Still)),
 		ReadAt: ago(at, s.Health.ReadAge), Changed: v.Moving != haven.Unknown, ChangedAt: ago(at, v.Age), Undated: v.Undated, Late: v.Late, Left: v.Left,
 	}
 	if v.Seen {
@@ -320,7 +320,7 @@ func neighbourBeat(reader haven.HostID, b *peer.BeatView, arrived time.Duration)
 		w = detector.WriterHelper
 	}
 	return detector.Beat{
-		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: standsStill(b.Moving, b.Still),
+		Store: b.Store, Writer: w, Reader: reader, Absent: b.Absent, Moving: heartbeatState(b.Moving, b.Still),
 		ReadAt: ago(arrived, b.ReadAge.Duration()), Changed: b.Moving != haven.Unknown, ChangedAt: ago(arrived, b.ChangedAge.Duration()), Undated: b.Undated, Late: b.Late.Duration(),
 		Boot: b.Boot, Interval: b.Interval.Duration(), Isolated: b.Isolated, SeesOthers: b.SeesOthers, Left: b.Left,
 	}

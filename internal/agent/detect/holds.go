@@ -13,8 +13,8 @@ import (
 // logHolds logs each of the detector's holds when it begins, when it becomes an alarm and when it
 // ends, with the reason. was is the previous result and may be nil.
 func (lp *Loop) logHolds(was *Result, out *detector.Output) {
-	before := func(hold detector.Hold, told []detector.Hold) detector.Hold {
-		for _, h := range told {
+	before := func(hold detector.Hold, reported []detector.Hold) detector.Hold {
+		for _, h := range reported {
 			if h.Reason == hold.Reason {
 				return h
 			}
@@ -22,11 +22,11 @@ func (lp *Loop) logHolds(was *Result, out *detector.Output) {
 		return detector.Hold{}
 	}
 	for _, h := range out.Holds {
-		var told []detector.Hold
+		var reported []detector.Hold
 		if was != nil {
-			told = was.Output.Holds
+			reported = was.Output.Holds
 		}
-		lp.logHold("cluster", before(h, told), h)
+		lp.logHold("cluster", before(h, reported), h)
 	}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]

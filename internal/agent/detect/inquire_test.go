@@ -74,7 +74,7 @@ func (l *inquiryLog) admit(now time.Time, h detector.Judgement) bool {
 }
 
 // TestInquiriesTwin: racks of hosts come into trouble and out of it. The bound and its twin look at the
-// same ones (P7), and in no second, wherever it begins, at more than twice the bound anew (P8).
+// same ones (P7), and in no second, wherever it begins, at more than twice the bound again (P8).
 func TestInquiriesTwin(t *testing.T) {
 	states := []detector.Judgement{
 		{Suspected: true, WantPower: true},

@@ -15,7 +15,7 @@ import (
 
 // An agent without a master tells of its own host and side (row 19, P3), once what
 // it found has lasted: at a cold start the others come a moment later.
-func TestAgentTellsOfItself(t *testing.T) {
+func TestAgentNotifiesOfItsOwnState(t *testing.T) {
 	n, log := &selfEvents{}, slog.New(slog.DiscardHandler)
 	a := New(Deps{
 		Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),

@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/peer"
 )
 
-// TestToldSights (P2, P5): of what others tell only the agent's own records count,
+// TestReportedHeartbeats (P2, P5): of what others tell only the agent's own records count,
 // and nobody speaks for himself.
-func TestToldSights(t *testing.T) {
+func TestReportedHeartbeats(t *testing.T) {
 	now := time.Now()
 	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
 	helper, other, none := view, view, view

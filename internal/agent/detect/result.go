@@ -26,10 +26,10 @@ func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.
 
 // ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
 func ShowsLife(e haven.Evidence) bool {
-	lively := []haven.EvidenceKind{
+	kinds := []haven.EvidenceKind{
 		haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceDisk,
 	}
-	return e.Value == haven.Yes && slices.Contains(lively, e.Kind)
+	return e.Value == haven.Yes && slices.Contains(kinds, e.Kind)
 }
 
 // Result is the outcome of one evaluation. It is read-only once published.
@@ -93,14 +93,14 @@ var errCameBack = errors.New("the host is active again")
 const MaxResultAge = time.Second
 
 // StillDead returns nil if the result still supports powering the host off.
-func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
-	h, ok := j.Host(act.Host)
+func (j *Result) StillDead(now time.Time, fence recovery.Fence) error {
+	h, ok := j.Host(fence.Host)
 	switch {
 	case !ok:
 		return errors.New("the detector has no result for it")
 	case now.Sub(j.At) > MaxResultAge:
 		return fmt.Errorf("%w: the latest detector result is %s old", fencing.ErrNotYet, now.Sub(j.At).Round(time.Millisecond))
-	case j.Boots[act.Host] != act.Boot:
+	case j.Boots[fence.Host] != fence.Boot:
 		return errors.New("the detector result is for another boot")
 	case h.Verdict == haven.VerdictFailed && !h.FenceAllowed:
 		return fmt.Errorf("%w: %s", fencing.ErrNotYet, h.NoFence)
@@ -115,9 +115,9 @@ func (j *Result) StillDead(now time.Time, act recovery.Fence) error {
 // AgainstPill returns why a host's poison pill should be withdrawn (it shows life, or a safety limit
 // applies), or "". Doubt is no reason: a host that is only suspected because a round of probes was
 // late is as silent as before.
-func (j *Result) AgainstPill(act recovery.Fence) string {
-	h, ok := j.Host(act.Host)
-	if !ok || j.Boots[act.Host] != act.Boot {
+func (j *Result) AgainstPill(fence recovery.Fence) string {
+	h, ok := j.Host(fence.Host)
+	if !ok || j.Boots[fence.Host] != fence.Boot {
 		return ""
 	}
 	switch h.Verdict {

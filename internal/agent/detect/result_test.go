@@ -12,7 +12,7 @@ import (
 
 // P6: the brakes are asked again right before each power command: a verdict that
 // stands does not help when the detector withholds power commands meanwhile.
-func TestBrakesBeforeEachPowerCommand(t *testing.T) {
+func TestLimitsBeforeEachPowerCommand(t *testing.T) {
 	now := time.Now()
 	act := recovery.Fence{Host: "h", Boot: "b1"}
 	for _, tt := range []struct {

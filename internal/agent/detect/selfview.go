@@ -77,7 +77,7 @@ const selfPatience = 10 * time.Second
 // notifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
 // master, since this side may have none.
 func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
-	tell := func(kind, text string, since time.Time) {
+	send := func(kind, text string, since time.Time) {
 		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
 	}
 	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
@@ -85,18 +85,18 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			tell(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, v.Why, isolatedVMs), v.Since)
+			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, v.Why, isolatedVMs), v.Since)
 		} else {
-			tell(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
+			send(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
 		}
 	case v.State == isolation.Connected && sc.notified != "":
 		sc.notified = ""
-		tell(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, v.Why), now)
+		send(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, v.Why), now)
 	}
 	switch {
 	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
-		tell(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
+		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
 	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
-		tell(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
+		send(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
 	}
 }

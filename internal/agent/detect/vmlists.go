@@ -152,9 +152,9 @@ func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat
 }
 
 func (r *recordSeen) take(b *storagebeat.Beat, read time.Time) {
-	sameLife := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
+	sameRun := b.Boot == r.beat.Boot && b.State == r.beat.State && b.Incarnation == r.beat.Incarnation
 	switch {
-	case r.shown.IsZero() || !sameLife || b.Sequence < r.beat.Sequence:
+	case r.shown.IsZero() || !sameRun || b.Sequence < r.beat.Sequence:
 		*r = recordSeen{beat: *b, shown: read}
 	case b.Sequence == r.beat.Sequence:
 		r.shown = read

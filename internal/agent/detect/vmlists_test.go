@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// TestBeatListIsNeverYoungerThanItIs guards P1: the word of a beat that a host
+// TestBeatListIsNeverYoungerThanItIs guards P1: the word of a heartbeat that a host
 // does not have a VM counts only for what is older than the list in it. A writer
 // fills records and its store hangs, lets a write land late, or works; a reader
 // reads now and then. Whatever it is told, the list was made after Since.
@@ -81,7 +81,7 @@ func TestAgentHad(t *testing.T) {
 	}
 }
 
-// TestBeatListOfAHealthyHost: with a beat and a read each second a list is
+// TestBeatListOfAHealthyHost: with a heartbeat and a read each second a list is
 // trusted from the third record on, and is at most some seconds old.
 func TestBeatListOfAHealthyHost(t *testing.T) {
 	lists := newBeatLists(2 * time.Second)
@@ -100,9 +100,9 @@ func TestBeatListOfAHealthyHost(t *testing.T) {
 	}
 }
 
-// TestFarewell (P1, P7): the last beat of a host that shut down in good order is its word, until
-// its helper beats in another boot: then somebody may have started VMs there.
-func TestFarewell(t *testing.T) {
+// TestFinalHeartbeat (P1, P7): the last heartbeat of a host that shut down in good order is its word, until
+// its helper heartbeats in another boot: then somebody may have started VMs there.
+func TestFinalHeartbeat(t *testing.T) {
 	host := storagebeat.HostView{Host: "kvm-02", Agent: storagebeat.View{
 		Seen: true, Whole: true, Left: haven.LeaveShutdown,
 		Beat: storagebeat.Beat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},

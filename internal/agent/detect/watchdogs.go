@@ -139,9 +139,9 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 			}
 		}
 	})
-	var told []evidence.NeighbourBeats
+	var reported []evidence.NeighbourBeats
 	if len(ins) > 0 {
-		told = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence))
+		reported = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence))
 	}
 	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
 	for id, in := range ins {
@@ -149,7 +149,7 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 		if at := lp.Watchdogs.LastAnswer(id, in.Boot); at.After(in.Acked) {
 			in.Acked = at
 		}
-		in.Sights = append(lp.ownSights(id, now, time.Now(), snaps), reportedHeartbeats(id, told)...)
+		in.Sights = append(lp.ownHeartbeats(id, now, time.Now(), snaps), reportedHeartbeats(id, reported)...)
 		if lp.countdowns.counts[id] == nil {
 			lp.countdowns.counts[id] = &fencing.ByTime{}
 		}
@@ -163,9 +163,9 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 	return m, out
 }
 
-// ownSights returns a host's heartbeats as this agent read them. The snapshots were taken between
+// ownHeartbeats returns a host's heartbeats as this agent read them. The snapshots were taken between
 // before and after.
-func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
+func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, s := range snaps {
 		v := s.Host(id).Agent
@@ -181,9 +181,9 @@ func (lp *Loop) ownSights(id haven.HostID, before, after time.Time, snaps []stor
 }
 
 // reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
-func reportedHeartbeats(id haven.HostID, told []evidence.NeighbourBeats) []fencing.BeatSight {
+func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourBeats) []fencing.BeatSight {
 	var all []fencing.BeatSight
-	for _, t := range told {
+	for _, t := range reported {
 		for _, b := range t.Beats {
 			if b.Host != id || b.Helper || b.Boot == "" || t.Observer == id {
 				continue

@@ -157,7 +157,7 @@ func (pl *Planner) scene(ctx context.Context, m *master.Term, host haven.HostID,
 		q.note("master", string(pl.d.Host), began, pl.d.Consensus.VerifyLeadership(ctx, m.Leadership), "A majority of the voters confirms it")
 	})
 	wg.Go(func() { s.Neighbours = pl.drillNeighbours(ctx, host, q) })
-	wg.Go(func() { s.Boards, s.Storage = pl.drillDevices(ctx, host, q) })
+	wg.Go(func() { s.Devices, s.Storage = pl.drillDevices(ctx, host, q) })
 	wg.Go(func() { s.Ask = pl.drillInventories(ctx, host, q) })
 	wg.Wait()
 	pl.drillStores(host, q)
@@ -199,9 +199,9 @@ func (pl *Planner) drillNeighbours(ctx context.Context, host haven.HostID, q *pr
 }
 
 // drillDevices tests the host's fence devices.
-func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all, storage []drill.Board) {
+func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probeLog) (all, storage []drill.Device) {
 	for _, w := range pl.d.Power.ReadDevices(ctx, host) {
-		b := pl.boardOf(host, &w)
+		b := pl.drillDevice(host, &w)
 		var err error
 		answer := fmt.Sprintf("Power %s; trusted to confirm a power-off", w.Power)
 		if w.Storage {

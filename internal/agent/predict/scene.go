@@ -26,10 +26,10 @@ import (
 func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) drill.Scene {
 	cfg := pl.d.Config.Current()
 	return drill.Scene{
-		Host: host, Self: pl.d.Host, Term: m.Term, Judge: detectorcfg.Of(cfg), Recovery: pl.d.Master.RecoveryConfig(),
+		Host: host, Self: pl.d.Host, Term: m.Term, Detector: detectorcfg.Of(cfg), Recovery: pl.d.Master.RecoveryConfig(),
 		ProbeTimeout: cfg.Detection.ProbeTimeout, ProbeAfterOff: detect.ProbeAfterOff, GossipDead: cfg.GossipDead(),
-		Picture: func(now time.Time, j detector.Judgement) recovery.HostView { return pl.d.Master.HostView(now, j, nil) },
-		Brakes: func(_ time.Time, out detector.Output) (all []haven.Hold) {
+		HostView: func(now time.Time, j detector.Judgement) recovery.HostView { return pl.d.Master.HostView(now, j, nil) },
+		ClusterHolds: func(_ time.Time, out detector.Output) (all []haven.Hold) {
 			for _, h := range out.Holds {
 				all = append(all, pl.d.Detector.HoldOf(h))
 			}
@@ -92,9 +92,9 @@ func (pl *Planner) successor(s *drill.Scene) haven.HostID {
 	return append(others, s.Host)[0]
 }
 
-// boardOf describes a fence device by the result of a test.
-func (pl *Planner) boardOf(host haven.HostID, w *client.DeviceWord) drill.Board {
-	b := drill.Board{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
+// drillDevice describes a fence device by the result of a test.
+func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceWord) drill.Device {
+	b := drill.Device{Device: w.Device, Level: w.Level, Answers: w.Failed == "", Took: w.Took.Duration(), Trusted: w.Trusted, Why: w.Why}
 	if known := pl.d.Power.LedgerTrust(host); fencing.GUID(known.GUID).Clean() != "" && w.GUID != "" {
 		b.GUID = haven.TriOf(known.GUID == w.GUID)
 	}
@@ -105,18 +105,18 @@ func (pl *Planner) boardOf(host haven.HostID, w *client.DeviceWord) drill.Board 
 func (pl *Planner) addTimes(s *drill.Scene) {
 	pl.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && h.Watchdog.Armed() {
-			s.Fires = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
+			s.WatchdogDeadline = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
 		}
 		s.Start, _ = recovery.StartTook(st)
 		s.Fence, s.Unanswered = recovery.FenceTook(st), recovery.Unanswered
 	})
-	for _, b := range s.Boards {
+	for _, b := range s.Devices {
 		if b.Answers {
 			s.Fence = max(s.Fence, 3*b.Took)
 		}
 	}
 	if len(pl.d.DiskProbe.Unseen([]haven.HostID{s.Host})) == 0 {
-		s.DisksIdle = s.Judge.SuspectAfter + pl.d.Config.Current().Detection.DiskIdle
+		s.DisksIdle = s.Detector.SuspectAfter + pl.d.Config.Current().Detection.DiskIdle
 	}
 }
 

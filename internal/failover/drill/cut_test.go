@@ -27,8 +27,8 @@ func TestPlayWithStorageCut(t *testing.T) {
 		{"below its ledger level", nil, "vms", false, ""},
 	} {
 		s := scene(t, tt.more...)
-		s.Boards[0].Answers = false
-		s.Storage = []Board{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
+		s.Devices[0].Answers = false
+		s.Storage = []Device{{Device: "ceph", Answers: true, Trusted: true, Took: 300 * time.Millisecond}}
 		s.Recovery.Storage = map[haven.HostID][]recovery.StorageDevice{"c": {{Name: "ceph", Covers: haven.Coverage{RBDPools: []string{"vms"}}}}}
 		s.Recovery.WriteTargets = func(*ledger.VM) []haven.WriteTarget { return []haven.WriteTarget{{RBDPool: tt.pool}} }
 		r, err := Play(t.Context(), s, recovery.PowerLost)

@@ -24,30 +24,30 @@ type Scene struct {
 	At  time.Duration
 	Now time.Time
 
-	Judge    detector.Config
-	Memory   detector.Snapshot // what the detector remembered
-	Evidence detector.Input    // what it was told last
+	Detector detector.Config
+	Memory   detector.Snapshot // its state
+	Evidence detector.Input    // its last input
 	Recovery recovery.Config
-	View     recovery.Input // what the recovery was told last
+	View     recovery.Input // the last input of recovery
 	// Ledger is a snapshot of it.
 	Ledger []byte
-	// Brakes and Picture turn what the detector concludes into what the recovery is told.
-	Brakes  func(now time.Time, out detector.Output) []haven.Hold
-	Picture func(now time.Time, j detector.Judgement) recovery.HostView
+	// ClusterHolds and HostView convert the output of the detector to the input of recovery.
+	ClusterHolds func(now time.Time, out detector.Output) []haven.Hold
+	HostView     func(now time.Time, j detector.Judgement) recovery.HostView
 
 	Neighbours []Neighbour // in the order in which they are asked
-	Boards     []Board
-	Storage    []Board // the devices of fencing.storage
+	Devices    []Device
+	Storage    []Device // the devices of fencing.storage
 	// ProbeTimeout is how long a question to a silent host takes, ProbeAfterOff the same
-	// once a board said off, and GossipDead how long gossip needs to call a host dead.
+	// once a BMC reported off, and GossipDead how long gossip needs to call a host dead.
 	ProbeTimeout, ProbeAfterOff, GossipDead time.Duration
 	// Fence is how long a power-off takes with its proof, Start a start of a VM, and
 	// Ask a question to another host.
 	Fence, Start, Ask time.Duration
 	// Unanswered is how long a proof waits for a device that does not answer, which might contradict it.
 	Unanswered time.Duration
-	// Fires is when the host's armed watchdog must have fired; 0: none is armed.
-	Fires time.Duration
+	// WatchdogDeadline is when the host's armed watchdog must have fired; 0: none is armed.
+	WatchdogDeadline time.Duration
 	// DisksIdle is when its disks count as idle; 0 if their activity cannot be seen.
 	DisksIdle time.Duration
 	// Election is how long there is no master; see HandOver.
@@ -65,8 +65,8 @@ type Neighbour struct {
 	Took time.Duration // its answer, beyond the probe itself
 }
 
-// Board is a fence device of the host.
-type Board struct {
+// Device is a fence device of the host.
+type Device struct {
 	Device  string
 	Level   int  // all devices of one level are needed for a proof
 	BMC     bool // it loses mains power together with the host
@@ -79,8 +79,8 @@ type Board struct {
 
 // provable says whether a power-off could be proved.
 func (s *Scene) provable() bool {
-	return slices.ContainsFunc(s.Boards, func(b Board) bool {
-		return !slices.ContainsFunc(s.Boards, func(o Board) bool { return o.Level == b.Level && (!o.Answers || !o.Trusted) })
+	return slices.ContainsFunc(s.Devices, func(b Device) bool {
+		return !slices.ContainsFunc(s.Devices, func(o Device) bool { return o.Level == b.Level && (!o.Answers || !o.Trusted) })
 	})
 }
 
@@ -156,14 +156,14 @@ type event struct {
 
 // Play plays the failure through. It ends with its context, and has then no result.
 func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
-	s.Boards = slices.Clone(s.Boards)
-	for i, b := range s.Boards {
-		s.Boards[i].Answers = b.Answers && (!b.BMC || cause != recovery.MainsLost)
+	s.Devices = slices.Clone(s.Devices)
+	for i, b := range s.Devices {
+		s.Devices[i].Answers = b.Answers && (!b.BMC || cause != recovery.MainsLost)
 	}
 	p := &play{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
 	var err error
-	if p.judge, err = detector.Restore(s.Judge, s.Memory); err != nil {
+	if p.judge, err = detector.Restore(s.Detector, s.Memory); err != nil {
 		return Result{}, fmt.Errorf("copy the detector: %w", err)
 	}
 	if err := p.ledger.Restore(s.Ledger); err != nil {
@@ -175,7 +175,7 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 			p.hosts[id] = v
 		}
 	}
-	for after := pace; after <= longest+s.Fires+s.Recovery.DumpWait+s.longestLock(); after += pace {
+	for after := pace; after <= longest+s.WatchdogDeadline+s.Recovery.DumpWait+s.longestLock(); after += pace {
 		if err := ctx.Err(); err != nil {
 			return Result{}, fmt.Errorf("simulate the failure of %s: %w", s.Host, err)
 		}
@@ -202,7 +202,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 	if after < p.s.Election {
 		return nil // Only a master decides.
 	}
-	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.Brakes(now, out), Hosts: maps.Clone(p.hosts), Done: p.done}
+	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.ClusterHolds(now, out), Hosts: maps.Clone(p.hosts), Done: p.done}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		if j.Host != p.s.Host {
@@ -211,7 +211,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 		p.silence.answer(p.s.At+after, j)
 		is := concluded{j.Verdict, j.Hold.Reason, j.MayFence(), j.PowerOff}
 		news, p.last = news || is != p.last, is
-		last, v := p.s.View.Hosts[j.Host], p.s.Picture(now, *j)
+		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
 		v.Boot, v.Beat, v.Inventory, v.Load, v.Offers = last.Boot, last.Beat, last.Inventory, last.Load, last.Offers
 		in.Hosts[j.Host], p.braked = v, cmp.Or(append([]haven.Hold{v.Hold}, in.Brakes...)...)
@@ -226,8 +226,8 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 // countDown is the count of the host's watchdog.
 func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostView, boot haven.BootID) {
 	switch {
-	case p.s.Fires == 0:
-	case after < p.s.Fires:
+	case p.s.WatchdogDeadline == 0:
+	case after < p.s.WatchdogDeadline:
 		v.Watchdog = "its watchdog is armed, and the proof by time is awaited" // the same each time: it stands in holds
 	default:
 		v.Watchdog = "its armed watchdog must have fired"
@@ -328,7 +328,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 		takes = p.s.Fence
 		if d.Err = errors.New("no trusted fence device answers"); p.s.provable() {
 			d.Err, d.Detail = nil, "its fence devices would confirm it"
-			if slices.ContainsFunc(p.s.Boards, func(b Board) bool { return !b.Answers }) {
+			if slices.ContainsFunc(p.s.Devices, func(b Device) bool { return !b.Answers }) {
 				takes += p.s.Unanswered
 			}
 			d.Proof = &haven.Proof{Kind: haven.ProofPowerOff, Host: act.Host, Boot: act.Boot, By: string(p.s.Self), At: p.s.Now.Add(after + takes), Detail: d.Detail}
@@ -418,7 +418,7 @@ func (p *play) over(after time.Duration) bool {
 			}
 		}
 	})
-	return closed || after > p.s.Fires+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
+	return closed || after > p.s.WatchdogDeadline+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
 }
 
 func (p *play) result() (r Result) {

@@ -47,7 +47,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 	t.Helper()
 	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	s := Scene{
-		Host: "c", Self: "a", Term: haven.Term{Generation: 1, Term: 1}, At: begin, Now: start, Judge: detector.Normal(), Evidence: evidence(begin),
+		Host: "c", Self: "a", Term: haven.Term{Generation: 1, Term: 1}, At: begin, Now: start, Detector: detector.Normal(), Evidence: evidence(begin),
 		Recovery: recovery.Config{
 			Action: haven.ActionOff, Actions: map[haven.HostID]haven.FenceAction{}, Devices: map[haven.HostID]bool{"a": true, "b": true, "c": true},
 			Cap: fencing.Limit{Count: 3, Window: time.Hour}, ReportAfter: 3 * time.Second, ReturnAfter: 5 * time.Second, AbsenceAge: 2 * time.Second, UnknownAfter: 10 * time.Second,
@@ -55,7 +55,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 		},
 		View:         recovery.Input{Hosts: map[haven.HostID]recovery.HostView{}},
 		Neighbours:   []Neighbour{{"b", 10 * time.Millisecond}},
-		Boards:       []Board{{Device: "bmc", Answers: true, Took: 50 * time.Millisecond, Trusted: true, GUID: haven.Yes}},
+		Devices:      []Device{{Device: "bmc", Answers: true, Took: 50 * time.Millisecond, Trusted: true, GUID: haven.Yes}},
 		ProbeTimeout: time.Second, ProbeAfterOff: 400 * time.Millisecond, GossipDead: 6 * time.Second,
 		Fence: 4 * time.Second, Start: 2 * time.Second, Ask: 20 * time.Millisecond,
 		Examine: func(_ context.Context, _ haven.HostID, disks []string) ([]haven.Tri, time.Duration, error) {
@@ -66,13 +66,13 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 	hold := func(h detector.Hold) haven.Hold {
 		return haven.Hold{Reason: h.Reason, Detail: h.Detail, Since: at(h.Since)}
 	}
-	s.Brakes = func(_ time.Time, out detector.Output) (all []haven.Hold) {
+	s.ClusterHolds = func(_ time.Time, out detector.Output) (all []haven.Hold) {
 		for _, h := range out.Holds {
 			all = append(all, hold(h))
 		}
 		return all
 	}
-	s.Picture = func(now time.Time, j detector.Judgement) recovery.HostView {
+	s.HostView = func(now time.Time, j detector.Judgement) recovery.HostView {
 		v := recovery.HostView{Verdict: j.Verdict, Explanation: j.Why, Hold: hold(j.Hold), Off: j.PowerOff}
 		if !j.MayFence() {
 			v.NoFence = "withheld: " + j.NoFence
@@ -82,7 +82,7 @@ func scene(t testing.TB, more ...ledger.Command) Scene {
 		}
 		return v
 	}
-	judge, err := detector.New(s.Judge)
+	judge, err := detector.New(s.Detector)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,12 +141,12 @@ func TestPlay(t *testing.T) {
 		{name: "hung", cause: recovery.Hung, runs: true, from: 14 * time.Second, to: 25 * time.Second},
 		{name: "hung, kdump", cause: recovery.Hung, change: func(s *Scene) { s.Recovery.DumpWait = 4 * time.Minute }, runs: true, from: 4 * time.Minute, to: 5 * time.Minute},
 		{name: "hung, slow board", cause: recovery.Hung, change: func(s *Scene) { s.Fence = 20 * time.Second }, runs: true, from: 30 * time.Second, to: 41 * time.Second},
-		{name: "power lost, board lost too", cause: recovery.PowerLost, change: func(s *Scene) { s.Boards[0].Answers = false }, held: haven.HoldFenceBlocked},
+		{name: "power lost, board lost too", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers = false }, held: haven.HoldFenceBlocked},
 		{
-			name: "power lost, board lost too, watchdog", cause: recovery.PowerLost, change: func(s *Scene) { s.Boards[0].Answers, s.Fires = false, 43*time.Second },
+			name: "power lost, board lost too, watchdog", cause: recovery.PowerLost, change: func(s *Scene) { s.Devices[0].Answers, s.WatchdogDeadline = false, 43*time.Second },
 			more: []ledger.Command{ledger.DeclareWatchdog{Host: "c", Boot: "boot-c", State: "s-c", Incarnation: 1, Number: 1, Watchdog: haven.Watchdog{Bound: 40 * time.Second, Stores: []string{"s"}}}}, runs: true, from: 43 * time.Second, to: 50 * time.Second,
 		},
-		{name: "hung, no proof by the board", cause: recovery.Hung, change: func(s *Scene) { s.Boards[0].Trusted = false }, held: haven.HoldFenceBlocked},
+		{name: "hung, no proof by the board", cause: recovery.Hung, change: func(s *Scene) { s.Devices[0].Trusted = false }, held: haven.HoldFenceBlocked},
 		{name: "disarmed", cause: recovery.Hung, more: []ledger.Command{ledger.SetArmed{By: "maria", Reason: "test", At: time.Now()}}, held: haven.HoldDisarmed},
 		{name: "no room", cause: recovery.PowerLost, change: func(s *Scene) {
 			for _, id := range []haven.HostID{"a", "b"} {

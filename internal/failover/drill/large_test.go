@@ -46,7 +46,7 @@ func largeScene(t testing.TB, hosts int) Scene {
 		v.Inventory.VMs = append(v.Inventory.VMs, s.View.Hosts[id].Inventory.VMs...)
 		s.View.Hosts[id] = v
 	}
-	s.Boards[0].BMC = true
+	s.Devices[0].BMC = true
 	return s
 }
 

@@ -14,14 +14,14 @@ import (
 func predict(t *testing.T, s Scene, cause recovery.Cause) (r recovery.Route) {
 	t.Helper()
 	f := recovery.Facts{
-		Hosts: map[haven.HostID]recovery.HostFacts{}, Voters: []haven.HostID{"a", "b", "c"}, Detector: s.Judge, Living: 3, FailuresLeft: 1,
-		Probe: s.ProbeAfterOff, DiskIdle: s.DisksIdle - s.Judge.SuspectAfter,
+		Hosts: map[haven.HostID]recovery.HostFacts{}, Voters: []haven.HostID{"a", "b", "c"}, Detector: s.Detector, Living: 3, FailuresLeft: 1,
+		Probe: s.ProbeAfterOff, DiskIdle: s.DisksIdle - s.Detector.SuspectAfter,
 	}
 	h := recovery.HostFacts{Reached: true, Votes: true, Stores: map[string]haven.Tri{"s": haven.Yes}}
 	if s.DisksIdle == 0 {
 		h.DisksUnseen = "a block device"
 	}
-	for _, b := range s.Boards {
+	for _, b := range s.Devices {
 		h.Levels = append(h.Levels, []recovery.Device{{Name: b.Device, BMC: b.BMC, Tested: true, Took: b.Took, Trusted: b.Trusted}})
 	}
 	for _, id := range f.Voters {
@@ -51,15 +51,15 @@ func TestPlayAgreesWithPrediction(t *testing.T) {
 	} {
 		for name, change := range map[string]func(*Scene){
 			"defaults":               func(*Scene) {},
-			"untrusted":              func(s *Scene) { s.Boards[0].Trusted = false },
+			"untrusted":              func(s *Scene) { s.Devices[0].Trusted = false },
 			"action none":            func(s *Scene) { s.Recovery.Action = haven.ActionNone },
 			"kdump":                  func(s *Scene) { s.Recovery.DumpWait = 20 * time.Second },
-			"no store":               func(s *Scene) { s.Judge.Stores, s.DisksIdle = 0, 26*time.Second },
-			"no store, disks unseen": func(s *Scene) { s.Judge.Stores = 0 },
+			"no store":               func(s *Scene) { s.Detector.Stores, s.DisksIdle = 0, 26*time.Second },
+			"no store, disks unseen": func(s *Scene) { s.Detector.Stores = 0 },
 		} {
 			s := scene(t, commands...)
-			if s.Boards[0].BMC = true; len(commands) > 0 {
-				s.Fires = fencing.WatchdogWait(armed.Bound)
+			if s.Devices[0].BMC = true; len(commands) > 0 {
+				s.WatchdogDeadline = fencing.WatchdogWait(armed.Bound)
 			}
 			change(&s)
 			for _, cause := range recovery.Causes() {

@@ -40,7 +40,7 @@ func (e *silence) at(after time.Duration) detector.Input {
 			continue
 		}
 		o.At += after
-		if after > e.s.Judge.StaleAfter && !e.writersBeside(o.Host) {
+		if after > e.s.Detector.StaleAfter && !e.writersBeside(o.Host) {
 			o.Stores = slices.Clone(o.Stores)
 			for i := range o.Stores {
 				o.Stores[i].Others = haven.No
@@ -76,7 +76,7 @@ func (e *silence) beats(all []detector.Beat, after time.Duration, live bool) []d
 		b.ReadAt += after
 		if live {
 			b.ChangedAt += after
-		} else if b.Moving == haven.Yes && b.ReadAt-b.ChangedAt > e.s.Judge.StaleAfter {
+		} else if b.Moving == haven.Yes && b.ReadAt-b.ChangedAt > e.s.Detector.StaleAfter {
 			b.Moving = haven.No
 		}
 	}
@@ -129,7 +129,7 @@ func (e *silence) answer(now time.Duration, j *detector.Judgement) {
 	if e.cause == recovery.PowerLost {
 		state = haven.PowerOff
 	}
-	for _, b := range e.s.Boards {
+	for _, b := range e.s.Devices {
 		if !b.Answers {
 			continue
 		}

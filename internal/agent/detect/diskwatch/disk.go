@@ -11,8 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// MaxDisks bounds the disks of one host that are watched. Of a host with more,
-// activity is still seen; that it is idle is never said.
+// MaxDisks limits the watched disks of one host. A host with more can be found active, but never idle.
 const MaxDisks = 512
 
 // maxPath is the longest path that Linux takes.
@@ -23,18 +22,17 @@ type Disk struct {
 	VM haven.VMID `json:"vm"`
 	// Path is that of its file; empty when there is none to compare.
 	Path string `json:"path,omitempty"`
-	// Layer says that it is a lower layer of a chain. A change of it is activity,
-	// as while layers are merged; nobody needs it to be idle.
+	// Layer is set for a backing file. A change counts as activity, as during a merge, but the file need
+	// not be known to be idle.
 	Layer bool `json:"layer,omitempty"`
-	// Blind says why nobody can tell that it is idle, such as for a block device.
+	// Blind is the reason why its activity cannot be checked, as with a block device.
 	Blind string `json:"blind,omitempty"`
 }
 
 // ErrBadList is returned for a list of disks that no master sends.
 var ErrBadList = errors.New("not a list of disks")
 
-// CheckList checks a list that came over the network. Only what names one place,
-// without a way around, is looked at.
+// CheckList validates a list that came over the network. Paths must be absolute and clean.
 func CheckList(disks []Disk) error {
 	if len(disks) > MaxDisks {
 		return fmt.Errorf("%w: %d disks are more than %d", ErrBadList, len(disks), MaxDisks)
@@ -54,7 +52,7 @@ func CheckList(disks []Disk) error {
 	return nil
 }
 
-// Reading is one look at one file.
+// Reading is one stat of one file.
 type Reading struct {
 	Path string
 	// Started and Ended are when it began and ended, by the observer's own
@@ -65,7 +63,7 @@ type Reading struct {
 	Err string
 }
 
-// bad says why a reading tells nothing about idleness.
+// bad returns why a reading cannot show idleness, or "".
 func (r *Reading) bad() string {
 	switch {
 	case r.Err != "":

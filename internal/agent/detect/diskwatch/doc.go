@@ -1,12 +1,9 @@
-// Package diskwatch tells whether the VMs of a host still write to their disks, as
-// a neighbour sees it through its own mounts. A suspect that nobody reaches and
-// that still writes is alive.
+// Package diskwatch checks, through a neighbour's own mounts, whether a host's VMs still write to their
+// disks. An unreachable host that still writes is alive.
 //
-// A Tracker is pure: it takes the readings of one observer and concludes. What it
-// compares are attributes that the storage told at two moments; a time of the
-// storage is never compared with a clock of the observer. The disconnect, by the
-// storage's own clock, is what it told at the first reading after the suspicion:
-// whatever is newer is a write after it.
+// A Tracker evaluates the readings of one observer, without I/O. It compares file attributes between two
+// readings, and never a timestamp of the storage with the observer's clock. The first reading after the
+// suspicion is the baseline: any later change is a write after the disconnect.
 //
-// A Reader gets the attributes, in child processes that a hung mount may keep.
+// A Reader gets the attributes in child processes, because a hung mount can block them.
 package diskwatch

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Found is what a look at one file brought.
+// Found is the result of one stat.
 type Found struct {
 	Path           string
 	Started, Ended time.Time
@@ -65,9 +65,8 @@ func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
 	return found
 }
 
-// Read reads the first block of each file, as Stat looks at them, and returns one
-// error for each path, in order. One that is fs.ErrNotExist is the
-// storage's own word; fs.ErrPermission may be about root only.
+// Read reads the first block of each file, scheduled as in Stat, and returns one error for each path, in
+// order. fs.ErrNotExist comes from the storage itself; fs.ErrPermission may apply only to root.
 func (r *Reader) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
 	r.each(paths, func(i int, child *storagebeat.Child, hung error) error {
@@ -79,8 +78,8 @@ func (r *Reader) Read(ctx context.Context, paths []string) []error {
 	return errs
 }
 
-// each looks at all files, in several lanes at once. After a look that did not end
-// in time the others of its lane are only told so: they would wait as long again.
+// each processes all files, several lanes at once. After a timeout, the remaining files of that lane get
+// the same error, because each would wait as long again.
 func (r *Reader) each(paths []string, look func(i int, child *storagebeat.Child, hung error) error) {
 	var work [lanes][]int
 	for i, p := range paths {
@@ -123,8 +122,7 @@ func (r *Reader) lane(dir string) int {
 	return int(h.Sum32() % lanes)
 }
 
-// Rest ends the children when no look is due for a while, and buries those that hung. It
-// returns false when one is left.
+// Rest ends the idle children and reaps those that hung. It returns false if one remains.
 func (r *Reader) Rest() bool {
 	none := true
 	for _, c := range r.children {

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// Config holds the numbers of a Tracker.
+// Config holds the settings of a Tracker.
 type Config struct {
 	// Idle is for how long a disk must have been found the same to be idle. A
 	// guest's own kernel keeps writes back for up to 35 s (30 s of age and 5 s
@@ -36,13 +36,12 @@ type Tracker struct {
 type file struct {
 	tried time.Duration // end of the last reading, good or not; meaningful if any
 	any   bool
-	err   string // why the last reading told nothing
+	err   string // why the last reading was unusable
 
 	seen           bool // the rest but changed is of the last good reading
 	attr           blockio.Attr
 	started, ended time.Duration
-	// same is the number of readings in a row that repeated the one that ended
-	// at from, with none in between that told nothing.
+	// same counts the consecutive usable readings that repeated the one that ended at from.
 	same int
 	from time.Duration
 
@@ -115,7 +114,7 @@ func (t *Tracker) Forget(before time.Duration) {
 	}
 }
 
-// Sight is what an observer concludes.
+// Sight is one observer's result.
 type Sight struct {
 	// Active is Yes if a disk changed between two readings not longer ago than
 	// Config.Idle. It is No only if there is a disk and all of them were found the
@@ -128,13 +127,13 @@ type Sight struct {
 	Quiet time.Duration
 	// Span is, with No, for how long every disk was found the same.
 	Span time.Duration
-	// Seen is how many of the files the last look could tell of.
+	// Seen is the number of files whose last reading was usable.
 	Seen int
 	// Why explains it in one line.
 	Why string
 }
 
-// Look concludes what is known at an instant.
+// Look evaluates the readings at an instant.
 func (t *Tracker) Look(now time.Duration) Sight {
 	var last, changed *file
 	seen := 0
@@ -159,7 +158,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 	if last != nil {
 		s.At = last.tried
 	}
-	if s.Why = t.lacks(now); s.Why != "" {
+	if s.Why = t.whyNotIdle(now); s.Why != "" {
 		return s
 	}
 	// From here on every disk that counts is idle, and there is one.
@@ -177,7 +176,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 	return s
 }
 
-// active says whether a change was found lately.
+// active reports whether a change was found recently.
 func (t *Tracker) active(f *file, now time.Duration) bool {
 	return f.changed && now-f.changedAt < t.cfg.Idle
 }
@@ -193,15 +192,15 @@ func (t *Tracker) sawChange(at time.Duration, seen int, f *file) Sight {
 	return s
 }
 
-// lacks names the first thing that keeps the disks from being idle.
-func (t *Tracker) lacks(now time.Duration) string {
+// whyNotIdle returns the first reason why the disks do not count as idle, or "".
+func (t *Tracker) whyNotIdle(now time.Duration) string {
 	counted := 0
 	for _, d := range t.disks {
 		if d.Layer {
 			continue
 		}
 		counted++
-		if why := t.diskLacks(d, now); why != "" {
+		if why := t.diskProblem(d, now); why != "" {
 			name := d.Path
 			if name == "" {
 				name = "a disk"
@@ -224,7 +223,7 @@ func (t *Tracker) lacks(now time.Duration) string {
 	return ""
 }
 
-func (t *Tracker) diskLacks(d Disk, now time.Duration) string {
+func (t *Tracker) diskProblem(d Disk, now time.Duration) string {
 	f := t.files[d.Path]
 	switch {
 	case d.Blind != "":

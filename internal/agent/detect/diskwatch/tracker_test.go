@@ -142,9 +142,9 @@ func TestTracker(t *testing.T) {
 	}
 }
 
-// TestSightDates guards P5: a change is dated by the reading that found it, and
+// TestObservationTimes guards P5: a change is dated by the reading that found it, and
 // idleness by the oldest of the latest readings.
-func TestSightDates(t *testing.T) {
+func TestObservationTimes(t *testing.T) {
 	a, b := Disk{VM: vmA, Path: "/pool1/a"}, Disk{VM: vmB, Path: "/pool2/b"}
 	w := watch(normal(), a, b)
 	w.run(5 * time.Second)

@@ -1,7 +1,7 @@
-// Package isolation decides whether an agent that sees nobody is cut off itself,
-// or whether only the others are out of its sight.
+// Package isolation decides whether an agent that reaches no other host has lost its own network, or is
+// only partitioned from them.
 //
-// Deciding is pure: what is seen and what pings found goes in, a state comes out.
+// It has no I/O: observations and ping results go in, and a state comes out.
 package isolation
 
 import (
@@ -38,11 +38,11 @@ const DefaultWindow = 3 * time.Second
 
 // Input is what an agent sees of others, at one moment.
 type Input struct {
-	// Majority says whether this agent reaches more than half of the hosts.
+	// Majority reports whether this agent reaches more than half of the hosts.
 	Majority haven.Tri
-	// Gossip says that another configured host is alive in gossip. Direct says
+	// Gossip means that another configured host is alive in gossip. Direct says
 	// that the master took a report, a host sent one, or a probe was answered,
-	// lately.
+	// recently.
 	Gossip, Direct bool
 	// Addresses are the isolation addresses, without repetition. Unusable says
 	// why they cannot be asked; empty if they can.
@@ -52,7 +52,7 @@ type Input struct {
 	Pings []Ping
 }
 
-// Ping is one question to one isolation address.
+// Ping is one ping of one isolation address.
 type Ping struct {
 	Address        string
 	Started, Ended time.Time
@@ -65,7 +65,7 @@ type Output struct {
 	State State
 	Since time.Time // of this state
 	Why   string
-	// Ask says that the isolation addresses should be pinged now.
+	// Ask means that the isolation addresses should be pinged now.
 	Ask bool
 }
 
@@ -152,10 +152,9 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	return m.askAddresses(now, in.Addresses)
 }
 
-// askAddresses sums up what the isolation addresses say. An answer within the window
-// tells that this host's network works. All of them must have been silent for
-// the whole window to tell the opposite. What could not be asked tells nothing:
-// then nobody being seen is all there is.
+// askAddresses evaluates the pings. One answer within the window shows that this host's network works. To
+// show the opposite, all addresses must be silent for the whole window. If an address cannot be pinged,
+// the loss of all other hosts decides alone.
 func (m *Machine) askAddresses(now time.Time, addresses []string) (State, string) {
 	var open, unknown string
 	for _, addr := range addresses {

@@ -42,7 +42,7 @@ func dumb(history []moment, window time.Duration) State {
 	for _, addr := range in.Addresses {
 		var pings []Ping
 		for i := begin + 1; i < len(history); i++ {
-			// An address that was taken off the list is asked anew.
+			// An address that was taken off the list is asked again.
 			if !slices.Contains(history[i].in.Addresses, addr) {
 				pings = nil
 				continue
@@ -81,10 +81,10 @@ func dumb(history []moment, window time.Duration) State {
 	return Alone
 }
 
-// TestAgainstTheDumbTwin (P4, P5): whatever happens in whatever order, the machine
+// TestAgainstTheReference (P4, P5): whatever happens in whatever order, the machine
 // and the history agree; and nobody calls itself isolated who sees somebody, or
 // whose isolation address answered within the window.
-func TestAgainstTheDumbTwin(t *testing.T) {
+func TestAgainstTheReference(t *testing.T) {
 	seen := map[State]int{}
 	property.Check(t, func(t *rapid.T) {
 		var m Machine

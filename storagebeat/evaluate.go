@@ -9,21 +9,21 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Snapshot judges all beats as of now. It changes nothing, so it may be asked
-// at any time, also while a read hangs: what was read only gets older.
+// Snapshot evaluates all heartbeats as of now. It changes nothing, so it may be called while a read hangs;
+// the readings then only age.
 func (t *Tracker) Snapshot(now time.Time) Snapshot { return t.snapshot(now, nil) }
 
-// snapshot writes over views, where they are enough.
+// snapshot reuses the memory of views if that is large enough.
 func (t *Tracker) snapshot(now time.Time, views []HostView) Snapshot {
 	var s Snapshot
-	names, blind := t.all(), t.current(now)
+	names, unreadable := t.all(), t.unreadable(now)
 	s.Hosts = append(views[:0], make([]HostView, len(names))...)
 	for i, h := range names {
 		s.Hosts[i].Host = h
-		t.view(now, blind, key{h, WriterAgent}, &s.Hosts[i].Agent)
-		t.view(now, blind, key{h, WriterHelper}, &s.Hosts[i].Helper)
+		t.view(now, unreadable, key{h, WriterAgent}, &s.Hosts[i].Agent)
+		t.view(now, unreadable, key{h, WriterHelper}, &s.Hosts[i].Helper)
 	}
-	s.Health = t.health(now, blind, s.Hosts)
+	s.Health = t.health(now, unreadable, s.Hosts)
 	return s
 }
 
@@ -41,9 +41,8 @@ func (t *Tracker) all() []haven.HostID {
 	return t.names
 }
 
-// current says why nothing can be judged now; it is empty when the last
-// reading was good and is not too old.
-func (t *Tracker) current(now time.Time) string {
+// unreadable returns why nothing can be evaluated now, or "" if the last reading is good and recent.
+func (t *Tracker) unreadable(now time.Time) string {
 	switch {
 	case t.err != nil:
 		return fmt.Sprintf("store cannot be read: %v", t.err)
@@ -55,17 +54,17 @@ func (t *Tracker) current(now time.Time) string {
 	return ""
 }
 
-// view fills in one beat as it is now; blind is what current says.
-func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
+// view fills in the current state of one heartbeat. unreadable is the result of that method.
+func (t *Tracker) view(now time.Time, unreadable string, k key, v *View) {
 	tr := t.tracks[k]
 	if tr == nil {
 		switch {
-		case blind != "":
-			v.Why = blind
+		case unreadable != "":
+			v.Why = unreadable
 		case t.nameless:
 			v.Why = whyNameless
 		default:
-			v.Why, v.Missing, v.Lively = whyMissing, true, t.lively(k.host)
+			v.Why, v.Missing, v.Lively = whyMissing, true, t.othersAdvance(k.host)
 		}
 		return
 	}
@@ -76,65 +75,64 @@ func (t *Tracker) view(now time.Time, blind string, k key, v *View) {
 	if tr.former != nil {
 		v.former, v.formerAge = tr.former, now.Sub(tr.former.read)
 	}
-	if blind != "" {
-		v.Why = blind
+	if unreadable != "" {
+		v.Why = unreadable
 		return
 	}
-	v.Lively = t.lively(k.host)
+	v.Lively = t.othersAdvance(k.host)
 	if tr.problem != nil {
 		v.Why = tr.problem.Error()
 		return
 	}
 	v.Left, v.Whole = tr.beat.Left, tr.seen
-	if until, ok := t.liveUntil(k.host); ok && v.Lively {
+	if until, ok := t.verifiedUntil(k.host); ok && v.Lively {
 		v.Silent = max(0, until.Sub(tr.quiet))
 	}
-	v.Moving, v.Why = t.judge(v, tr)
+	v.Moving, v.Why = t.evaluate(v, tr)
 	v.Still = !tr.moved && tr.seen && t.silentFor(v)
 }
 
-// judge decides on a valid record in a current reading. Silence is certain
-// from the end of one read to the start of another, so it falls short of the time
-// that passed by the length of a read; a quarter of an interval is forgiven, or
-// each stale time would cost one read more.
-func (t *Tracker) judge(v *View, tr *track) (haven.Tri, string) {
+// evaluate decides whether a valid, recently read heartbeat advances. Silence is certain only from the end
+// of one read to the start of another, so it is one read shorter than the elapsed time. A quarter of an
+// interval is tolerated, or every stale verdict would need one more read.
+func (t *Tracker) evaluate(v *View, tr *track) (haven.Tri, string) {
 	switch {
 	case !tr.moved:
 		return haven.Unknown, "unchanged since it was first read"
 	case v.Age < t.stale(v) && !tr.lapsed:
 		return haven.Yes, tr.moving
 	case t.silentFor(v):
-		return haven.No, whyStill(v.Silent)
+		return haven.No, whyStopped(v.Silent)
 	case !v.Lively:
 		return haven.Unknown, "stopped, as have those of all other hosts"
 	}
 	return haven.Unknown, fmt.Sprintf("stopped, but other hosts' heartbeats were seen for only %s of that time", plain.Duration(v.Silent))
 }
 
-// stale is how long a beat stands still that nobody writes any more.
+// stale returns how long a heartbeat must be unchanged to be stale.
 func (t *Tracker) stale(v *View) time.Duration {
 	return max(t.cfg.StaleAfter, 3*min(v.Beat.Interval, time.Hour))
 }
 
-// silentFor says whether a beat stood still for so long while others moved.
+// silentFor reports whether a heartbeat was unchanged for that long while others advanced.
 func (t *Tracker) silentFor(v *View) bool {
 	stale := t.stale(v)
 	return v.Age >= stale && v.Silent >= stale-t.cfg.Interval/4
 }
 
-func (t *Tracker) health(now time.Time, blind string, hosts []HostView) Health {
+func (t *Tracker) health(now time.Time, unreadable string, hosts []HostView) Health {
 	h := Health{ID: t.store, OwnReadBack: t.own, Problem: t.ownWhy, Alone: t.pair()}
 	if t.good {
 		h.ReadAge, h.ReadLatency = now.Sub(t.start), t.end.Sub(t.start)
 	}
 	switch {
-	case blind == "":
+	case unreadable == "":
 		h.Readable = haven.Yes
 	case t.err != nil:
 		h.Readable = haven.No
 	}
-	if blind != "" {
-		h.OwnReadBack, h.Problem = haven.Unknown, blind
+	if unreadable != "" {
+		h.OwnReadBack, h.Problem = haven.Unknown, unreadable
 	}
 	for i := range hosts {
 		hv := &hosts[i]
@@ -152,8 +150,7 @@ func (t *Tracker) health(now time.Time, blind string, hosts []HostView) Health {
 	return h
 }
 
-// stopped says whether a host's beats moved once, do so no more, and that
-// without a farewell.
+// stopped reports whether a host's heartbeats once advanced, and have stopped without an announcement.
 func (t *Tracker) stopped(now time.Time, host haven.HostID) bool {
 	stopped := false
 	for _, w := range []Writer{WriterAgent, WriterHelper} {
