@@ -59,13 +59,24 @@ func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.Hos
 // deafFor is how long a neighbour that did not answer is ranked last.
 const deafFor = time.Minute
 
+// maxMisses is how many answers a neighbour may miss, each within deafFor of the last, before the
+// detector stops waiting for it. Otherwise one flapping link would hold back every verdict.
+const maxMisses = 3
+
+// misses counts the answers that a neighbour has missed lately.
+type misses struct {
+	count         int
+	last          time.Time
+	answeredSince bool
+}
+
 // askedNeighbours remembers who was asked about suspects, and who did not answer. It is
 // bounded by the number of hosts.
 type askedNeighbours struct {
-	mu    sync.Mutex
-	count uint64
-	turns map[haven.HostID]uint64
-	deaf  map[haven.HostID]time.Time
+	mu     sync.Mutex
+	count  uint64
+	turns  map[haven.HostID]uint64
+	missed map[haven.HostID]misses
 }
 
 // took records the neighbours of a new round.
@@ -81,26 +92,31 @@ func (q *askedNeighbours) took(ids []haven.HostID) {
 	}
 }
 
-// answered records whether a neighbour answered.
-func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) {
+// answered records whether a neighbour answered. It returns false for a missing answer that is not
+// waited for: the neighbour then counts as not asked.
+func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) (counts bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if ok {
-		delete(q.deaf, id)
-		return
+	m := q.missed[id]
+	if at.Sub(m.last) >= deafFor {
+		m.count = 0
 	}
-	if q.deaf == nil {
-		q.deaf = map[haven.HostID]time.Time{}
+	if m.answeredSince = ok; !ok {
+		m.count, m.last = m.count+1, at
 	}
-	q.deaf[id] = at
+	if q.missed == nil {
+		q.missed = map[haven.HostID]misses{}
+	}
+	q.missed[id] = m
+	return ok || m.count <= maxMisses
 }
 
 // Of returns when a neighbour was last asked, and whether it failed to answer within deafFor.
 func (q *askedNeighbours) Of(id haven.HostID, now time.Time) (turn uint64, deaf bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	at, was := q.deaf[id]
-	return q.turns[id], was && now.Sub(at) < deafFor
+	m := q.missed[id]
+	return q.turns[id], !m.answeredSince && now.Sub(m.last) < deafFor
 }
 
 // NeighboursFor chooses whom to ask about a suspect. Only agents that report to

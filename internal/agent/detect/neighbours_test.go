@@ -116,3 +116,19 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 		}
 	})
 }
+
+func TestNeighbourThatKeepsMissingIsNotWaitedFor(t *testing.T) {
+	var q askedNeighbours
+	now := time.Now()
+	for miss := 1; miss <= maxMisses+1; miss++ {
+		if counts := q.answered("k2", false, now); counts != (miss <= maxMisses) {
+			t.Errorf("missing answer %d counts: %t", miss, counts)
+		}
+		if !q.answered("k2", true, now) {
+			t.Errorf("after %d misses its answer is dropped", miss)
+		}
+	}
+	if !q.answered("k2", false, now.Add(deafFor)) {
+		t.Error("old misses are not forgotten")
+	}
+}

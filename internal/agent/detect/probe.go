@@ -108,8 +108,8 @@ func (pr *Prober) probeAround(ctx context.Context, suspect haven.HostID, kinds [
 			if err != nil && ctx.Err() == nil {
 				pr.d.Log.Debug("no answer to a request to probe a suspected host", "observer", observer, "host", suspect, "error", err)
 			}
-			if ctx.Err() == nil {
-				pr.asked.answered(observer, err == nil, time.Now())
+			if ctx.Err() == nil && !pr.asked.answered(observer, err == nil, time.Now()) {
+				return
 			}
 			if len(answer.Beats) > 0 {
 				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourBeats{Observer: observer, Beats: answer.Beats, Asked: begun, At: time.Now()})
