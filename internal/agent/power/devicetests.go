@@ -92,6 +92,9 @@ func (pw *Devices) testPolicy() (fencing.TestPolicy, <-chan struct{}) {
 }
 
 func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
+	var searches sync.WaitGroup
+	defer searches.Wait()
+	slots := make(chan struct{}, refreshAtOnce)
 	t := &fencing.Tester{
 		Policy: policy, Random: rand.Float64, Log: pw.d.Log, Again: pw.Reloaded,
 		Devices: func() []fencing.Device {
@@ -106,7 +109,17 @@ func (pw *Devices) runTester(ctx context.Context, policy fencing.TestPolicy) {
 			}
 			return all
 		},
-		Report: func(r fencing.TestResult) { pw.recordTest(ctx, r) },
+		Report: func(r fencing.TestResult) {
+			pw.recordTest(ctx, r)
+			if !errors.Is(r.Err, fencing.ErrUnreachable) {
+				return
+			}
+			select {
+			case slots <- struct{}{}:
+				searches.Go(func() { pw.findRoute(ctx, r.Host, r.Key); <-slots })
+			default: // The device's next test may find a free slot.
+			}
+		},
 	}
 	if err := t.Run(ctx); err != nil && ctx.Err() == nil {
 		pw.d.Log.Error("fence device tests have stopped", "error", err)
