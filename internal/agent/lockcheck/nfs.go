@@ -60,6 +60,7 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 		}, mounts, disks)
 		holding = t.holding
 	}
+	t.verify.often = true // It is one call, and a prediction must not rest on an old result.
 	t.verify.run(func() (failed bool) {
 		results.Owners, results.Mounts, failed = c.d.NFS.test(ctx, mounts, holding, *results)
 		return failed

@@ -79,6 +79,7 @@ func (c *Checker) Refresh(ctx context.Context) {
 // schedule says when a test is due.
 type schedule struct {
 	delay      time.Duration // after a change
+	often      bool          // a passed test is repeated as soon as a failed one
 	inputs     []any
 	last, next time.Time
 }
@@ -92,7 +93,7 @@ func (s *schedule) run(test func() (failed bool), inputs ...any) {
 		return
 	}
 	interval := testInterval
-	if test() {
+	if test() || s.often {
 		interval = retryInterval
 	}
 	s.last, s.next = time.Now(), time.Now().Add(interval)
