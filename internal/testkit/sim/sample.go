@@ -91,6 +91,7 @@ func (k *checker) sample() {
 		lands := false
 		for _, store := range k.c.beatStores() {
 			lands = lands || store.works(h.ID)
+			anyStore = anyStore || store.fault(h.ID) == StoreTears // It takes every write, and returns half of the reads whole.
 		}
 		anyStore = anyStore || lands
 		since(k.beating, h.ID, lands && s.power && !s.frozen && (s.agent || s.helper), now)
