@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,6 +101,9 @@ func planSentence(p client.FailurePlan) string {
 	}
 	if p.Problem != nil {
 		return fmt.Sprintf("%s, NO VM would restart: %s. The plan below assumes that this is fixed.", condition, p.Problem.Text())
+	}
+	if i := slices.IndexFunc(p.VMs, func(vm client.PlannedVM) bool { return vm.Recovers == haven.Unknown && vm.HeldWhy != "" }); i >= 0 {
+		return fmt.Sprintf("%s, the outcome is not certain: %s.", condition, p.VMs[i].HeldWhy)
 	}
 	restart, held := 0, 0
 	for _, vm := range p.VMs {

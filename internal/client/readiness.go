@@ -118,6 +118,7 @@ const (
 	CauseStorageUnusable Cause = "storage-unusable"
 	CauseStoreUnusable   Cause = "store-unusable"
 	CauseHelperDown      Cause = "helper-down"
+	CauseUnreliable      Cause = "connection-unreliable"
 )
 
 // Causes that concern a cloud manager.

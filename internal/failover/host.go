@@ -27,6 +27,9 @@ func hostFindings(h Host) (all []finding) {
 	for _, reason := range slices.Sorted(maps.Keys(byHold)) {
 		x := holdFinding(h.ID, haven.Hold{Reason: reason, Detail: recovery.SomeNames(byHold[reason])})
 		x.fix = strings.ReplaceAll(x.fix, "{vm}", plain.ShellWord(byHold[reason][0]))
+		if len(h.Hang.OpenTarget) > 0 && reason != haven.HoldLocked {
+			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
+		}
 		all = append(all, x)
 	}
 	for _, w := range h.Locks {

@@ -67,3 +67,15 @@ func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait
 	}
 	return waits
 }
+
+// lockedAfterCut finds the storage on which a host's locks are released only once it is confirmed off,
+// and never expire, while a storage cut would be its only proof.
+func lockedAfterCut(h *Host, p *recovery.Prediction) (all []finding) {
+	for _, w := range h.Locks {
+		onlyCut := func(vm haven.VMID) bool { return p.Of(vm).LeavesLocks }
+		if w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever && slices.ContainsFunc(w.VMs, onlyCut) {
+			all = append(all, holdFinding(h.ID, haven.Hold{Reason: haven.HoldLocked, Detail: "its VMs on " + w.Place}))
+		}
+	}
+	return all
+}

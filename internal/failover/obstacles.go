@@ -22,6 +22,9 @@ func describe(o recovery.Obstacle) finding {
 		if o.Pending && o.Hold.Reason == haven.HoldStorageOutage {
 			x.detail = "the other hosts have not read their heartbeats back from a store yet"
 		}
+	case recovery.FaultUnreliable: // Unlike a pending check, it does not end by itself.
+		return blocking(client.CauseUnreliable, o.Host, o.Hold.Detail+", so a failover may be late or fail",
+			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asRisk()
 	case recovery.FaultDevice:
 		x = deviceFinding(o.Host, o.Device)
 	case recovery.FaultLibvirt:
@@ -90,6 +93,7 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 			mains = append(mains, x)
 		}
 	}
+	hang, mains = append(hang, lockedAfterCut(h, &h.Hang)...), append(mains, lockedAfterCut(h, &h.Mains)...)
 	for _, o := range h.Hang.Spare {
 		if o.Pending || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
 			continue

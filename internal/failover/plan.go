@@ -83,11 +83,14 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		vm := f.vms[placed.VM]
 		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].Of(vm.ID)
 		f.addStart(&p, &v, route)
+		open := f.Predictions[cause][vm.Last].OpenTarget
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:
 			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)
 			first, held = cmp.Or(first, o), held+1
 		case f.Unchecked(vm.ID):
+		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
+			v.HeldBy, v.HeldWhy = v.Hold, why(open.First(), vm.Last)
 		case v.To == "":
 			v.Recovers = haven.No
 		case o.Pending:
@@ -109,7 +112,7 @@ func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 		p.OffProved = max(p.OffProved, client.MillisOf(f.Predictions[recovery.PowerLost][id].First.After))
 		p.Fenced = max(p.Fenced, client.MillisOf(f.Predictions[recovery.Hung][id].First.After))
 		switch r := f.Predictions[cause][id].First; {
-		case r.Obstacles.First().Hold.Reason == haven.HoldNoQuorum:
+		case r.Obstacles.Clear() == haven.No && r.Obstacles.First().Hold.Reason == haven.HoldNoQuorum:
 			p.NoMajority = r.Obstacles.First().Hold.Detail
 		case r.Obstacles.Clear() == haven.No:
 			p.Unproved = append(p.Unproved, id)

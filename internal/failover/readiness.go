@@ -93,6 +93,9 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
 	for _, x := range slices.Concat(groups...) {
+		if x.cause == client.CauseUnreliable {
+			x.level, x.risk = client.LevelPending, false
+		}
 		if !x.risk && !slices.Contains(causes[x.level], x.cause) {
 			causes[x.level] = append(causes[x.level], x.cause)
 		}

@@ -29,6 +29,7 @@ func hangs(h client.HostReadiness) client.FailureOutcome      { return h.Hang }
 func losesPower(h client.HostReadiness) client.FailureOutcome { return h.PowerLoss }
 
 func TestBlockingCauses(t *testing.T) {
+	flaps := facts("b", func(h *recovery.HostFacts) { h.Flaps = true })
 	tests := []struct {
 		set     change
 		cause   client.Cause
@@ -71,6 +72,12 @@ func TestBlockingCauses(t *testing.T) {
 		{facts("b", func(h *recovery.HostFacts) { h.Votes = false }), client.CauseQuorum, "nyn", "a, c: its failure would end the quorum"},
 		{facts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not being stored on b"},
 		{facts("bc", func(h *recovery.HostFacts) { h.Unreachable = []haven.HostID{"b", "c"} }), client.CauseQuorum, "nyy", "cannot reach each other"},
+		{flaps, client.CauseUnreliable, "uyu", "at risk: b: its heartbeats keep dropping out"},
+		{both(flaps, facts("b", func(h *recovery.HostFacts) { h.Votes = false })), client.CauseUnreliable, "uyu", "so a failover may be late or fail"},
+		{both(storeLost("b"), facts("b", func(h *recovery.HostFacts) { h.StoreFlaps = true })), client.CauseUnreliable, "uyu", "b: its connection to a heartbeat store"},
+		{both(noBMC, storageCut, onB(func(h *failover.Host) {
+			h.Locks = []client.LockWait{{Place: "/srv", VMs: []haven.VMID{"b-0"}, End: client.LockEndRelease, UnreleasedEnd: client.LockEndNever}}
+		})), client.CauseDisksStayLocked, "yny", "b: its locks would keep its VMs on /srv"},
 		{stranded(haven.HoldCapacity), client.CauseNoCapacity, "yny", "b: no other host has room for db"},
 		{stranded(haven.HoldNoHost), client.CauseNoSuitableHost, "yny", "b: no other host can start db"},
 		{stranded(haven.HoldLocked), client.CauseDisksStayLocked, "yny", "b: its locks would keep db"},
@@ -233,5 +240,16 @@ func TestStorageCut(t *testing.T) {
 		if hang, powerLoss := letters(r, hangs), letters(r, losesPower); hang != tt.hang || powerLoss != tt.powerLoss || !shown {
 			t.Errorf("%s: hang %s, power loss %s, problems %+v", tt.name, hang, powerLoss, r.Problems)
 		}
+	}
+}
+
+func TestFlappingHostLeavesOtherAnswersAlone(t *testing.T) {
+	c := newSite(1, "a", "b", "c", "d", "e")
+	facts("e", func(h *recovery.HostFacts) { h.Flaps = true })(c)
+	if r := c.assess(); r.State != client.ReadinessReady {
+		t.Errorf("no failover needs e, but got %+v", r)
+	}
+	if r := assess(disarm, facts("b", func(h *recovery.HostFacts) { h.Flaps = true })); letters(r, hangs) != "nnn" {
+		t.Errorf("recovery is disarmed, but got %+v", r)
 	}
 }

@@ -33,6 +33,7 @@ const (
 	FaultDisksActive         // its VMs were seen to write while it did not report, and could not be seen to stop
 	FaultLevel               // the ledger's level does not allow a storage cut
 	FaultWatchdogStore       // no survivor reads a store that keeps the host's watchdog from firing
+	FaultUnreliable          // a survivor's connection leaves the outcome open
 )
 
 func obstacle(host haven.HostID, reason, detail string) Obstacle {
@@ -102,6 +103,8 @@ type Prediction struct {
 	Obstacles, Spare Obstacles
 	// NeedsBMC is set if no proof is set up that would release all VMs without the BMC.
 	NeedsBMC bool
+	// OpenTarget has the fault of a survivor that might take a VM for which the planner finds no host.
+	OpenTarget Obstacles
 
 	cut     map[haven.VMID]Route
 	awaited map[haven.VMID]Obstacles
@@ -127,6 +130,7 @@ type Predictor struct {
 	f Facts
 
 	survivors  survivors
+	unreliable []haven.HostID
 	vms        map[haven.HostID][]*ledger.VM // that would be restarted
 	fenceTook  time.Duration
 	restored   haven.Hold     // after a restore of the ledger
@@ -146,7 +150,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 			p.vms[vm.Owner] = append(p.vms[vm.Owner], vm)
 		}
 	}
-	p.unreported = s.AwaitedHosts()
+	p.unreported, p.unreliable = s.AwaitedHosts(), f.unreliableHosts()
 	p.countSurvivors()
 	p.askAboutAnyVM()
 	return p
@@ -188,6 +192,9 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	out.NeedsBMC = cause == MainsLost && !slices.ContainsFunc(routes, Route.equipped)
 	if all.Obstacles.Clear() == haven.No {
 		out.Obstacles, spare = spare, nil
+	}
+	if o, found := f.doubt(haven.HoldNoHost); found {
+		out.OpenTarget = Obstacles{o}
 	}
 	out.Held = f.startObstacles(&out)
 	out.Obstacles, out.Spare = slices.Concat(out.Obstacles, out.Held), spare

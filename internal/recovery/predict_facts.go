@@ -46,6 +46,8 @@ type HostFacts struct {
 	Reached bool
 	// OnlyMasterMisses is set if only its link to the master is broken, so that it would report to the next one.
 	OnlyMasterMisses bool
+	// Flaps is set while its verdict keeps changing, and StoreFlaps while one of its stores keeps dropping out.
+	Flaps, StoreFlaps bool
 	// Troubled is set if it already counts against the mass-failure limit.
 	Troubled bool
 	// Votes is set if it is a voter that answers the master. Behind is set if it does not store new entries.

@@ -24,7 +24,7 @@ func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Inci
 		all = append(all, Obstacle{Hold: hold, Pending: hold.Reason == haven.HoldGrace})
 	}
 	added := 0
-	for i, id := range f.failed {
+	for i, id := range slices.Concat(f.failed, f.flapping()) {
 		if h := s.Hosts[id]; h != nil && h.Maintenance == nil && !f.f.Hosts[id].Troubled {
 			added++
 		}
@@ -41,7 +41,7 @@ func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Inci
 	if added > f.f.FailuresLeft && f.h.Maintenance == nil {
 		all = append(all, obstacle(f.h.ID, haven.HoldMassFailure, ""))
 	}
-	return all
+	return f.doubted(all)
 }
 
 // faulty lists the devices that would give no proof.
@@ -123,7 +123,7 @@ func (f *failure) byWatchdog() []Route {
 		if declared && left.working[store] == 0 && !f.storesDown {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
 			o.Fault, o.Pending = FaultWatchdogStore, left.untried[store] > 0
-			r.Obstacles = append(r.Obstacles, o)
+			r.Obstacles = f.doubted(append(r.Obstacles, o))
 		}
 	}
 	return []Route{r}

@@ -65,7 +65,7 @@ func (f *failure) ofSurvivors(all Obstacles) (some Obstacles) {
 			some = append(some, all[i])
 		}
 	}
-	return some
+	return f.doubted(some)
 }
 
 // startObstacles returns what would hold every VM of the host after its proof.

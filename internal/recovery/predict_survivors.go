@@ -145,7 +145,7 @@ func (f *failure) detect() {
 	if !f.survives(f.m.in.Self) {
 		f.election = f.f.Election
 	}
-	if why := f.f.NoQuorum(f.m.in.Self, f.failed...); why != "" {
+	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
 	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 { // A probe needs a neighbour of the master.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
@@ -161,7 +161,8 @@ func (f *failure) detect() {
 			f.unconfirmed = append(f.unconfirmed, Obstacle{Host: id, Hold: haven.Hold{Reason: haven.HoldNeedsOperator}, Fault: FaultAgentStopped})
 		}
 	}
-	f.unconfirmed = slices.Concat(f.unobserved, f.unconfirmed)
+	f.unobserved = f.doubted(f.unobserved)
+	f.unconfirmed = slices.Concat(f.unobserved, f.doubted(f.unconfirmed))
 }
 
 // detectByStorage adds what the detector needs from the storage: a store that shows that the

@@ -12,7 +12,7 @@ import (
 // times, each within dropoutWindow of the last, does not count there even while it works.
 const (
 	maxDropouts   = 3
-	dropoutWindow = 20 * time.Second
+	dropoutWindow = 30 * time.Second
 )
 
 // dropouts counts the recent failures of stores. The zero value is ready.
@@ -29,11 +29,12 @@ type hostStore struct {
 type dropoutRun struct {
 	count  int
 	down   bool
-	failed time.Time // when it was last seen not to work
+	failed time.Time // when it last stopped working
 }
 
-// apply records the present state of a host's stores, and marks those that keep failing.
-func (d *dropouts) apply(now time.Time, host haven.HostID, stores map[string]haven.Tri) {
+// apply records the present state of a host's stores, and marks those that keep failing. It reports
+// whether there is one.
+func (d *dropouts) apply(now time.Time, host haven.HostID, stores map[string]haven.Tri) (flaps bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.runs == nil {
@@ -41,18 +42,17 @@ func (d *dropouts) apply(now time.Time, host haven.HostID, stores map[string]hav
 	}
 	for store, works := range stores {
 		run := d.runs[hostStore{host, store}]
-		if works != haven.Yes {
-			if run.failed = now; !run.down {
-				run.count++
-			}
+		if works != haven.Yes && !run.down {
+			run.count, run.failed = run.count+1, now
 		}
 		if run.down = works != haven.Yes; run.count > 0 {
 			d.runs[hostStore{host, store}] = run
 		}
 		if run.count >= maxDropouts {
-			stores[store] = haven.No
+			stores[store], flaps = haven.No, true
 		}
 	}
+	return flaps
 }
 
 // expire forgets the stores that have not failed lately.

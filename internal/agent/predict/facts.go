@@ -45,7 +45,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)
-		pl.dropouts.apply(now, id, h.Stores)
+		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
+		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
 		h.Dormant = pl.dormantInventory(m, id)
 		f.Hosts[id] = h
 	}

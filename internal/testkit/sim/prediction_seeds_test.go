@@ -112,7 +112,7 @@ func TestPredictionSeeds(t *testing.T) {
 		584, // Only the failing master misses a voter.
 	}
 	if !testing.Short() {
-		failedBefore = append(failedBefore, 79, 83, 108, 109, 134, 220, 239, 270, 321, 341, 372, 386, 443, 465, 560, 802, 895, 1003, 1128)
+		failedBefore = append(failedBefore, 10, 79, 83, 92, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128)
 	}
 	for _, seed := range seedsAnd(2, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -151,6 +151,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 		case wrong == "":
 		case p.recovers == haven.Yes && o.latent != "":
 			result = "not kept, because " + o.latent
+		case p.open && c.Unreliable():
+			result = "left open by an unreliable connection"
 		default:
 			result = "WRONG"
 			c.Broken("%s", wrong)

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -32,6 +33,8 @@ type promise struct {
 	recovers haven.Tri
 	within   time.Duration // zero if it names no time
 	why      string
+	// open is set for an unknown answer that fails the check and blames an unreliable connection.
+	open bool
 }
 
 // trial asks what the failure of a host would lead to, and then makes it happen.
@@ -81,6 +84,7 @@ func (tr trial) plan() []promise {
 	said := map[haven.VMID]promise{}
 	for _, vm := range plan.VMs {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
+		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
 		if vm.Runs != nil {
 			p.within = (plan.Proved + *vm.Runs).Duration()
 		}
@@ -110,6 +114,7 @@ func (tr trial) status() []promise {
 		said = host.PowerLoss
 	}
 	p.recovers, p.why = said.Recovers, fmt.Sprint(said.Causes)
+	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
 	if st.Healthy && host.Hang.Recovers == haven.No {
 		tr.c.Broken("the check passes, although it says of %+v", host)
 	}

@@ -88,6 +88,8 @@ type Cluster struct {
 	faults   int           // that were drawn
 	ended    atomic.Bool   // the script is over, so no fault may begin
 	quit     chan struct{}
+
+	repairedAt time.Duration // when LeaveFaults repaired its first faults
 }
 
 // Run plays a scenario and fails the test, with the transcript, when a promise

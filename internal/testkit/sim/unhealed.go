@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -12,6 +13,15 @@ import (
 const Latent What = "latent-fault"
 
 func (c *Cluster) latent(what string) { c.trace.add(Event{At: c.Now(), What: Latent, Text: what}) }
+
+// Unreliable reports whether a fault that LeaveFaults has left makes a connection come and go, or breaks it
+// between two hosts only.
+func (c *Cluster) Unreliable() bool {
+	return slices.ContainsFunc(c.Since(c.repairedAt, Fault), func(e Event) bool {
+		return slices.Contains([]string{"kind: link flaps", "kind: loss", "kind: one way"}, e.Text) ||
+			strings.HasSuffix(e.Text, string(StoreTears)) || strings.HasSuffix(e.Text, string(StoreSlow)) || strings.HasSuffix(e.Text, string(StoreLags))
+	})
+}
 
 // Since returns the events of a kind from a time on.
 func (c *Cluster) Since(at time.Duration, what What) (all []Event) {
@@ -68,6 +78,7 @@ func (c *Cluster) LeaveFaults(repaired, left int) (kinds []string) {
 		}
 		c.Sleep(time.Duration(r.Int64N(int64(15 * time.Second))))
 		if i == repaired-1 {
+			c.repairedAt = c.Now()
 			for _, repair := range repairs {
 				repair()
 			}

@@ -1,0 +1,63 @@
+package recovery
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
+
+// Some faults leave the outcome of a failure open: a connection that comes and goes, and a host that
+// only the failing master cannot ask. A prediction that depends on one is unknown, and names it.
+
+// unreliableHosts returns the hosts with such a fault, sorted.
+func (f *Facts) unreliableHosts() []haven.HostID {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Hosts)), func(id haven.HostID) bool {
+		h := f.Hosts[id]
+		return !h.Flaps && !h.StoreFlaps && !h.OnlyMasterMisses
+	})
+}
+
+// doubt returns the fault of a survivor that makes it uncertain whether a hold would last.
+func (f *failure) doubt(hold string) (Obstacle, bool) {
+	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
+	needsContact := slices.Contains([]string{haven.HoldNoQuorum, haven.HoldObserver, haven.HoldMassFailure, haven.HoldMaybeElsewhere}, hold)
+	for _, id := range f.unreliable {
+		o := Obstacle{Host: id, Hold: haven.Hold{Reason: hold}, Fault: FaultUnreliable, Pending: true}
+		switch h := f.f.Hosts[id]; {
+		case !f.survives(id):
+			continue
+		case h.StoreFlaps && hold == haven.HoldStorageOutage:
+			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
+		case h.Flaps && (needsReport || needsContact):
+			o.Hold.Detail = "its heartbeats keep dropping out"
+		case needsReport && f.f.rejoins(id, f.m.in.Self, f.failed):
+			o.Hold.Detail = "other hosts reach it, but the master does not"
+		default:
+			continue
+		}
+		return o, true
+	}
+	return Obstacle{}, false
+}
+
+// doubted replaces the obstacles that may be gone a moment later.
+func (f *failure) doubted(all Obstacles) Obstacles {
+	for i, o := range all {
+		hold := o.Hold.Reason
+		if o.Fault == FaultWatchdogStore {
+			hold = haven.HoldStorageOutage
+		} else if o.Fault != FaultUsual || hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps {
+			continue
+		}
+		if d, found := f.doubt(hold); found {
+			all[i] = d
+		}
+	}
+	return all
+}
+
+// flapping returns the survivors whose heartbeats keep dropping out.
+func (f *failure) flapping() []haven.HostID {
+	return slices.DeleteFunc(slices.Clone(f.unreliable), func(id haven.HostID) bool { return !f.survives(id) || !f.f.Hosts[id].Flaps })
+}
