@@ -33,8 +33,8 @@ func TestServerPath(t *testing.T) {
 		{"/mnt/v4", "filer", "/srv/vms"},
 		{"/mnt/v4/my disks/a", "[fd00::1]", `'/it'\''s here/a'`},
 		{"/mnt/root/a/b", "10.0.0.1", "/a/b"},
-		{"/mnt/v4x/a", "", ""},
-		{"/mnt/gluster/a", "", ""},
+		{"/mnt/v4x/a", "", "''"},
+		{"/mnt/gluster/a", "", "''"},
 	} {
 		if server, path := serverPath(mountinfo, tt.path); server != tt.server || plain.ShellWord(path) != tt.word {
 			t.Errorf("%s: %q on %q, want %s on %q", tt.path, path, server, tt.word, tt.server)

@@ -113,12 +113,12 @@ func TestTrackerEvaluates(t *testing.T) {
 		why    string
 	}{
 		{"never read", func(*shelf) {}, haven.Unknown, "not read yet"},
-		{"the first read is only a baseline", func(s *shelf) { s.round("a", "b", "c") }, haven.Unknown, "not seen to move"},
+		{"the first read is only a baseline", func(s *shelf) { s.round("a", "b", "c") }, haven.Unknown, "unchanged since"},
 		{"the second shows movement", func(s *shelf) { s.rounds(2, "a", "b", "c") }, haven.Yes, "sequence"},
 		{"still for less than the stale time", func(s *shelf) { s.rounds(2, "a", "b", "c"); s.rounds(3, "a", "c") }, haven.Yes, ""},
-		{"stale while another host's beat moves", func(s *shelf) { s.rounds(2, "a", "b", "c"); s.rounds(4, "a", "c") }, haven.No, "stood still"},
-		{"P6: everybody stopped at once", func(s *shelf) { s.rounds(2, "a", "b", "c"); s.rounds(20, "a") }, haven.Unknown, "no other host"},
-		{"P6: the own beat does not vouch for the store", func(s *shelf) { s.rounds(2, "a", "b"); s.rounds(20, "a") }, haven.Unknown, "no other host"},
+		{"stale while another host's beat moves", func(s *shelf) { s.rounds(2, "a", "b", "c"); s.rounds(4, "a", "c") }, haven.No, "stopped for"},
+		{"P6: everybody stopped at once", func(s *shelf) { s.rounds(2, "a", "b", "c"); s.rounds(20, "a") }, haven.Unknown, "all other hosts"},
+		{"P6: the own beat does not vouch for the store", func(s *shelf) { s.rounds(2, "a", "b"); s.rounds(20, "a") }, haven.Unknown, "all other hosts"},
 		{"P6: others came back a moment ago", func(s *shelf) {
 			s.rounds(2, "a", "b", "c")
 			s.rounds(10, "a")
@@ -129,7 +129,7 @@ func TestTrackerEvaluates(t *testing.T) {
 			s.rounds(10, "a")
 			s.rounds(5, "a", "c")
 		}, haven.No, ""},
-		{"P5: a still beat that was never seen to move", func(s *shelf) { s.rounds(30, "a", "c") }, haven.Unknown, "not seen to move"},
+		{"P5: a still beat that was never seen to move", func(s *shelf) { s.rounds(30, "a", "c") }, haven.Unknown, "unchanged since"},
 		{"stale, then moves again", func(s *shelf) {
 			s.rounds(2, "a", "b", "c")
 			s.rounds(8, "a", "c")
@@ -218,7 +218,7 @@ func TestTrackerEvaluates(t *testing.T) {
 			s.rounds(3, "a", "b", "c")
 			setB(s, func(b *Beat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
 			s.round("a", "b", "c")
-		}, haven.Unknown, "not seen to move"},
+		}, haven.Unknown, "unchanged since"},
 		{"a new boot that moves", func(s *shelf) {
 			s.rounds(3, "a", "b", "c")
 			setB(s, func(b *Beat) { b.Boot, b.Incarnation, b.Sequence = "boot-b2", 2, 1 })
@@ -228,7 +228,7 @@ func TestTrackerEvaluates(t *testing.T) {
 			s.rounds(3, "a", "b", "c")
 			s.id = testStore(2)
 			s.round("a", "b", "c")
-		}, haven.Unknown, "not seen to move"},
+		}, haven.Unknown, "unchanged since"},
 		{"a host that beats slowly is stale later", func(s *shelf) {
 			setB(s, func(b *Beat) { b.Interval = 3 * time.Second })
 			s.rounds(2, "a", "b", "c")
@@ -238,7 +238,7 @@ func TestTrackerEvaluates(t *testing.T) {
 			s.beats[key{"z", WriterAgent}] = Beat{Host: "z", Writer: WriterAgent, Incarnation: 1, Sequence: 1}
 			s.rounds(2, "a", "b", "c", "z")
 			s.rounds(9, "a", "z")
-		}, haven.Unknown, "no other host"},
+		}, haven.Unknown, "all other hosts"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			s := newShelf(t)
@@ -263,7 +263,7 @@ func TestPairNeedsItsOwnReadBack(t *testing.T) {
 		s := newShelf(t, "a", "b")
 		s.rounds(2, "a", "b")
 		s.rounds(9)
-		s.want("b", haven.Unknown, "no other host")
+		s.want("b", haven.Unknown, "all other hosts")
 		if h := s.tr.Snapshot(s.now).Health; h.Trusted() || h.Outage == "" {
 			t.Errorf("health %+v", h)
 		}
@@ -272,7 +272,7 @@ func TestPairNeedsItsOwnReadBack(t *testing.T) {
 		s := newShelf(t)
 		s.rounds(2, "a", "b")
 		s.rounds(9, "a")
-		s.want("b", haven.Unknown, "no other host")
+		s.want("b", haven.Unknown, "all other hosts")
 		s.tr.SetHosts([]haven.HostID{"a", "b"})
 		s.rounds(5, "a")
 		s.want("b", haven.No, "")
@@ -299,7 +299,7 @@ func TestHealth(t *testing.T) {
 	s.rounds(5, "a", "b")
 	check("one stopped", haven.Yes, haven.Yes, 1, 1, "")
 	s.rounds(5, "a")
-	check("P6: all others stopped", haven.Yes, haven.Yes, 0, 2, "all other hosts stopped (2)")
+	check("P6: all others stopped", haven.Yes, haven.Yes, 0, 2, "all other hosts have stopped")
 	if health().Trusted() {
 		t.Error("an observer that sees nobody move is trusted")
 	}
@@ -307,7 +307,7 @@ func TestHealth(t *testing.T) {
 	s.fail(time.Second)
 	check("one failed read", haven.No, haven.Unknown, 0, 0, "")
 	s.fail(5 * time.Second)
-	check("failed for long", haven.No, haven.Unknown, 0, 2, "cannot be read for 5s")
+	check("failed for long", haven.No, haven.Unknown, 0, 2, "cannot be read for 5 s")
 	s.rounds(3, "a", "b", "c")
 	s.now = s.now.Add(5 * time.Second)
 	check("a read hangs", haven.Unknown, haven.Unknown, 0, 2, "no read completed")
