@@ -74,11 +74,11 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 		same = same || s.advancesInBoot(b) && b.changedAfter(over)
 	}
 	if same {
-		j.Hold = newHold(haven.HoldContradiction, "it was confirmed down, but is still active", "", "it stops or reboots").
+		j.Hold = newHold(haven.HoldContradiction, "it was confirmed off, but is still active", "", "it stops or reboots").
 			withDetail(". Haven waits until it stops or reboots")
 		return false
 	}
-	j.Verdict, j.Why = haven.VerdictDead, "confirmed down; has not rejoined"
+	j.Verdict, j.Why = haven.VerdictDead, "confirmed off; has not rejoined"
 	j.Hold = Hold{}
 	return true
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Margins of a proof by time.
@@ -145,22 +146,22 @@ func contradicts(in TimeInput) string {
 		declared := slices.Contains(in.Promised.Stores, s.Store)
 		switch {
 		case s.Boot == in.Boot && s.Boot != "" && s.Moving:
-			return fmt.Sprintf("its watchdog is fed: its beat on store %s moves, as %s reads it", s.called(), s.Reader)
+			return fmt.Sprintf("its watchdog will not fire, because %s still sees its heartbeat on store %s", s.Reader, s.called())
 		case s.Boot == "" || !s.Vouched:
 			continue
 		case s.Boot != in.Boot && declared:
-			return fmt.Sprintf("its watchdog cannot be counted: its beat on store %s is of another boot, as %s reads it", s.called(), s.Reader)
+			return fmt.Sprintf("its watchdog gives no proof, because its heartbeat on store %s is from another boot (read by %s)", s.called(), s.Reader)
 		case s.Boot != in.Boot:
 			continue
 		case declared && s.Watchdog <= 0:
-			return fmt.Sprintf("its watchdog is disarmed, by its beat on store %s as %s reads it", s.called(), s.Reader)
+			return fmt.Sprintf("its heartbeat on store %s reports the watchdog disarmed (read by %s)", s.called(), s.Reader)
 		}
 		if (declared || s.Changed) && s.ChangedAt.After(newest.ChangedAt) {
 			newest = s
 		}
 	}
 	if newest.Boot != "" && newest.Watchdog <= 0 {
-		return fmt.Sprintf("its watchdog is disarmed, by its latest beat, on store %s as %s reads it", newest.called(), newest.Reader)
+		return fmt.Sprintf("its last heartbeat on store %s reports the watchdog disarmed (read by %s)", newest.called(), newest.Reader)
 	}
 	return ""
 }
@@ -168,7 +169,7 @@ func contradicts(in TimeInput) string {
 // count holds the reads of the declared stores against the promise.
 func (b *ByTime) count(in TimeInput, c *TimeCount) {
 	if b.base.IsZero() {
-		c.State, c.Why = TimeUnknown, "its watchdog cannot be counted: nothing says since when"
+		c.State, c.Why = TimeUnknown, "its watchdog gives no proof, because the time of its last heartbeat is not known"
 		return
 	}
 	over := b.base.Add(WatchdogWait(c.Bound))
@@ -187,18 +188,18 @@ func (b *ByTime) count(in TimeInput, c *TimeCount) {
 			c.State, c.Left = TimeWaiting, time.Second
 		default:
 			c.State, c.Left = TimeUnknown, 0
-			c.Why = fmt.Sprintf("its watchdog, armed with %s, cannot be counted: store %s is not read by anybody who can vouch for it", c.Bound, b.called(store))
+			c.Why = "its watchdog gives no proof, because no host can reliably read store " + b.called(store)
 			return
 		}
 	}
 	if c.State == TimeWaiting {
 		// Without the time that is left: this stands in holds for longer.
-		c.Why = fmt.Sprintf("its watchdog is armed with %s, and the proof by time is awaited", c.Bound)
+		c.Why = "waiting for its watchdog, which resets it within " + plain.Duration(c.Bound)
 		return
 	}
 	c.Left = 0
-	c.Why = fmt.Sprintf("its armed watchdog must have fired: it promised to reset the host %s after its last life, which was %s ago or longer, and every store that it declared (%s) was read since and shows no newer beat",
-		c.Bound, in.Now.Sub(b.base).Round(100*time.Millisecond), b.list(in.Promised.Stores))
+	c.Why = fmt.Sprintf("its watchdog has reset it: no heartbeat on %s for %s, and the watchdog fires after %s",
+		b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.base)), plain.Duration(c.Bound))
 }
 
 func (b *ByTime) called(store string) string { return cmp.Or(b.names[store], store) }

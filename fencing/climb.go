@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // ClimbPolicy bounds what is done about one level beyond the runs of its devices.
@@ -145,7 +146,7 @@ func (c *Climb) Step(now time.Time, ev ClimbEvent) ClimbEffect {
 	switch {
 	case c.outcome != nil && c.outcome.Proved && ev.Kind == ClimbVoid:
 		c.outcome, c.story, c.lastErr = nil, c.story[:len(c.story)-1], ev.Err
-		return c.fail(fmt.Sprintf("that is no proof: %v", ev.Err))
+		return c.fail(fmt.Sprintf("not accepted as proof: %v", ev.Err))
 	case c.outcome != nil:
 		return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 	case ev.Kind == ClimbStart && c.state == "":
@@ -204,7 +205,8 @@ func (c *Climb) fenced(now time.Time, words []Word) ClimbEffect {
 		switch {
 		case errors.Is(w.Run.Err, ErrNotPermitted):
 			c.lastErr = w.Run.Err
-			return c.stop("permission was withdrawn")
+			c.story = append(c.story, c.tell())
+			return c.stop("")
 		case !w.Run.Proved:
 			ok = false
 			c.lastErr = w.Run.Err
@@ -238,22 +240,22 @@ func (c *Climb) looked(now time.Time, words []Word) ClimbEffect {
 		case w.Err != nil || r.State != haven.PowerOn && r.State != haven.PowerOff:
 			ok = false
 			c.lastErr = w.Err
-			c.said[i] = "off, but it could not be read together with the others"
+			c.said[i] = `reports "off", but could not be read at the same time as the others`
 			if w.Err != nil {
-				c.said[i] += ": " + w.Err.Error()
+				c.said[i] += ": it " + describe(w.Err)
 			}
 		case r.State == haven.PowerOn:
 			back = append(back, i)
-			c.said[i] = "was off, and came back on"
+			c.said[i] = `reported "off", then "on" again`
 		case w.Distrust != "":
-			c.said[i] = "off, but it is not trusted: " + w.Distrust
+			c.said[i] = `reports "off", but it is not trusted: ` + w.Distrust
 			return c.fail("")
 		case c.guid[i] != "" && r.GUID != "" && c.guid[i] != r.GUID:
-			c.said[i] = "off, but another board answers now than before"
+			c.said[i] = `reports "off", but its identity has changed`
 			return c.fail("")
 		default:
 			ok = ok && !r.Start.Before(c.since)
-			c.said[i] = "off, together with the others"
+			c.said[i] = `reports "off" at the same time as the others`
 		}
 	}
 	switch {
@@ -265,7 +267,7 @@ func (c *Climb) looked(now time.Time, words []Word) ClimbEffect {
 	case ok && last.Sub(first) <= c.policy.Window:
 		return c.prove(first)
 	case c.looks >= c.policy.Looks:
-		return c.fail("they were not read off together")
+		return c.fail("the devices did not report off at the same time")
 	}
 	c.state = ClimbWait
 	return ClimbEffect{Do: ClimbWait, Level: c.level, Until: now.Add(c.policy.Gap)}
@@ -276,7 +278,7 @@ func (c *Climb) tell() string {
 	var words []string
 	for i, s := range c.said {
 		if s != "" {
-			words = append(words, c.names[c.level][i]+": "+s)
+			words = append(words, plain.Device(c.names[c.level][i])+" "+s)
 		}
 	}
 	text := strings.Join(words, "; ")
@@ -310,8 +312,8 @@ func (c *Climb) stop(why string) ClimbEffect {
 		if text := c.tell(); c.state != "" && text != "" {
 			c.story = append(c.story, text)
 		}
-		if c.lastErr != nil {
-			why += ": " + c.lastErr.Error()
+		if c.lastErr != nil && !errors.Is(c.lastErr, context.Canceled) {
+			why += ": " + plain.Error(c.lastErr)
 		}
 		c.story = append(c.story, why)
 	}

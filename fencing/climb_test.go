@@ -68,7 +68,7 @@ func climbWord(t *testing.T, a string, now time.Time) fencing.Word {
 		w.Run = fencing.Outcome{Reason: "power commands had no effect", Sent: 4}
 	case "dead":
 		w.Reading.State, w.Err = haven.PowerUnknown, fencing.ErrUnreachable
-		w.Run = fencing.Outcome{Reason: "time is up", Err: fencing.ErrUnreachable}
+		w.Run = fencing.Outcome{Reason: "does not answer", Err: fencing.ErrUnreachable}
 	case "slow":
 		w.Reading.Finish = now.Add(time.Minute)
 	case "old":
@@ -97,22 +97,22 @@ func TestClimb(t *testing.T) {
 		level   int
 		says    string
 	}{
-		{"one device", one, "off", "fence1[0]", true, 0, "bmc: off"},
+		{"one device", one, "off", "fence1[0]", true, 0, `the BMC reports "off"`},
 		{"one device fails", one, "on", "fence1[0]", false, 0, "no effect"},
 		{"one device that is not trusted", one, "liar", "fence1[0]", false, 0, "not trusted: it lied"},
-		{"two supplies", two, "off,off off,off", "fence1[0 1] look1[0 1]", true, 0, "psu-b: off"},
+		{"two supplies", two, "off,off off,off", "fence1[0 1] look1[0 1]", true, 0, `psu-b reports "off"`},
 		{"one came back, and goes", two, "off,off off,on off off,off", "fence1[0 1] look1[0 1] fence1[1] look1[0 1]", true, 0, ""},
-		{"one comes back each time", two, "off,off on,off off on,off off on,off on", "fence1[0 1] look1[0 1] fence1[0] look1[0 1] fence1[0] look1[0 1] fence2[0]", false, 1, "psu-a: was off, and came back on"},
+		{"one comes back each time", two, "off,off on,off off on,off off on,off on", "fence1[0 1] look1[0 1] fence1[0] look1[0 1] fence1[0] look1[0 1] fence2[0]", false, 1, `psu-a reported "off", then "on" again`},
 		{"both come back, and cannot be powered off again", two, "off,off on,on off,on off", "fence1[0 1] look1[0 1] fence1[0 1] fence2[0]", true, 1, "no effect"},
-		{"one is out of reach", two, "off,dead off", "fence1[0 1] fence2[0]", true, 1, "psu-b: not proved off: time is up"},
+		{"one is out of reach", two, "off,dead off", "fence1[0 1] fence2[0]", true, 1, "psu-b does not answer"},
 		{"one falls silent after it was off", two, "off,off off,dead off,off", "fence1[0 1] look1[0 1] wait look1[0 1]", true, 0, ""},
-		{"it stays silent", two, "off,off off,dead off,dead off,dead off,dead off,dead off", "fence1[0 1] look1[0 1] wait look1[0 1] wait look1[0 1] wait look1[0 1] wait look1[0 1] fence2[0]", true, 1, "not read off together"},
+		{"it stays silent", two, "off,off off,dead off,dead off,dead off,dead off,dead off", "fence1[0 1] look1[0 1] wait look1[0 1] wait look1[0 1] wait look1[0 1] wait look1[0 1] fence2[0]", true, 1, "did not report off at the same time"},
 		{"a reading that took too long is not one together", two, "off,off off,slow off,off", "fence1[0 1] look1[0 1] wait look1[0 1]", true, 0, ""},
 		{"a reading of before the last one was off", two, "off,off old,off off,off", "fence1[0 1] look1[0 1] wait look1[0 1]", true, 0, ""},
-		{"another board answers", two, "off,off off,other off", "fence1[0 1] look1[0 1] fence2[0]", true, 1, "another board"},
+		{"another board answers", two, "off,off off,other off", "fence1[0 1] look1[0 1] fence2[0]", true, 1, "identity has changed"},
 		{"distrust in between", two, "off,off off,liar off", "fence1[0 1] look1[0 1] fence2[0]", true, 1, "not trusted"},
 		{"the permit ends all", two, "denied,off", "fence1[0 1]", false, 0, "permission was withdrawn"},
-		{"nothing helps", two, "dead,dead dead", "fence1[0 1] fence2[0]", false, 1, "level 2: bmc: not proved off: time is up"},
+		{"nothing helps", two, "dead,dead dead", "fence1[0 1] fence2[0]", false, 1, "level 2: the BMC does not answer"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			did, out := answerClimb(t, tt.ladder, tt.answers)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // complete fences through a device whose off command waits until the host must be down,
@@ -20,9 +21,9 @@ func (r Rung) complete(ctx context.Context, permit Permit) Word {
 	}
 	switch {
 	case errors.Is(err, ErrNotPermitted):
-		return Word{Run: Outcome{Reason: "permission was withdrawn: " + err.Error(), Err: err}}
+		return Word{Run: Outcome{Reason: withdrawn(err), Err: err}}
 	case err != nil:
-		return Word{Run: Outcome{Reason: "the off command did not complete: " + err.Error(), Err: err, Sent: 1, Sessions: 1}}
+		return Word{Run: Outcome{Reason: "did not complete the power-off: " + plain.Error(err), Err: err, Sent: 1, Sessions: 1}}
 	}
 	off := offAt(time.Now())
 	r.Read(off)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // FenceRecord is one power-down in the ledger's history. It is written before
@@ -60,18 +61,18 @@ func (l Limit) Allow(now time.Time, history []FenceRecord, incident haven.Incide
 	a := Allowance{Used: len(used)}
 	switch {
 	case l.Count <= 0:
-		a.Why = "the power-down limit is 0: nothing is ever powered down"
+		a.Why = "fencing.limit is 0, so Haven powers nothing off"
 	case resumed:
 		a.Allowed = true
-		a.Why = "this power-down is already counted"
+		a.Why = "this power-off is already counted"
 	case len(used) < l.Count:
 		a.Allowed = true
-		a.Why = fmt.Sprintf("%d of %d power-downs in %s are used", len(used), l.Count, l.Window)
+		a.Why = fmt.Sprintf("%d of %s used within %s", len(used), plain.Count(l.Count, "power-off"), plain.Duration(l.Window))
 	default:
 		slices.SortFunc(used, time.Time.Compare)
 		a.Until = used[len(used)-l.Count].Add(l.Window)
-		a.Why = fmt.Sprintf("%d of %d power-downs in %s are used; the next is allowed at %s",
-			len(used), l.Count, l.Window, a.Until.Format(time.DateTime))
+		a.Why = fmt.Sprintf("%d of %s used within %s; the next is allowed at %s",
+			len(used), plain.Count(l.Count, "power-off"), plain.Duration(l.Window), a.Until.Format(time.DateTime))
 	}
 	return a
 }

@@ -1,6 +1,8 @@
 package fencing
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -116,7 +118,7 @@ type Outcome struct {
 	First, Last Reading
 	// Completed means that the proof is an off command that ran to its end; see Rung.Completion.
 	Completed bool
-	// Reason says, for people, why it is not proved.
+	// Reason says why there is no proof. It completes a sentence about the device.
 	Reason string
 	// Err is the last error of a session, if that is what stood in the way.
 	Err error
@@ -129,16 +131,15 @@ type Outcome struct {
 	Steps []string
 }
 
-// String tells an operator what proved the host off, or why nothing did.
+// String completes a sentence about the device with the result of the run.
 func (o Outcome) String() string {
 	if o.Completed {
-		return "off, the command ran to its end"
+		return "completed the power-off"
 	}
 	if o.Proved {
-		return fmt.Sprintf("off, read %s apart, after %d power commands in %d sessions",
-			o.Last.Start.Sub(o.First.Finish).Round(time.Millisecond), o.Sent, o.Sessions)
+		return `reports "off"`
 	}
-	return fmt.Sprintf("not proved off: %s (%d power commands in %d sessions)", o.Reason, o.Sent, o.Sessions)
+	return o.Reason
 }
 
 const (
@@ -192,7 +193,7 @@ func (r *Run) Step(now time.Time, ev Event) Effect {
 		return r.read()
 	case EventTime:
 		if r.over(now) {
-			return r.stop(now, "time is up")
+			return r.stop(now, "did not report off in time")
 		}
 		return r.read()
 	case EventReading:
@@ -201,9 +202,9 @@ func (r *Run) Step(now time.Time, ev Event) Effect {
 		return r.onCommand(now, ev.Err)
 	case EventCancel:
 		r.lastErr = ev.Err
-		return r.stop(now, "cancelled")
+		return r.stop(now, "had not reported off when fencing was cancelled")
 	}
-	return r.stop(now, fmt.Sprintf("unexpected event %q", ev.Kind))
+	return r.stop(now, fmt.Sprintf("failed (unexpected event %q)", ev.Kind))
 }
 
 func (r *Run) onReading(now time.Time, ev Event) Effect {
@@ -226,7 +227,7 @@ func (r *Run) onReading(now time.Time, ev Event) Effect {
 		r.outcome = &Outcome{Proved: true, First: r.offs.first, Last: r.offs.last}
 		return r.finish()
 	case r.over(now):
-		return r.stop(now, "time is up")
+		return r.stop(now, "did not report off in time")
 	case ev.Reading.State == haven.PowerOff:
 		// One look is no proof, but it needs no command either.
 		return r.wait(now, ev.Reading.Finish.Add(r.policy.Gap).Sub(now))
@@ -247,7 +248,7 @@ func (r *Run) onUnclear(now time.Time, err error) Effect {
 		r.unclear = now
 	}
 	if r.over(now) {
-		return r.stop(now, "time is up: "+err.Error())
+		return r.stop(now, describe(err))
 	}
 	return r.send(now, now.Sub(later(r.unclear, r.lastSend)))
 }
@@ -257,16 +258,16 @@ func (r *Run) onUnclear(now time.Time, err error) Effect {
 func (r *Run) send(now time.Time, since time.Duration) Effect {
 	switch {
 	case r.refused >= deniedMax:
-		return r.stop(now, "device refuses the power command")
+		return r.stop(now, "rejected the command")
 	case since >= r.policy.Resend && r.sends < r.policy.Sends:
 		r.sends++
 		r.prevSend, r.lastSend = r.lastSend, now
 		r.note(now, fmt.Sprintf("sending power off, %d of at most %d", r.sends, r.policy.Sends))
 		return Effect{Do: DoOff}
 	case r.sends >= r.policy.Sends && since >= r.policy.Settle && !r.unclear.IsZero():
-		return r.stop(now, "power commands had no effect that shows: "+r.lastErr.Error())
+		return r.stop(now, describe(cmp.Or(r.lastErr, ErrNoState)))
 	case r.sends >= r.policy.Sends && since >= r.policy.Settle:
-		return r.stop(now, "power commands had no effect: the device still says on")
+		return r.stop(now, "was sent the power-off, but still reports on")
 	}
 	pause := min(max(r.policy.Gap, since/pollSlowBy), pollSlow)
 	return r.wait(now, pause)
@@ -285,7 +286,7 @@ func (r *Run) onCommand(now time.Time, err error) Effect {
 	// have worked and its answer been lost.
 	switch {
 	case r.over(now):
-		return r.stop(now, "time is up")
+		return r.stop(now, "did not report off in time")
 	case err == nil:
 		r.lastErr = nil // An earlier "not yet" is no reason to give up after this.
 		r.note(now, "power off accepted")
@@ -302,13 +303,13 @@ func (r *Run) onRefusal(now time.Time, err error) Effect {
 	r.sends--
 	r.lastSend, r.lastErr = r.prevSend, err
 	if !errors.Is(err, ErrNotYet) {
-		return r.stop(now, "permission was withdrawn")
+		return r.stop(now, withdrawn(err))
 	}
 	if r.putOff.IsZero() {
 		r.putOff = now
 	}
 	if now.Sub(r.putOff) >= notYetMax || r.over(now) {
-		return r.stop(now, "permission was withdrawn")
+		return r.stop(now, withdrawn(err))
 	}
 	r.note(now, "power off: "+err.Error())
 	return r.wait(now, pollSlow)
@@ -325,9 +326,9 @@ func (r *Run) onFailure(now time.Time, err error) Effect {
 	}
 	switch {
 	case r.denied >= deniedMax:
-		return r.stop(now, "device does not let us read its power state")
+		return r.stop(now, describe(err))
 	case r.over(now):
-		return r.stop(now, "time is up")
+		return r.stop(now, "did not report off in time")
 	}
 	pause := r.policy.RetryMax
 	if shift := r.failures - 1; shift < 16 {
@@ -347,10 +348,14 @@ func (r *Run) read() Effect { return Effect{Do: DoRead} }
 func (r *Run) over(now time.Time) bool { return now.Sub(r.start) >= r.policy.Total }
 
 func (r *Run) stop(now time.Time, reason string) Effect {
-	if r.lastErr != nil && (r.failures > 0 || r.refused > 0 || errors.Is(r.lastErr, ErrNotPermitted)) {
-		reason += ": " + r.lastErr.Error()
+	switch {
+	case r.lastErr == nil, errors.Is(r.lastErr, context.Canceled):
+	case errors.Is(r.lastErr, ErrNotPermitted):
+		reason = withdrawn(r.lastErr)
+	case r.failures > 0 || r.refused > 0:
+		reason = describe(r.lastErr)
 	}
-	r.note(now, "giving up: "+reason)
+	r.note(now, "giving up: the device "+reason)
 	r.outcome = &Outcome{Reason: reason, Err: r.lastErr}
 	return r.finish()
 }

@@ -109,35 +109,35 @@ func TestRun(t *testing.T) {
 		{name: "off already needs no command, but two looks", answers: "off off", did: "read read stop", proved: true},
 		{name: "on, off sent, off read twice", answers: "on ok off off", did: "read off read read stop", proved: true, sent: 1},
 		{name: "status lags", answers: "on ok on on on on on off off", did: "read off read read read read read read read stop", proved: true, sent: 1},
-		{name: "an accepted command is no proof", answers: "on | ok", reason: "no effect", sent: 4},
+		{name: "an accepted command is no proof", answers: "on | ok", reason: "still reports on", sent: 4},
 		{name: "answer to the command lost", answers: "on silent off off", did: "read off read read stop", proved: true, sent: 1},
 		{name: "rejected because it went off by itself", answers: "on rejected off off", did: "read off read read stop", proved: true, sent: 1},
 		{name: "on between starts again", answers: "off on ok off off", did: "read read off read read stop", proved: true, sent: 1},
-		{name: "one off among many on", answers: "off on on on on off on | ok", reason: "no effect", sent: 4},
+		{name: "one off among many on", answers: "off on on on on off on | ok", reason: "still reports on", sent: 4},
 		{name: "another device answers", answers: "off other off other off off", did: "read read read read read read stop", proved: true},
 		{name: "errors do not count as off", answers: "off silent silent off", did: "read read read read stop", proved: true},
-		{name: "silent for ever", answers: "silent", reason: "time is up", sent: 0},
+		{name: "silent for ever", answers: "silent", reason: "does not answer", sent: 0},
 		{name: "neither on nor off for ever", answers: "unknown | ok", reason: "neither on nor off", sent: 4},
 		{name: "neither, said as an error", answers: "nostate | ok", reason: "neither on nor off", sent: 4},
 		{name: "neither, then off by itself", answers: "nostate nostate off off", did: "read read read read stop", proved: true},
 		{name: "neither, then on: sent at once", answers: "nostate on ok off off", did: "read read off read read stop", proved: true, sent: 1},
 		{name: "neither between on and off", answers: "on ok nostate nostate nostate nostate off off", did: "read off read read read read read read stop", proved: true, sent: 1},
 		{name: "neither is no off", answers: "off nostate off nostate on ok off off", did: "read read read stop", proved: true},
-		{name: "silence is not an answer that is neither", answers: "nostate silent", reason: "time is up", sent: 0},
+		{name: "silence is not an answer that is neither", answers: "nostate silent", reason: "does not answer", sent: 0},
 		{name: "busy for a while", answers: "busy busy busy on ok off off", did: "read read read read off read read stop", proved: true, sent: 1},
-		{name: "wrong password is not hammered", answers: "auth", did: "read read stop", reason: "does not let us read"},
-		{name: "may read but not control", answers: "on | auth", reason: "refuses the power command", sent: 2},
+		{name: "wrong password is not hammered", answers: "auth", did: "read read stop", reason: "refused the credentials"},
+		{name: "may read but not control", answers: "on | auth", reason: "refused the credentials", sent: 2},
 		{name: "permission put off for a moment", answers: "on later on later on ok off off", did: "read off read off read off read read stop", proved: true, sent: 1},
-		{name: "permission put off, and then no effect", answers: "on | later ok", reason: "no effect", sent: 4},
-		{name: "permission put off for ever", answers: "on | later", reason: "permission was withdrawn", sent: 0},
+		{name: "permission put off, and then no effect", answers: "on | later ok", reason: "still reports on", sent: 4},
+		{name: "permission put off for ever", answers: "on | later", reason: "Haven withdrew", sent: 0},
 		{name: "permission put off, and off meanwhile", answers: "on later off off", did: "read off read read stop", proved: true, sent: 0},
-		{name: "permission withdrawn", answers: "on denied", did: "read off stop", reason: "permission was withdrawn", sent: 0},
+		{name: "permission withdrawn", answers: "on denied", did: "read off stop", reason: "Haven withdrew", sent: 0},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			did, out := script(t, fencing.DefaultPolicy(), tt.answers)
 			// By this a ladder knows whether to go on to its next level.
-			if withdrawn := strings.Contains(tt.reason, "permission was withdrawn"); errors.Is(out.Err, fencing.ErrNotPermitted) != withdrawn && !tt.proved {
+			if withdrawn := strings.Contains(tt.reason, "Haven withdrew"); errors.Is(out.Err, fencing.ErrNotPermitted) != withdrawn && !tt.proved {
 				t.Errorf("it ended with %v", out.Err)
 			}
 			if tt.did != "" && did != tt.did {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -124,7 +125,7 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 		t.signs++
 		if t.signs >= lifeSigns && t.distrust == "" {
 			t.distrust = fmt.Sprintf("it reported off at %s, but the host was still running %s later without a reboot: it belongs to another host, or it is faulty",
-				t.off.Finish.Format(time.TimeOnly), at.Sub(t.off.Finish).Round(time.Second))
+				t.off.Finish.Format(time.TimeOnly), plain.Duration(at.Sub(t.off.Finish)))
 		}
 	}
 	t.boot, t.aliveAt = boot, at
@@ -209,9 +210,9 @@ func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
 		return false, "its GUID changed after it last reported on"
 	}
 	if age := firstOff.Sub(t.on.Finish); age > onFresh {
-		return false, fmt.Sprintf("identity not verified: it has no recorded GUID and last reported on %s earlier, which is too long ago", age.Round(time.Second))
+		return false, fmt.Sprintf("identity not verified: it has no recorded GUID and last reported on %s earlier, which is too long ago", plain.Duration(age))
 	}
-	return true, fmt.Sprintf("it reported on %s earlier, while the host was running", firstOff.Sub(t.on.Finish).Round(time.Second))
+	return true, fmt.Sprintf("it reported on %s earlier, while the host was running", plain.Duration(firstOff.Sub(t.on.Finish)))
 }
 
 // Station is one configured device of one host, for CrossCheck.

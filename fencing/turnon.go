@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Pauses of TurnOn: a board is read again after a moment, and asked again when a
@@ -49,7 +50,7 @@ func TurnOn(ctx context.Context, ladder [][]Rung, permit Permit) (detail string,
 		on, done := 0, true
 		var words []string
 		for _, r := range rungs {
-			words = append(words, r.Name+": "+r.said)
+			words = append(words, plain.Device(r.Name)+" "+r.said)
 			switch {
 			case errors.Is(r.err, ErrNotPermitted):
 				return strings.Join(words, "; "), r.err
@@ -99,9 +100,9 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 	if ctx.Err() != nil && ev.Err != nil {
 		return
 	}
-	t.state, t.err, t.said = ev.Reading.State, ev.Err, string(ev.Reading.State)
+	t.state, t.err, t.said = ev.Reading.State, ev.Err, fmt.Sprintf("reports %q", ev.Reading.State)
 	if ev.Err != nil {
-		t.said = ev.Err.Error()
+		t.said = describe(ev.Err)
 		return
 	}
 	t.Read(ev.Reading)
@@ -113,9 +114,9 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 	err := t.Driver.Set(limited, haven.ActionOn, permit)
 	logCommand(ctx, t.Log, haven.ActionOn, err)
 	t.sent, t.err = time.Now(), err
-	t.said = "off, power-on sent"
+	t.said = "accepted the power-on, but has not reported on"
 	if err != nil {
-		t.said = "off, power-on failed: " + err.Error()
+		t.said = `reports "off", and ` + describe(err)
 	}
 }
 
@@ -123,13 +124,13 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 // that can: for length, or, when that is nil, for BlinkFor or as long as a device
 // that cannot be told does by itself. Zero puts it out. It fails only if none could.
 func Blink(ctx context.Context, ladder [][]Rung, length *time.Duration, permit Permit) (detail string, err error) {
-	does := "blinks"
+	does := "set the light to blink"
 	switch {
 	case length == nil:
 	case *length == 0:
-		does = "identify light is off"
+		does = "turned the light off"
 	default:
-		does = "blinks for " + length.String()
+		does += " for " + plain.Duration(*length)
 	}
 	var words []string
 	var errs []error
@@ -141,11 +142,11 @@ func Blink(ctx context.Context, ladder [][]Rung, length *time.Duration, permit P
 			cancel()
 			word := does
 			if e != nil {
-				word = e.Error()
+				word = describe(e)
 				errs = append(errs, e)
 			}
 			ok = ok || e == nil
-			words = append(words, r.Name+": "+word)
+			words = append(words, plain.Device(r.Name)+" "+word)
 		}
 	}
 	detail = strings.Join(words, "; ")

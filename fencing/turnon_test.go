@@ -85,6 +85,7 @@ func (f *lampFake) Light(ctx context.Context, length time.Duration, permit fenci
 // what it does by itself.
 func TestBlink(t *testing.T) {
 	length := func(d time.Duration) *time.Duration { return &d }
+	const cannot = "fence device plain cannot be used (the driver cannot set a duration for the identify light or turn it off)"
 	no := errors.New("another leads")
 	for _, tt := range []struct {
 		name   string
@@ -96,14 +97,14 @@ func TestBlink(t *testing.T) {
 		lights []time.Duration // of the first lamp
 		blinks int
 	}{
-		{name: "no length", lamps: []error{nil}, lights: []time.Duration{fencing.BlinkFor}, detail: "lamp-0: blinks; plain: blinks"},
-		{name: "no length, and it cannot be told one", lamps: []error{fencing.ErrUnsupported}, detail: "lamp-0: blinks; plain: blinks", blinks: 1},
-		{name: "no length, and it does not answer", lamps: []error{fencing.ErrUnreachable}, detail: "lamp-0: device does not answer; plain: blinks"},
-		{name: "for a time", length: length(30 * time.Second), lamps: []error{nil, nil}, lights: []time.Duration{30 * time.Second}, detail: "lamp-0: blinks for 30s; lamp-1: blinks for 30s; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
-		{name: "out", length: length(0), lamps: []error{nil}, lights: []time.Duration{0}, detail: "lamp-0: identify light is off; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
-		{name: "no device can", length: length(time.Second), is: fencing.ErrUnsupported, detail: "plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
-		{name: "the one that could does not answer", length: length(0), lamps: []error{fencing.ErrUnreachable}, is: fencing.ErrUnreachable, detail: "lamp-0: device does not answer; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
-		{name: "not permitted", length: length(0), lamps: []error{nil}, permit: no, is: no, detail: "lamp-0: power command not permitted: another leads; plain: not supported by the device: the driver cannot set a duration for the identify light or turn it off"},
+		{name: "no length", lamps: []error{nil}, lights: []time.Duration{fencing.BlinkFor}, detail: "fence device lamp-0 set the light to blink; fence device plain set the light to blink"},
+		{name: "no length, and it cannot be told one", lamps: []error{fencing.ErrUnsupported}, detail: "fence device lamp-0 set the light to blink; fence device plain set the light to blink", blinks: 1},
+		{name: "no length, and it does not answer", lamps: []error{fencing.ErrUnreachable}, detail: "fence device lamp-0 does not answer; fence device plain set the light to blink"},
+		{name: "for a time", length: length(30 * time.Second), lamps: []error{nil, nil}, lights: []time.Duration{30 * time.Second}, detail: "fence device lamp-0 set the light to blink for 30 s; fence device lamp-1 set the light to blink for 30 s; " + cannot},
+		{name: "out", length: length(0), lamps: []error{nil}, lights: []time.Duration{0}, detail: "fence device lamp-0 turned the light off; " + cannot},
+		{name: "no device can", length: length(time.Second), is: fencing.ErrUnsupported, detail: cannot},
+		{name: "the one that could does not answer", length: length(0), lamps: []error{fencing.ErrUnreachable}, is: fencing.ErrUnreachable, detail: "fence device lamp-0 does not answer; " + cannot},
+		{name: "not permitted", length: length(0), lamps: []error{nil}, permit: no, is: no, detail: "fence device lamp-0 failed (another leads); " + cannot},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			gate := fencing.NewGate()

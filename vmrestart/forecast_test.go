@@ -13,7 +13,7 @@ import (
 func TestPlanFailureAgreesWithSurvives(t *testing.T) {
 	left := 0
 	for seed := range uint64(500) {
-		vms, hosts, limits := drawRules(plain(seed), 6, 4)
+		vms, hosts, limits := drawRules(seeded(seed), 6, 4)
 		for h := range hosts {
 			hosts[h].Groups = nil
 		}

@@ -163,7 +163,7 @@ func (p *planner) place(v int) bool {
 		return false
 	}
 	if b := p.worthWaiting(v, h); b >= 0 {
-		p.placed[v] = Placement{VM: p.vms[v].ID, Why: fmt.Sprintf("it waits for a start on %s to end: that is where it belongs", p.hosts[b].ID)}
+		p.placed[v] = Placement{VM: p.vms[v].ID, Why: fmt.Sprintf("it waits for its turn to start on %s", p.hosts[b].ID)}
 		return true
 	}
 	p.settle(v, h, "")

@@ -122,7 +122,7 @@ func valid(vms []PlanVM, hosts []PlanHost, limits PlanLimits, plan []Placement) 
 		case p.Why == "":
 			return fmt.Errorf("no reason for %s", p.VM)
 		case p.Host != "" && !known:
-			return fmt.Errorf("%s goes to %s, which is not there", p.VM, p.Host)
+			return fmt.Errorf("%s goes to %s, which is missing", p.VM, p.Host)
 		case p.Host != "" && p.Hold != "":
 			return fmt.Errorf("%s is both placed and held", p.VM)
 		}
@@ -133,7 +133,7 @@ func valid(vms []PlanVM, hosts []PlanHost, limits PlanLimits, plan []Placement) 
 // waitsFor is the host for which a VM waits, as its placement says, when that is right: the
 // host has its hands full of starts, and would do otherwise.
 func waitsFor(p Placement, hosts []PlanHost, limits PlanLimits, plan []Placement) haven.HostID {
-	_, rest, waits := strings.Cut(p.Why, "it waits for a start on ")
+	_, rest, waits := strings.Cut(p.Why, "it waits for its turn to start on ")
 	name, _, _ := strings.Cut(rest, " ")
 	for _, h := range hosts {
 		starts := h.Starting

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // planner is a plan in the making. VMs, hosts, groups and zones are known by
@@ -83,7 +84,7 @@ func lacks(vm *PlanVM, host *PlanHost) string {
 		if name == "" || !offer.Known || slices.Contains(offer.Names, name) {
 			return ""
 		}
-		return kind + " " + name + " is not there"
+		return kind + " " + name + " is missing"
 	}
 	if len(vm.Allowed) > 0 && !slices.Contains(vm.Allowed, host.ID) {
 		return cmp.Or(vm.AllowedWhy, "it is not one of the VM's allowed hosts")
@@ -391,7 +392,7 @@ func (p *planner) change(v, h, by int) {
 // settle puts a VM on a host and says why.
 func (p *planner) settle(v, h int, note string) {
 	host := &p.hosts[h]
-	why := fmt.Sprintf("%d MiB free, %d VMs, %d starting", host.FreeMiB, host.Running, host.Starting)
+	why := fmt.Sprintf("%d MiB free, %s running, %d starting", host.FreeMiB, plain.Count(host.Running, "VM"), host.Starting)
 	if i := slices.IndexFunc(p.member[v], func(g int) bool { return !p.groups[g].Strict && p.against(g, h) > 0 }); i >= 0 {
 		why += "; against the preferred rule of group " + clip(p.groups[p.member[v][i]].Name)
 	}
@@ -452,9 +453,9 @@ func (p *planner) unplaced(v int) Placement {
 		}
 		why = append(why, string(p.hosts[h].ID)+": "+p.shortReason(v, h, o))
 	}
-	a := Placement{VM: p.vms[v].ID, Why: cmp.Or(strings.Join(why, "; "), "no host is there")}
+	a := Placement{VM: p.vms[v].ID, Why: cmp.Or(strings.Join(why, "; "), "no host is available")}
 	if more := len(p.hosts) - reasonsGiven; more > 0 {
-		a.Why += fmt.Sprintf("; and %d more hosts", more)
+		a.Why += "; and " + plain.Count(more, "more host")
 		sep := ": "
 		for o, name := range [...]string{refuses: "refuse", unsuited: "lack something", ruled: "against a strict rule", short: "without room", busy: "busy with starts"} {
 			if others[o] > 0 {
@@ -484,14 +485,14 @@ func (p *planner) reason(v, h, obstacle int) string {
 	case ruled:
 		group := p.groups[p.rule(v, h)]
 		if group.Apart {
-			return "a VM that it is kept apart from is there, group " + group.Name
+			return "runs another VM of anti-affinity group " + group.Name
 		}
-		return "the VMs that it is kept together with are elsewhere, group " + group.Name
+		return "does not run the other VMs of affinity group " + group.Name
 	case short:
 		if host.FreeMiB < p.need[v] {
 			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.need[v])
 		}
-		return fmt.Sprintf("%d vCPUs on %d CPUs, %d needed, %g for each are allowed", host.VCPUs, host.CPUs, p.vms[v].VCPUs, p.limits.VCPURatio)
+		return fmt.Sprintf("%s on %s, %d more needed, limit %g per CPU", plain.Count(host.VCPUs, "vCPU"), plain.Count(host.CPUs, "CPU"), p.vms[v].VCPUs, p.limits.VCPURatio)
 	}
-	return fmt.Sprintf("%d starts in flight", host.Starting)
+	return plain.Count(host.Starting, "start") + " in progress"
 }

@@ -42,15 +42,15 @@ func TestPlanRules(t *testing.T) {
 		{name: "off", vms: []PlanVM{{ID: "1", Priority: haven.PriorityOff}}, hosts: []PlanHost{host("a", 8)}, want: "!action-none", why: "priority is off"},
 		{name: "overhead", vms: []PlanVM{{ID: "1", MemoryMiB: 7, OverheadMiB: 2}}, hosts: []PlanHost{host("a", 8)}, want: "!capacity", why: "8 MiB free, 9 needed"},
 		{name: "overhead beyond all numbers", vms: []PlanVM{{ID: "1", MemoryMiB: 7, OverheadMiB: ^uint64(0)}}, hosts: []PlanHost{host("a", 8)}, want: "!capacity"},
-		{name: "vCPU ratio", vms: []PlanVM{{ID: "1", VCPUs: 3}}, hosts: []PlanHost{{ID: "a", CPUs: 4, VCPUs: 6}}, ratio: 2, want: "!capacity", why: "6 vCPUs on 4 CPUs, 3 needed, 2 for each are allowed"},
+		{name: "vCPU ratio", vms: []PlanVM{{ID: "1", VCPUs: 3}}, hosts: []PlanHost{{ID: "a", CPUs: 4, VCPUs: 6}}, ratio: 2, want: "!capacity", why: "6 vCPUs on 4 CPUs, 3 more needed, limit 2 per CPU"},
 		{name: "vCPU ratio kept", vms: []PlanVM{{ID: "1", VCPUs: 2}}, hosts: []PlanHost{{ID: "a", CPUs: 4, VCPUs: 6}}, ratio: 2, want: "a"},
 		{name: "CPUs not known", vms: []PlanVM{{ID: "1", VCPUs: 99}}, hosts: []PlanHost{host("a", 1)}, ratio: 2, want: "a"},
 		{name: "no ratio", vms: []PlanVM{{ID: "1", VCPUs: 99}}, hosts: []PlanHost{{ID: "a", CPUs: 1}}, want: "a"},
 		{name: "machine type", vms: []PlanVM{{ID: "1", MachineType: "q35"}}, hosts: []PlanHost{{ID: "a", MachineTypes: has("pc")}, {ID: "b", MachineTypes: has("pc", "q35")}}, want: "b"},
-		{name: "no such machine type", vms: []PlanVM{{ID: "1", MachineType: "q35"}}, hosts: []PlanHost{{ID: "a", MachineTypes: has("pc")}}, want: "!no-host", why: "a: machine type q35 is not there"},
-		{name: "CPU model", vms: []PlanVM{{ID: "1", CPUModel: "EPYC"}}, hosts: []PlanHost{{ID: "a", CPUModels: has()}}, want: "!no-host", why: "CPU model EPYC is not there"},
-		{name: "network", vms: []PlanVM{{ID: "1", Networks: []string{"x", "y"}}}, hosts: []PlanHost{{ID: "a", Networks: has("x")}}, want: "!no-host", why: "network y is not there"},
-		{name: "disk", vms: []PlanVM{{ID: "1", Disks: []string{"/d"}}}, hosts: []PlanHost{{ID: "a", Disks: has("/e")}}, want: "!no-host", why: "disk /d is not there"},
+		{name: "no such machine type", vms: []PlanVM{{ID: "1", MachineType: "q35"}}, hosts: []PlanHost{{ID: "a", MachineTypes: has("pc")}}, want: "!no-host", why: "a: machine type q35 is missing"},
+		{name: "CPU model", vms: []PlanVM{{ID: "1", CPUModel: "EPYC"}}, hosts: []PlanHost{{ID: "a", CPUModels: has()}}, want: "!no-host", why: "CPU model EPYC is missing"},
+		{name: "network", vms: []PlanVM{{ID: "1", Networks: []string{"x", "y"}}}, hosts: []PlanHost{{ID: "a", Networks: has("x")}}, want: "!no-host", why: "network y is missing"},
+		{name: "disk", vms: []PlanVM{{ID: "1", Disks: []string{"/d"}}}, hosts: []PlanHost{{ID: "a", Disks: has("/e")}}, want: "!no-host", why: "disk /d is missing"},
 		{name: "a host that said nothing is not judged", vms: []PlanVM{{ID: "1", MachineType: "q35", CPUModel: "EPYC", Networks: drawnNames, Disks: drawnNames}}, hosts: []PlanHost{host("a", 1)}, want: "a"},
 		{name: "allowed hosts", vms: []PlanVM{{ID: "1", Allowed: []haven.HostID{"a", "gone"}}}, hosts: []PlanHost{host("a", 1), host("b", 9)}, want: "a"},
 		{name: "no allowed host", vms: []PlanVM{{ID: "1", Allowed: []haven.HostID{"gone"}}}, hosts: []PlanHost{host("a", 1)}, want: "!no-host", why: "not one of the VM's allowed hosts"},
@@ -59,17 +59,17 @@ func TestPlanRules(t *testing.T) {
 		{name: "tied to its host", vms: []PlanVM{{ID: "1", Allowed: []haven.HostID{"b"}, AllowedWhy: "it uses a disk of b"}}, hosts: []PlanHost{host("a", 9), {ID: "b", Refuses: "it is proved dead"}}, want: "!no-host", why: "a: it uses a disk of b; b: it is proved dead"},
 		{name: "failed before preferred", vms: []PlanVM{{ID: "1", Preferred: []haven.HostID{"a"}, Failed: map[haven.HostID]int{"a": 1}}}, hosts: []PlanHost{host("a", 9), host("b", 1)}, want: "b"},
 		{name: "strictly apart", vms: []PlanVM{in(vm("1", 1), strictApart), in(vm("2", 1), strictApart), in(vm("3", 1), strictApart)}, hosts: []PlanHost{host("a", 9), host("b", 2)}, want: "a b !no-host"},
-		{name: "strictly apart from one that runs", vms: []PlanVM{in(vm("1", 1), strictApart)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Groups: map[PlanGroup]int{strictApart: 1}}}, want: "!no-host", why: "kept apart from is there, group db"},
+		{name: "strictly apart from one that runs", vms: []PlanVM{in(vm("1", 1), strictApart)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Groups: map[PlanGroup]int{strictApart: 1}}}, want: "!no-host", why: "anti-affinity group db"},
 		{name: "rather apart", vms: []PlanVM{in(vm("1", 1), softApart), in(vm("2", 1), softApart), in(vm("3", 1), softApart)}, hosts: []PlanHost{host("a", 9), host("b", 2)}, want: "a b a"},
 		{name: "a preferred rule is broken, and told", vms: []PlanVM{in(vm("1", 1), softApart)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Groups: map[PlanGroup]int{softApart: 1}}}, want: "a", why: "against the preferred rule of group web"},
 		{name: "strictly together where one runs", vms: []PlanVM{in(vm("1", 1), strictWith)}, hosts: []PlanHost{host("a", 9), {ID: "b", FreeMiB: 1, Groups: map[PlanGroup]int{strictWith: 1}}}, want: "b"},
-		{name: "strictly together, no room there", vms: []PlanVM{in(vm("1", 2), strictWith)}, hosts: []PlanHost{host("a", 9), {ID: "b", FreeMiB: 1, Groups: map[PlanGroup]int{strictWith: 1}}}, want: "!capacity", why: "a: the VMs that it is kept together with are elsewhere, group app; b: 1 MiB free"},
+		{name: "strictly together, no room there", vms: []PlanVM{in(vm("1", 2), strictWith)}, hosts: []PlanHost{host("a", 9), {ID: "b", FreeMiB: 1, Groups: map[PlanGroup]int{strictWith: 1}}}, want: "!capacity", why: "a: does not run the other VMs of affinity group app; b: 1 MiB free"},
 		{name: "together where all fit", vms: []PlanVM{{ID: "1", MemoryMiB: 4, Last: "a", Groups: []PlanGroup{strictWith}}, in(vm("2", 4), strictWith)}, hosts: []PlanHost{host("a", 7), host("b", 8)}, want: "b b"},
 		{name: "rather together where all fit", vms: []PlanVM{{ID: "1", MemoryMiB: 4, Last: "a", Groups: []PlanGroup{softWith}}, in(vm("2", 4), softWith)}, hosts: []PlanHost{host("a", 7), host("b", 8)}, want: "b b"},
 		{name: "rather together, but not at the price of a host", vms: []PlanVM{in(vm("1", 4), softWith), in(vm("2", 4), softWith)}, hosts: []PlanHost{host("a", 7), host("b", 7)}, want: "a b"},
 		{name: "a unit counts as one in the order", vms: []PlanVM{vm("0", 5), in(vm("1", 4), strictWith), in(vm("2", 4), strictWith)}, hosts: []PlanHost{host("a", 9), host("b", 5)}, want: "b a a"},
 		{name: "zones", vms: []PlanVM{in(vm("1", 1), strictApart), in(vm("2", 1), strictApart)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Zone: "n"}, {ID: "b", FreeMiB: 8, Zone: "n"}, {ID: "c", FreeMiB: 2, Zone: "s"}}, want: "a c"},
-		{name: "waits for a start on its last host", vms: []PlanVM{{ID: "1", Last: "a"}, {ID: "2", Last: "a"}, {ID: "3", Last: "a"}}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Starting: 8}, host("b", 9)}, want: "! ! !", why: "waits for a start on a"},
+		{name: "waits for its turn to start on its last host", vms: []PlanVM{{ID: "1", Last: "a"}, {ID: "2", Last: "a"}, {ID: "3", Last: "a"}}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Starting: 8}, host("b", 9)}, want: "! ! !", why: "waits for its turn to start on a"},
 		{name: "not when starts there take long", vms: []PlanVM{{ID: "1", Last: "a"}}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Starting: 8, Slow: true}, host("b", 9)}, want: "b"},
 		{name: "nor only for more memory", vms: []PlanVM{vm("1", 1)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, Starting: 8}, host("b", 5)}, want: "b"},
 		{name: "a busy host comes later", vms: []PlanVM{vm("1", 1)}, hosts: []PlanHost{{ID: "a", FreeMiB: 9, LoadPercent: 80}, host("b", 5)}, want: "b"},
@@ -282,7 +282,7 @@ func TestPlanKeepsRulesInMany(t *testing.T) {
 	race.Skip(t)
 	moved := 0
 	for seed := range uint64(20_000) {
-		vms, hosts, limits := drawRules(plain(seed), 12, 5)
+		vms, hosts, limits := drawRules(seeded(seed), 12, 5)
 		plan := Plan(vms, hosts, limits)
 		if err := check(vms, hosts, limits, plan); err != nil {
 			t.Fatalf("seed %d: %v\n%+v", seed, err, plan)
@@ -296,7 +296,7 @@ func TestPlanKeepsRulesInMany(t *testing.T) {
 	}
 }
 
-func plain(seed uint64) func(most int) int {
+func seeded(seed uint64) func(most int) int {
 	r := rand.New(rand.NewPCG(seed, 2))
 	return func(most int) int { return r.IntN(most + 1) }
 }
@@ -352,7 +352,7 @@ func TestPlanQualityWithRules(t *testing.T) {
 	const cases = 1500
 	optimal, placed, possible, all, allFound, worst := 0, 0, 0, 0, 0, 0
 	for seed := range uint64(cases) {
-		vms, hosts, limits := drawRules(plain(seed), 6, 4)
+		vms, hosts, limits := drawRules(seeded(seed), 6, 4)
 		for i := range hosts {
 			hosts[i].Slow = true // who waits has a place, too, and is not counted
 		}

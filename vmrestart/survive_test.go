@@ -64,7 +64,7 @@ func TestSurvivesAgainstAllPlans(t *testing.T) {
 	proofs := map[LossProof]int{}
 	holds := map[haven.Tri]int{}
 	for seed := range uint64(3000) {
-		f := plain(seed)
+		f := seeded(seed)
 		vms, hosts, limits := drawRules(f, 6, 4)
 		for h := range hosts {
 			hosts[h].Groups = nil

@@ -210,7 +210,7 @@ func CheckStartAfter(vms []WaveVM) []StartProblem {
 	for i := range g.vms {
 		for _, e := range g.edges[i] {
 			if e.to < 0 {
-				all = append(all, StartProblem{VM: g.vms[i].ID, Name: g.vms[i].Name, Why: fmt.Sprintf("start after %q: %s", e.after.VM, e.skip)})
+				all = append(all, StartProblem{VM: g.vms[i].ID, Name: g.vms[i].Name, Why: fmt.Sprintf("%q: %s", e.after.VM, e.skip)})
 			}
 		}
 	}
@@ -261,7 +261,7 @@ func newStartGraph(vms []WaveVM) *startGraph {
 			} else if found := byName[a.VM]; len(found) == 1 {
 				e.to = found[0]
 			} else if len(found) > 1 {
-				e.skip = fmt.Sprintf("%d VMs have this name; say which by its UUID", len(found))
+				e.skip = fmt.Sprintf("%d VMs have this name; use its UUID", len(found))
 			} else {
 				e.skip = "there is no such VM"
 			}

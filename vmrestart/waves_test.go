@@ -104,7 +104,7 @@ func TestWaves(t *testing.T) {
 		{"ready too late is ready", 12, []WaveVM{waveVM(1, WaveRunning), waveVM(2, WaveQueued, after(1, "", 3))}, "a2 starts"},
 		{"user stopped it", 10, []WaveVM{waveVM(1, WaveAbsent), waveVM(2, WaveQueued, after(1, "", 0))}, "a2 starts without a1: nothing starts it"},
 		{"missing", 10, []WaveVM{waveVM(2, WaveQueued, after(1, "", 0))}, "a2 starts without a1: there is no such VM"},
-		{"two of the name", 10, []WaveVM{waveVM(1, WaveQueued), waveVM(2, WaveQueued, after(1, "", 0)), double}, "a1 starts; a2 starts without a1: 2 VMs have this name; say which by its UUID"},
+		{"two of the name", 10, []WaveVM{waveVM(1, WaveQueued), waveVM(2, WaveQueued, after(1, "", 0)), double}, "a1 starts; a2 starts without a1: 2 VMs have this name; use its UUID"},
 		{
 			"circle", 10,
 			[]WaveVM{waveVM(1, WaveQueued, after(2, "", 0)), waveVM(2, WaveQueued, after(1, "", 0)), waveVM(3, WaveQueued, after(2, "", 0))},
@@ -141,7 +141,7 @@ func TestCheckStartAfter(t *testing.T) {
 			},
 			"a1: each waits for the next: a1, a2, a1; a4: each waits for the next: a4, a5, a4",
 		},
-		{"missing", []WaveVM{waveVM(1, WaveQueued, after(2, "", 0))}, `a1: start after "a2": there is no such VM`},
+		{"missing", []WaveVM{waveVM(1, WaveQueued, after(2, "", 0))}, `a1: "a2": there is no such VM`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -41,7 +41,7 @@ func (d *Driver) do(ctx context.Context, what string, f work) error {
 		d.bePatient()
 		err = fmt.Errorf("%w: %w", fencing.ErrUnreachable, context.DeadlineExceeded)
 	}
-	return fmt.Errorf("%s: %s: %w", d, what, err)
+	return &fencing.BMCError{Address: d.Address(), Err: fmt.Errorf("%s: %s: %w", d, what, err)}
 }
 
 // connect runs f in a new session. It proposes the next suite after a refusal, and tries again with a fresh

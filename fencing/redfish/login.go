@@ -46,7 +46,7 @@ func (d *Driver) do(ctx context.Context, what string, f func(context.Context, *s
 	case timedOut:
 		err = fmt.Errorf("%w: no answer in %s", fencing.ErrUnreachable, d.cfg.Timeout)
 	}
-	return fmt.Errorf("%s: %s: %w", d, what, err)
+	return &fencing.BMCError{Address: d.Target(), Err: fmt.Errorf("%s: %s: %w", d, what, err)}
 }
 
 // run runs f in the session of an earlier call, or in a new one if there is none or the BMC has dropped it. It

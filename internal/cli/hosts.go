@@ -73,7 +73,7 @@ func watchdogCell(w *client.HostWatchdog) string {
 }
 
 func hostWatchdogText(w client.HostWatchdog) string {
-	text := fmt.Sprintf("armed: resets the host %s after its last sign of life on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
+	text := fmt.Sprintf("armed: resets the host %s after its last heartbeat on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
 	if w.Why != "" {
 		text += "; " + w.Why
 	}
@@ -158,9 +158,9 @@ func deviceText(d client.DeviceWord) string {
 // deviceFailure returns why a fence device failed its test, after the class of the failure if it has one.
 func deviceFailure(d client.DeviceWord) string {
 	if d.Failed == "other" {
-		return plain.DeviceError(d.Detail)
+		return d.Detail
 	}
-	return d.Failed + ": " + plain.DeviceError(d.Detail)
+	return d.Failed + ": " + d.Detail
 }
 
 // proofText says whether a fence device can confirm that its host is off.

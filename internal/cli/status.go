@@ -203,7 +203,7 @@ func watchdogText(host haven.HostID, w client.WatchdogView) string {
 		text = fmt.Sprintf("%s (%s) on %s", w.State, w.Device, host)
 	}
 	if w.Declared.Armed() {
-		text += fmt.Sprintf(", resets the host within %s of its last sign of life", plain.Duration(w.Declared.Bound))
+		text += fmt.Sprintf(", resets the host within %s of its last heartbeat", plain.Duration(w.Declared.Bound))
 	}
 	if w.LifeAge > 0 {
 		text += fmt.Sprintf(", which was %s ago", plain.Duration(w.LifeAge.Duration()))

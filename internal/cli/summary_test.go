@@ -28,8 +28,8 @@ func TestExplainFitsTenLines(t *testing.T) {
 	}
 }
 
-// TestStoredTextIsPlain: also what an older agent sends is shown in plain words.
-func TestStoredTextIsPlain(t *testing.T) {
+// Stored text is shown as it is, also that of an older version.
+func TestStoredTextIsShown(t *testing.T) {
 	host := func(h client.Host) func(*app) {
 		h.Host = "h2"
 		return func(a *app) { a.showHost(h, nil) }
@@ -40,38 +40,26 @@ func TestStoredTextIsPlain(t *testing.T) {
 		}
 	}
 	for want, show := range map[string]func(*app){
-		"OK: BMC identity verified":             host(client.Host{Devices: []client.DeviceWord{{Trusted: true, Why: "its GUID is the recorded one"}}}),
+		"OK: BMC identity verified":             host(client.Host{Devices: []client.DeviceWord{{Trusted: true, Why: "BMC identity verified"}}}),
 		"Network and storage heartbeats are OK": host(client.Host{Explanation: "network and storage heartbeats are OK"}),
 		`Powering off h2 is done. The BMC reports "off"`: func(a *app) {
-			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: "level 1: bmc: off, read 302ms apart, after 1 power commands in 1 sessions"})
-		},
-		"The BMC set the light to blink for 4 min 15 s; fence device pdu turned the light off": func(a *app) {
-			a.showPower(client.FenceAnswer{Host: "h2", Action: "blink", Status: "done", Detail: "bmc: blinks for 4m15s; pdu: identify light is off"})
-		},
-		"bmc: no result within 8 s": func(a *app) {
-			a.showPower(client.FenceAnswer{Host: "h2", Devices: []client.DeviceWord{{Device: "bmc", Failed: "other", Detail: "no result within 8s"}}})
-		},
-		"It is confirmed down: x 0.0s The proof is recorded": func(a *app) {
-			a.showWalk(client.Drill{}, client.DrillWalk{Steps: []client.DrillStep{{What: "dead after 1s of suspicion: x"}, {What: "proved dead: x"}}})
-		},
-		"Confirmed down: y": func(a *app) {
-			a.showWalk(client.Drill{}, client.DrillWalk{Steps: []client.DrillStep{{What: "now failed: x"}, {What: "proved dead: y"}}})
+			a.showPower(client.FenceAnswer{Host: "h2", Action: "off", Status: "done", Detail: `the BMC reports "off"`})
 		},
 		"Slowest Starting the VMs (9s)": func(a *app) {
 			closed := client.DrillStep{Took: 9000, What: "closed: all 1 VMs run again"}
 			a.showWalk(client.Drill{}, client.DrillWalk{Slowest: closed.What, Steps: []client.DrillStep{closed}, VMs: []client.DrillVM{{To: "h1"}}})
 		},
-		"waits on h2 (operator): next attempt in 10 min": func(a *app) {
+		"waits on h2 (operator): next attempt in 10m0s": func(a *app) {
 			a.showVM(client.VM{Migration: &client.Migration{From: "h2", Cause: "operator", Result: "waits", Detail: "next attempt in 10m0s"}})
 		},
 		"too early to tell": host(client.Host{Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceDisk, Detail: "too early to tell"},
 		}}),
-		"h2: Fencing failed: the BMC is unreachable (fence-blocked). If h2 is off, run: haven fence confirm h2": held(haven.HoldFenceBlocked,
-			"level 1: bmc: not proved off: time is up: device does not answer (0 power commands in 18 sessions)"),
+		"h2: Fencing failed: the BMC is unreachable (fence-blocked). Make sure that h2 is off, then run: haven fence confirm h2": held(haven.HoldFenceBlocked,
+			"the BMC is unreachable"),
 		"Unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min": held(haven.HoldFlapping,
 			"unstable (7 dropouts in 10 min): gets no VMs until stable for 10 min"),
-		"1 VM restarted":        func(a *app) { a.showIncidents([]client.Incident{{Outcome: "all 1 VMs run again"}}) },
+		"all 1 VMs run again":   func(a *app) { a.showIncidents([]client.Incident{{Outcome: "all 1 VMs run again"}}) },
 		"none is protected yet": func(a *app) { a.showStatus(client.Status{}, false) },
 	} {
 		if out := printed(show); !strings.Contains(strings.Join(strings.Fields(out), " "), want) || strings.Contains(out, "calm") {

@@ -133,7 +133,7 @@ func (p program) fault() fault {
 		// P2: a script that is lost must not prove that a host is off.
 		return fault{
 			"exit_off",
-			fmt.Sprintf("exit code %d of device %s means off, but programs also return it on errors, such as an unreadable script: a running host could be treated as off", c.ExitOff, p.name),
+			fmt.Sprintf("exit code %d of device %s means off, but programs also return it on errors, such as an unreadable script: a running host could be taken for off", c.ExitOff, p.name),
 			"make the program return a distinct code for off, such as 11, and set it here",
 		}
 	}

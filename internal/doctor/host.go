@@ -167,7 +167,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	again := " Then run 'haven fence test " + string(host) + "'."
 	switch {
 	case d.Failed != "":
-		b.fail(host, fmt.Sprintf("%s fails its test (%s): %s", name, d.Failed, plain.DeviceError(d.Detail)),
+		b.fail(host, fmt.Sprintf("%s fails its test (%s): %s", name, d.Failed, d.Detail),
 			"If the host fails, this device cannot confirm that it is off, and its VMs may stay down.",
 			strings.TrimSuffix(upper(orElse(d.Advice, "check its settings and its firmware")), ".")+"."+again)
 	case d.Tested.IsZero():

@@ -81,20 +81,20 @@ func (c RecordAct) apply(s *State, _ Position) error {
 	switch c.Action {
 	case "":
 		if c.What == "" {
-			return reject("an act that does not say what it is")
+			return reworded(oldNoAction, "the audit entry has no action")
 		}
 	case haven.ActionOn, haven.ActionOff, haven.ActionBlink:
 		if s.Hosts[c.Host] == nil {
-			return reject("host %s is not registered", c.Host)
+			return notRegistered(c.Host)
 		}
 	case ActCapReset:
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest:
 		fallthrough
 	default:
-		return reject("%q is no act that is recorded", c.Action)
+		return reworded(oldUnknownAction, "%q is not an audited action", c.Action)
 	}
 	if c.By == "" || c.At.IsZero() {
-		return reject("an act without a name or a time")
+		return reworded(oldAnonymousAction, "the audit entry has no operator or time")
 	}
 	if old := s.acted(c.Act); old != nil { // a command may be in the log twice
 		if old.Outcome == OutcomeBegun && c.Outcome != "" {
@@ -146,7 +146,7 @@ func (s *State) settle(cmds []Command, errs []error) {
 	outcome, detail := OutcomeDone, ""
 	for _, err := range errs {
 		if err != nil && outcome == OutcomeDone {
-			outcome, detail = OutcomeRefused, err.Error()
+			outcome, detail = OutcomeRefused, s.rejectionText(err)
 		}
 	}
 	for _, c := range cmds {

@@ -17,7 +17,7 @@ import (
 // Applying a command again changes nothing and is no error.
 func (s *State) Apply(c Command, at Position) error {
 	if n := cameWith(c); n > s.Level {
-		return fmt.Errorf("%s: %w", c.kind(), reject("it came with level %d, in force is %d", n, s.Level))
+		return fmt.Errorf("%s: %w", c.kind(), reworded(oldLevel, "this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", n, s.Level))
 	}
 	if err := c.apply(s, at); err != nil {
 		return fmt.Errorf("%s: %w", c.kind(), err)
@@ -85,7 +85,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	case slices.Contains(h.PastBoots, c.Boot):
 		return reject("boot %s of host %s is over", c.Boot, c.Host)
 	case h.Boot == c.Boot && h.ProvedDead():
-		return reject("boot %s of host %s is proved dead (%s)", c.Boot, c.Host, h.Proof.Kind)
+		return reworded(oldBootDead, "boot %s of host %s is confirmed off (%s)", c.Boot, c.Host, h.Proof.Kind)
 	case h.State == c.State && c.Incarnation < h.Incarnation:
 		return reject("host %s registered as incarnation %d already, not %d", c.Host, h.Incarnation, c.Incarnation)
 	case h.State == c.State && c.Incarnation == h.Incarnation && c.Boot != h.Boot:
@@ -93,7 +93,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	case h.Boot == c.Boot && slices.Contains(h.PastStates, c.State):
 		return reject("agent state %s of host %s was given up in this boot", c.State, c.Host)
 	case h.Boot == c.Boot && h.Role != haven.RoleWitness && c.Role == haven.RoleWitness:
-		return reject("host %s may have VMs until it boots anew: it cannot be a witness now", c.Host)
+		return reworded(oldNoWitness, "host %s may still have VMs; reboot it before making it a witness", c.Host)
 	case s.fromAnotherMachine(h, c):
 		return reject("another machine is registered as %s, and is not confirmed off", c.Host)
 	}
@@ -141,7 +141,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	proved := h.ProvedDead()
 	proof := haven.Proof{
 		Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(h.ID), At: c.At,
-		Detail: fmt.Sprintf("boot %s registered", c.Boot),
+		Detail: s.text(textBootRegistered, c.Boot),
 	}
 	freed := s.freeOwned(h.ID, h.Boot, Freed{By: FreedByReboot, Host: h.ID, Boot: h.Boot, At: c.At, Detail: proof.Detail}, h.Incident)
 	in := s.Incidents[h.Incident]
@@ -156,7 +156,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	in.addVMs(freed)
 	s.setHold(in, haven.Hold{}, Entry{At: c.At, By: h.ID})
 	in.Step = haven.StepProved
-	s.note(in, Entry{At: c.At, By: h.ID, What: "host came back with a new boot: the old one is over"})
+	s.note(in, Entry{At: c.At, By: h.ID, What: s.text(textRebooted)})
 }
 
 // freeOwned frees the VMs that a host ran, or was told to run, in one boot.
@@ -196,7 +196,7 @@ func (vm *VM) free(why Freed) {
 func (c ReleaseHost) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	if h == nil {
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	}
 	if c.By == "" {
 		return reject("no operator is named")
@@ -208,7 +208,7 @@ func (c ReleaseHost) apply(s *State, _ Position) error {
 func (c LearnPower) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	if h == nil {
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	}
 	if h.Power.Distrust != "" && c.Distrust == "" && c.By == "" {
 		return reject("the BMC of %s is distrusted and no operator is named", c.Host)
@@ -240,13 +240,13 @@ func (s *State) present(host haven.HostID, boot haven.BootID) error {
 	h := s.Hosts[host]
 	switch {
 	case h == nil:
-		return reject("host %s is not registered", host)
+		return notRegistered(host)
 	case h.Boot != boot:
 		return reject("host %s is registered with boot %s, not %s", host, h.Boot, boot)
 	case h.ProvedDead():
-		return reject("boot %s of host %s is proved dead", boot, host)
+		return reworded(oldHostDead, "%[2]s is confirmed off until it reboots", boot, host)
 	case h.Over():
-		return reject("boot %s of host %s shut down and is proved off", boot, host)
+		return reworded(oldHostOff, "%[2]s shut down and is confirmed off", boot, host)
 	}
 	return nil
 }

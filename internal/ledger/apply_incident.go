@@ -10,7 +10,7 @@ import (
 func (c OpenIncident) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	if h == nil {
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	}
 	if c.ID == "" {
 		return reject("the incident has no name")
@@ -28,7 +28,7 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 		return reject("host %s is registered with boot %s, not %s", c.Host, h.Boot, c.Boot)
 	}
 	if h.ProvedDead() {
-		return reject("boot %s of host %s is proved dead already", c.Boot, c.Host)
+		return reworded(oldAlreadyDead, "%[2]s is already confirmed off", c.Boot, c.Host)
 	}
 	in := &Incident{
 		ID: c.ID, Host: c.Host, Boot: c.Boot, Step: haven.StepSuspected, Verdict: c.Verdict, OpenedAt: c.Entry.At, SuspectedAt: c.SuspectedAt,
@@ -124,7 +124,7 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	return nil
 }
 
-// quietRetryLevel is the level from which a fence retry does not write "no longer held" into
+// quietRetryLevel is the level from which a fence retry does not write the end of its hold into
 // the time line: the host is still not confirmed off.
 const quietRetryLevel = 3
 
@@ -149,7 +149,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 	case in.Step != haven.StepConfirmed && in.Step != haven.StepFencing:
 		return reject("incident %s is %s", c.ID, in.Step)
 	case h == nil || h.Boot != in.Boot || h.ProvedDead():
-		return reject("host %s is not in boot %s any more, or proved dead", in.Host, in.Boot)
+		return reworded(oldRebootedOrDead, "host %s has rebooted since boot %s, or is confirmed off", in.Host, in.Boot)
 	case pending:
 		return reject("attempt %d is not over", in.NextAttempt()-1)
 	case n != in.NextAttempt():
@@ -163,7 +163,7 @@ func (c BeginFence) apply(s *State, at Position) error {
 	in.Attempts = keepLast(append(in.Attempts, c.Attempt), MaxFenceAttempts)
 	in.Manual = in.Manual || c.Manual
 	s.countAttempt(Fence{Incident: in.ID, Host: in.Host, N: n, At: c.Attempt.BegunAt})
-	s.note(in, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By, What: "power-off decided"})
+	s.note(in, Entry{At: c.Attempt.BegunAt, Term: c.Attempt.Term, By: c.Attempt.By, What: s.text(textFenceBegun)})
 	return nil
 }
 
@@ -184,7 +184,7 @@ func (c EndFence) apply(s *State, _ Position) error {
 	if in.Proof == nil {
 		s.finished(in.ID) // Another attempt would be something new.
 	}
-	s.note(in, Entry{At: c.At, Term: a.Term, By: a.By, What: "power-off over: " + c.Detail})
+	s.note(in, Entry{At: c.At, Term: a.Term, By: a.By, What: s.text(textFenceEnded, c.Detail)})
 	return nil
 }
 
@@ -239,7 +239,7 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	case h.ProvedDead():
 		return nil
 	case in.Proof != nil:
-		return reject("incident %s has its proof already", c.ID)
+		return reworded(oldHasProof, "incident %s already has a proof that the host is off", c.ID)
 	}
 	if len(p.Evidence) > MaxEvidence {
 		p.Evidence = p.Evidence[:MaxEvidence]
@@ -267,7 +267,7 @@ func (c CloseIncident) apply(s *State, _ Position) error {
 		return nil
 	}
 	if _, pending := in.Pending(); pending {
-		return reject("a fence attempt of incident %s is not over", c.ID)
+		return reworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
 	}
 	if in.SwitchingOn() {
 		return reject("the power-on of incident %s is not over", c.ID)

@@ -173,14 +173,14 @@ func TestApply(t *testing.T) {
 		{name: "register an older incarnation", before: with(three(), register("a", "a1", "sa", 3)), do: register("a", "a1", "sa", 2), reject: "registered as incarnation 3"},
 		{name: "P1: two boots of one incarnation are two machines", before: three(), do: register("a", "a2", "sa", 1), reject: "incarnation 1"},
 		{name: "P1: a boot that is over does not come back", before: with(three(), register("a", "a2", "sa", 2)), do: register("a", "a1", "sa", 3), reject: "is over"},
-		{name: "P1: a boot that is proved dead does not come back", before: dead(), do: register("a", "a1", "sa", 2), reject: "is proved dead"},
-		{name: "P1: nor by losing its directory", before: dead(), do: state2(register("a", "a1", "", 1)), reject: "is proved dead"},
+		{name: "P1: a boot that is proved dead does not come back", before: dead(), do: register("a", "a1", "sa", 2), reject: "is confirmed off"},
+		{name: "P1: nor by losing its directory", before: dead(), do: state2(register("a", "a1", "", 1)), reject: "is confirmed off"},
 		{name: "an agent that lost its directory", before: three(), do: state2(register("a", "a1", "", 1)), check: func(s *State) string {
 			return want(s.Hosts["a"].State == "sa2" && s.VMs[vm1].Phase == PhaseOwned, "state %q", s.Hosts["a"].State)
 		}},
 		{name: "P1: a directory that was lost does not come back in the same boot", before: with(three(), state2(register("a", "a1", "", 1))), do: register("a", "a1", "sa", 2), reject: "was given up"},
 		{name: "a directory that was lost may come back with a boot", before: with(three(), state2(register("a", "a1", "", 1))), do: register("a", "a2", "sa", 2)},
-		{name: "P1: a host that may have VMs is no witness before its next boot", before: three(), do: witness(register("a", "a1", "sa", 2)), reject: "boots anew"},
+		{name: "P1: a host that may have VMs is no witness before its next boot", before: three(), do: witness(register("a", "a1", "sa", 2)), reject: "reboot it"},
 		{name: "a host becomes a witness with a boot", before: three(), do: witness(register("a", "a2", "sa", 2)), check: phase(vm1, PhaseFreed, "a", 1)},
 		{name: "a new boot frees what ran in the old one", before: three(), do: register("a", "a2", "sa", 2), check: func(s *State) string {
 			vm := s.VMs[vm1]
@@ -199,7 +199,7 @@ func TestApply(t *testing.T) {
 		}},
 		// ReleaseHost, LearnPower, SetArmed.
 		{name: "release without a name", before: three(), do: ReleaseHost{Host: "a"}, reject: "no operator"},
-		{name: "release of a stranger", before: three(), do: ReleaseHost{Host: "x", By: "op"}, reject: "not registered"},
+		{name: "release of a stranger", before: three(), do: ReleaseHost{Host: "x", By: "op"}, reject: "never joined"},
 		{name: "P1: released by name after a restore, its word is not needed", before: with(dead(), Found{Cluster: "c", Generation: 2}, register("a", "a2", "sa", 2), register("b", "b1", "sb", 1)), do: ReleaseHost{Host: "c", By: "op"}, check: func(s *State) string {
 			return want(len(s.AwaitedHosts()) == 0 && slices.Equal(s.MayHave(), []haven.HostID{"a", "b"}), "awaited %v, may have %v", s.AwaitedHosts(), s.MayHave())
 		}},
@@ -219,12 +219,12 @@ func TestApply(t *testing.T) {
 		{name: "a removed host boots anew", before: with(three(), off("c", "c1"), RemoveHost{Host: "c", Boot: "c1", By: "op"}), do: register("c", "c2", "sc", 3), check: func(s *State) string {
 			return want(len(s.MayHave()) == 3 && s.Hosts["c"].Slot == 4, "%+v", s.Hosts["c"])
 		}},
-		{name: "P1: remove a host that may live", before: three(), do: RemoveHost{Host: "b", Boot: "b1", By: "op"}, reject: "is not proved dead"},
-		{name: "remove a host in trouble", before: dead(), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "incident i1 about host a is not over"},
+		{name: "P1: remove a host that may live", before: three(), do: RemoveHost{Host: "b", Boot: "b1", By: "op"}, reject: "is not confirmed off"},
+		{name: "remove a host in trouble", before: dead(), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "incident i1 is still open"},
 		{name: "remove a host that came back", before: with(dead(), register("a", "a2", "sa", 2)), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "is registered with boot"},
 		{name: "remove a host without a name", before: with(three(), off("b", "b1")), do: RemoveHost{Host: "b", Boot: "b1"}, reject: "no operator"},
-		{name: "remove a host whose VMs wait", before: with(three(), off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "have not found another one yet: web"},
-		{name: "remove a host with a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "would be forgotten with their definitions: web"},
+		{name: "remove a host whose VMs wait", before: with(three(), off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "have no new host yet: web"},
+		{name: "remove a host with a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", By: "op"}, reject: "would be lost with their definitions: web"},
 		{name: "remove a host and a VM that its user stopped", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}, off("a", "a1")), do: RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op"}, check: func(s *State) string {
 			return want(len(s.VMs) == 0 && len(s.Hosts) == 2, "%v, %v", s.VMIDs(), s.HostIDs())
 		}},
@@ -263,10 +263,10 @@ func TestApply(t *testing.T) {
 		{name: "move", before: three(), do: MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1"), not("c", "c1")}}, check: phase(vm1, PhaseOwned, "b", 2)},
 		{name: "P1: a move loses against an order", before: ordered(), do: MoveVM{VM: vm1, Epoch: 1, Host: "c", Boot: "c1", Absent: absent}, reject: "ordered"},
 		{name: "P1: also at the order's epoch", before: ordered(), do: MoveVM{VM: vm1, Epoch: 2, Host: "c", Boot: "c1", Absent: absent}, reject: "ordered"},
-		{name: "P1: a move to a boot that is proved dead", before: dead(), do: MoveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Absent: absent}, reject: "is proved dead"},
+		{name: "P1: a move to a boot that is proved dead", before: dead(), do: MoveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Absent: absent}, reject: "is confirmed off"},
 		{name: "move of a free VM that runs already", before: dead(), do: MoveVM{VM: vm1, Epoch: 1, Host: "c", Boot: "c1", Absent: []Absence{not("b", "b1")}}, check: phase(vm1, PhaseOwned, "c", 2)},
 		// Maintenance and responses.
-		{name: "maintenance of a stranger", before: three(), do: SetMaintenance{Host: "x", On: true, By: "op"}, reject: "not registered"},
+		{name: "maintenance of a stranger", before: three(), do: SetMaintenance{Host: "x", On: true, By: "op"}, reject: "never joined"},
 		{name: "maintenance without a name", before: three(), do: SetMaintenance{Host: "a", On: true}, reject: "no operator"},
 		{name: "maintenance outlasts a boot", before: with(three(), SetMaintenance{Host: "a", On: true, By: "op"}), do: register("a", "a2", "sa", 2), check: func(s *State) string {
 			return want(s.Hosts["a"].Maintenance != nil, "%+v", s.Hosts["a"])
@@ -292,7 +292,7 @@ func TestApply(t *testing.T) {
 		{name: "P1: order at the same epoch", before: dead(), do: order(vm1, 1, "b", "b1", absent...), reject: "has epoch 1"},
 		{name: "P1: order that skips an epoch", before: dead(), do: order(vm1, 3, "b", "b1", absent...), reject: "has epoch 3"},
 		{name: "P1: order to an old boot", before: with(dead(), register("b", "b2", "sb", 2)), do: order(vm1, 2, "b", "b1", absent...), reject: "registered with boot b2"},
-		{name: "P1: order to the dead", before: dead(), do: order(vm1, 2, "a", "a1", absent...), reject: "is proved dead"},
+		{name: "P1: order to the dead", before: dead(), do: order(vm1, 2, "a", "a1", absent...), reject: "is confirmed off"},
 		{name: "P1: a second order while one is out", before: ordered(), do: order(vm1, 3, "c", "c1", absent...), reject: "is not free"},
 		{name: "P3: order of another term", before: dead(), do: inTerm(order(vm1, 2, "b", "b1", absent...), 6), reject: "term 1.6"},
 		{name: "P6: order while disarmed", before: with(three(), SetArmed{By: "op"}, opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1")), do: order(vm1, 2, "b", "b1", absent...), reject: "disarmed by op"},
@@ -320,10 +320,10 @@ func TestApply(t *testing.T) {
 		{name: "P1: started after the proof", before: with(ordered(), opened("i2", "b", "b1"), proved("i2", "b", "b1")), do: report(vm1, 2, "b", "b1", haven.OrderStarted), reject: "freed"},
 		{name: "P1: failed after it started", before: with(ordered(), report(vm1, 2, "b", "b1", haven.OrderStarted)), do: report(vm1, 2, "b", "b1", haven.OrderFailed), reject: "owned"},
 		// Incidents.
-		{name: "open for a stranger", before: three(), do: opened("i1", "x", "x1"), reject: "not registered"},
+		{name: "open for a stranger", before: three(), do: opened("i1", "x", "x1"), reject: "never joined"},
 		{name: "open for an old boot", before: three(), do: opened("i1", "a", "a0"), reject: "registered with boot a1"},
 		{name: "open a second one", before: with(three(), opened("i1", "a", "a1")), do: opened("i2", "a", "a1"), reject: "has incident i1 open"},
-		{name: "open about the dead", before: with(dead(), CloseIncident{ID: "i1", Entry: line("closed")}), do: opened("i2", "a", "a1"), reject: "is proved dead already"},
+		{name: "open about the dead", before: with(dead(), CloseIncident{ID: "i1", Entry: line("closed")}), do: opened("i2", "a", "a1"), reject: "already confirmed off"},
 		{name: "P7: a name that another incident has", before: with(three(), opened("i1", "a", "a1")), do: opened("i1", "b", "b1"), reject: "is another incident"},
 		{name: "P7: the name of a closed incident", before: with(three(), opened("i1", "a", "a1"), CloseIncident{ID: "i1", Entry: line("closed")}), do: later(opened("i1", "a", "a1")), reject: "is another incident"},
 		{name: "note on what is not open", before: three(), do: note("i1", ""), reject: "is not open"},
@@ -353,7 +353,7 @@ func TestApply(t *testing.T) {
 		{name: "end of a fence after the proof", before: with(fencing1(), proved("i1", "a", "a1")), do: EndFence{ID: "i1", N: 1, At: stamp}, check: func(s *State) string {
 			return want(s.Incidents["i1"].Step == haven.StepProved, "%s", s.Incidents["i1"].Step)
 		}},
-		{name: "close while a fence is at work", before: fencing1(), do: CloseIncident{ID: "i1"}, reject: "is not over"},
+		{name: "close while a fence is at work", before: fencing1(), do: CloseIncident{ID: "i1"}, reject: "still in progress"},
 		// ProveDead, CloseIncident.
 		{name: "P2: proof of another boot", before: with(three(), opened("i1", "a", "a1")), do: proved("i1", "a", "a0"), reject: "proof is about boot a0"},
 		{name: "P2: proof of another host", before: with(three(), opened("i1", "a", "a1")), do: proved("i1", "b", "b1"), reject: "proof is about boot b1"},
@@ -363,7 +363,7 @@ func TestApply(t *testing.T) {
 		{name: "proof frees orders too", before: with(ordered(), opened("i2", "b", "b1")), do: proved("i2", "b", "b1"), check: func(s *State) string {
 			return want(s.VMs[vm1].Phase == PhaseFreed && s.VMs[vm1].Incident == "i2", "%+v", s.VMs[vm1])
 		}},
-		{name: "a second proof in one incident", before: with(dead(), Found{Cluster: "c", Generation: 2}), do: proved("i1", "a", "a1"), reject: "has its proof"},
+		{name: "a second proof in one incident", before: with(dead(), Found{Cluster: "c", Generation: 2}), do: proved("i1", "a", "a1"), reject: "already has a proof"},
 		// ProveOff.
 		{name: "a host that shut down and is off keeps its VMs, and nobody waits for it", before: three(), do: off("a", "a1"), check: func(s *State) string {
 			return want(s.VMs[vm1].Phase == PhaseOwned && !s.Hosts["a"].ProvedDead() && slices.Equal(s.MayHave(), []haven.HostID{"b", "c"}), "%+v, may have %v", s.VMs[vm1], s.MayHave())

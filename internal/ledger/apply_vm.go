@@ -16,7 +16,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		return err
 	}
 	if c.Passenger && !s.TakesPassengers() {
-		return reject("passengers came with level %d, in force is %d", passengerLevel, s.Level)
+		return reworded(oldUnprotectedLevel, "tracking unprotected VMs needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", passengerLevel, s.Level)
 	}
 	if s.Hosts[c.Host].HasStaleCopy(c.VM) {
 		return reject("host %s has only a stale copy of VM %s", c.Host, c.VM)
@@ -169,12 +169,12 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	by := cmp.Or(c.By, FreedByGone)
 	switch by {
 	case FreedByGone:
-		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: "ended by itself: " + c.Detail})
+		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: s.text(textCrashed, c.Detail)})
 	case FreedByRemedy:
 		if r, ok := vm.Treated(); !ok || r.Do != TreatStop {
 			return reject("VM %s was not to be stopped", c.VM)
 		}
-		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Detail: "stopped in trouble: " + c.Detail})
+		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Detail: s.text(textRemediated, c.Detail)})
 		r := &vm.Remedies[len(vm.Remedies)-1]
 		r.EndedAt, r.Detail = c.At, c.Detail
 	case FreedByShutdown:
@@ -232,7 +232,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 		vm.displace(c.At)
 	}
 	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")
-	vm.endMove(MoveLost, "its host died, and it did not arrive", c.At)
+	vm.endMove(MoveLost, s.text(textNeverArrived), c.At)
 	vm.Move = nil // who wanted it elsewhere sees where it is now
 	if vm.Left != nil && vm.Left.Host == o.Target {
 		vm.Left = nil
@@ -330,7 +330,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 			by = FreedByFailure
 		}
 		vm.free(Freed{By: by, Host: c.Host, Boot: r.Boot, At: c.At, Detail: r.Detail})
-		if vm.tried(hold, a); r.Superseded {
+		if s.holdAfterAttempt(vm, hold, a); r.Superseded {
 			vm.Revision.Superseded, vm.Hold = r.Detail, haven.Hold{} // The master sets and announces its hold.
 			vm.Freed.Detail = "it may have newer disks"
 		}

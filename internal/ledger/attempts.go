@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -121,11 +120,11 @@ func (vm *VM) attempted(a Attempt) {
 	vm.Attempts = all
 }
 
-// tried is what holds a VM after a start that did not succeed, until one does.
-func (vm *VM) tried(was haven.Hold, a Attempt) {
-	hold := haven.Hold{Reason: haven.HoldStartFailed, Since: a.At, Detail: fmt.Sprintf("%s on %s: %s", a.Status, a.Host, a.Detail)}
+// holdAfterAttempt holds a VM after a start that did not succeed, until one does.
+func (s *State) holdAfterAttempt(vm *VM, was haven.Hold, a Attempt) {
+	hold := haven.Hold{Reason: haven.HoldStartFailed, Since: a.At, Detail: s.text(textStartFailed, a.Status, a.Host, a.Detail)}
 	if a.Locked {
-		hold.Reason, hold.Detail = haven.HoldLocked, fmt.Sprintf("another process holds a lock on its disks, says %s: %s", a.Host, a.Detail)
+		hold.Reason, hold.Detail = haven.HoldLocked, s.text(textDisksLocked, a.Host, a.Detail)
 	}
 	if was.Reason == hold.Reason {
 		hold.Since = was.Since
@@ -145,7 +144,7 @@ func (c GiveUpVM) apply(s *State, _ Position) error {
 		return err
 	}
 	if vm.Forgiven >= vm.Epoch {
-		return reject("VM %s is to be tried anew, whatever failed before", c.VM)
+		return reworded(oldBeingRetried, "%s is being retried", c.VM)
 	}
 	if vm.GaveUp == nil {
 		vm.GaveUp = &GaveUp{At: c.At, Why: c.Why, Restored: c.Restored}
@@ -168,7 +167,7 @@ func (c RetryVM) apply(s *State, _ Position) error {
 		vm.Revision.OldAccepted, vm.Revision.From = vm.Revision.OldAccepted || c.AcceptOldDisks, c.DefinitionFrom
 	}
 	if in := s.Incidents[vm.Incident]; in != nil && in.Open() {
-		s.note(in, Entry{At: c.At, What: fmt.Sprintf("%s has %s tried again", c.By, vm.Name)})
+		s.note(in, Entry{At: c.At, What: s.text(textRetried, c.By, vm.Name)})
 	}
 	return nil
 }
@@ -181,13 +180,13 @@ func (c StartVM) apply(s *State, _ Position) error {
 	case c.By == "":
 		return reject("no operator is named")
 	case vm.Epoch != c.Epoch:
-		return reject("VM %s is at epoch %d, not %d", c.VM, vm.Epoch, c.Epoch)
+		return reworded(oldEpochChanged, "%[1]s has changed meanwhile; try again", c.VM, vm.Epoch, c.Epoch)
 	case vm.Phase == PhaseFreed && vm.Freed.By == FreedByOperator:
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
-		return reject("VM %s is not one that its user stopped", vm.Name)
+		return reworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
 	case s.Boots(vm.Owner, vm.OwnerBoot):
-		return reject("host %s, where VM %s was stopped, is not proved off: start it there, with 'virsh start'", vm.Owner, vm.Name)
+		return reworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
 	if err := vm.settled(); err != nil {
 		return err
@@ -205,7 +204,7 @@ func (s *State) waiting(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 	case vm == nil:
 		return nil, reject("VM %s is not protected", id)
 	case vm.Phase != PhaseFreed || vm.Epoch != epoch:
-		return nil, reject("VM %s is %s, epoch %d: it does not wait for a start at epoch %d", id, vm.Phase, vm.Epoch, epoch)
+		return nil, reworded(oldNotWaiting, "%[1]s is not waiting for a start", id, vm.Phase, vm.Epoch, epoch)
 	}
 	return vm, nil
 }

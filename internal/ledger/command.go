@@ -11,14 +11,6 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ErrRejected is returned when a command does not fit the state. The state is
-// unchanged. A command that was applied before is not rejected.
-var ErrRejected = errors.New("command rejected by the ledger")
-
-func reject(format string, args ...any) error {
-	return fmt.Errorf("%w: %s", ErrRejected, fmt.Sprintf(format, args...))
-}
-
 // Command is one change of the ledger. All times in commands are stamps for
 // people made by the master; no transition compares them with a clock.
 type Command interface {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Cut records that a host may be cut off from its storage. It is committed before any command is
@@ -193,7 +194,7 @@ func (c NoteCut) apply(s *State, _ Position) error {
 // mayReadmit refuses to restore a host's access while it may have stale copies (P1).
 func (h *Host) mayReadmit() error {
 	if n := len(h.StaleCopies); n > 0 {
-		return reject("host %s may still run %d stale copies of VMs; start havend and libvirtd there, reboot it, or power it off and run 'haven fence confirm %s'", h.ID, n, h.ID)
+		return reworded(oldStaleCopies, "host %s may still run stale copies of VMs (%d); start havend and libvirtd there, reboot it, or power it off and run 'haven fence confirm %s'", h.ID, n, h.ID)
 	}
 	return nil
 }
@@ -249,17 +250,17 @@ func (h *Host) doubtCut() {
 	}
 }
 
-func (c BeginCut) tell(s *State) []Event {
+func (c BeginCut) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in == nil || s.Hosts[in.Host] == nil || c.N <= s.Hosts[in.Host].Cuts {
 		return nil
 	}
-	return s.about(c.ID, "storage-cut", c.Entry.At, "it is being cut off from its storage through "+strings.Join(c.Devices, ", "))
+	return s.incidentEvent(c.ID, "storage-cut", c.Entry.At, "{host} is being cut off from its storage through "+strings.Join(c.Devices, ", "), "")
 }
 
-func (c EndCut) tell(s *State) []Event {
+func (c EndCut) events(s *State) []Event {
 	h, err := s.cutOf(c.Host, c.N)
 	if err != nil {
 		return nil
 	}
-	return one(Event{Kind: "host-readmitted", At: c.Entry.At, Host: c.Host, Incident: h.Cut.Incident, Text: because("its storage access is restored", c.Entry.What)})
+	return one(Event{Kind: "host-readmitted", At: c.Entry.At, Host: c.Host, Incident: h.Cut.Incident, Text: plain.Detailed(string(c.Host)+"'s storage access is restored", c.Entry.What)})
 }

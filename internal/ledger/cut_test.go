@@ -55,7 +55,7 @@ func TestCutGuards(t *testing.T) {
 		command Command
 		refusal string // empty if it is taken
 	}{
-		{"cut below its level", with(three(), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed)), beginCut(1), "came with level 3"},
+		{"cut below its level", with(three(), opened("i1", "a", "a1"), note("i1", haven.StepConfirmed)), beginCut(1), "needs ledger level 3"},
 		{"cut while disarmed", with(failing(), SetArmed{By: "op"}), beginCut(1), "disarmed"},
 		{"cut in maintenance", with(failing(), SetMaintenance{Host: "a", On: true, By: "op"}), beginCut(1), "maintenance"},
 		{"cut of a suspect", with(failing(), note("i1", haven.StepSuspected)), beginCut(1), "is suspected"},

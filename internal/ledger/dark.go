@@ -1,10 +1,10 @@
 package ledger
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // DarkLevel is the level from which an order or a move may go ahead without an answer from a
@@ -75,9 +75,9 @@ func ExplainDark(dark []DarkHost) string {
 	if len(dark) == 0 {
 		return ""
 	}
-	names := fmt.Sprint(darkNames(dark))
-	if more := len(dark) - maxListed; more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
+	var names []haven.HostID
+	for _, d := range dark {
+		names = append(names, d.Host)
 	}
-	return "; did not wait for " + names + ": no sign of life, and no record of the VM there"
+	return "; did not wait for " + plain.Some(names, maxListed) + ": no response, and no record of the VM there"
 }

@@ -61,7 +61,7 @@ func TestOrderWithDarkHost(t *testing.T) {
 				t.Fatal(err)
 			}
 			dark := tc.order.Dark[0].Host
-			if got := s.VMs[vm1].Order.Dark; !slices.Equal(got, []haven.HostID{dark}) || !strings.Contains(told[0].Text, "did not wait for ["+string(dark)+"]") {
+			if got := s.VMs[vm1].Order.Dark; !slices.Equal(got, []haven.HostID{dark}) || !strings.Contains(told[0].Text, "did not wait for "+string(dark)+":") {
 				t.Errorf("the order records %v, and its event says %q", got, told[0].Text)
 			}
 		})

@@ -40,7 +40,7 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	case c.Cleared != h.Power.Cleared:
 		return reject("the devices of %s were cleared %d times, that was found when it was %d", c.Host, h.Power.Cleared, c.Cleared)
 	case len(c.Doubts) > MaxDeviceDoubts:
@@ -65,7 +65,7 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 func (p PowerTrust) Blocked() string {
 	var whys []string
 	if p.Distrust != "" {
-		whys = append(whys, "its fence device is distrusted: "+p.Distrust)
+		whys = append(whys, "its fence device is not trusted: "+p.Distrust)
 	}
 	for _, d := range p.Doubts {
 		whys = append(whys, "device "+d.Device+": "+d.Why)

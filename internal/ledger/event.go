@@ -3,12 +3,14 @@ package ledger
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Event is what a command means for people and for what they look at.
+// Event describes the effect of a command to operators. Events are not part of the state.
 type Event struct {
 	Kind     string
 	At       time.Time // the master's; zero when the command has no stamp
@@ -16,57 +18,49 @@ type Event struct {
 	VM       haven.VMID
 	Incident haven.IncidentID
 	Text     string
-	// What follows helps to render Text, and may be empty.
-	VMName string
-	Proof  *haven.Proof // of an event that reports a proof
-	Act    *Act         // of an event that reports an audit entry
+	VMName   string
 }
 
-// teller is a command that people may want to know of. It is asked before it is
-// applied, and says nothing when it changes nothing. All agents say the same.
-type teller interface {
-	tell(s *State) []Event
+// eventSource is a command that has events. events is called before the command is applied,
+// and returns none if the command would change nothing.
+type eventSource interface {
+	events(s *State) []Event
 }
 
-// Tell says what a command means, of the state that it is about to be applied to.
+// Tell returns the events of a command that is about to be applied.
 func (s *State) Tell(c Command) (all []Event) {
-	t, ok := c.(teller)
+	t, ok := c.(eventSource)
 	if !ok {
 		return nil
 	}
-	// A mistake in words for people must not end every agent at the same log entry,
-	// again and again.
+	// A bug in a description must not crash every agent at the same log entry.
 	defer func() {
 		if recover() != nil {
-			all = one(Event{Kind: c.kind(), Text: untold})
+			all = one(Event{Kind: c.kind(), Text: undescribed})
 		}
 	}()
-	all = t.tell(s)
+	all = t.events(s)
 	for i := range all {
 		all[i].VMName = cmp.Or(all[i].VMName, s.VMName(all[i].VM))
 	}
 	return all
 }
 
-const untold = "this change could not be put into words"
+const undescribed = "no description is available for this change"
 
 func one(e Event) []Event { return []Event{e} }
 
-// because says something with what is behind it, if there is a word about that.
-func because(what, why string) string {
-	if why == "" {
-		return what
+// withReason adds an operator's reason, if there is one.
+func withReason(text, reason string) string {
+	if reason == "" {
+		return text
 	}
-	return what + ": " + why
+	return text + " (reason: " + reason + ")"
 }
 
-// acted is an event of something that an operator did.
-func acted(at time.Time, host haven.HostID, vm haven.VMID, reason, format string, args ...any) []Event {
-	text := fmt.Sprintf(format, args...)
-	if reason != "" {
-		text += ", because: " + reason
-	}
-	return one(Event{Kind: "operator-acted", At: at, Host: host, VM: vm, Text: text})
+// operatorEvent returns the event for an operator's action.
+func operatorEvent(at time.Time, host haven.HostID, vm haven.VMID, reason, format string, args ...any) []Event {
+	return one(Event{Kind: "operator-acted", At: at, Host: host, VM: vm, Text: withReason(fmt.Sprintf(format, args...), reason)})
 }
 
 // VMName returns a VM's name, or "" if the ledger does not have the VM.
@@ -85,11 +79,12 @@ func (s *State) nameOf(id haven.VMID) string {
 	return string(id)
 }
 
-// about makes an event of an incident.
-func (s *State) about(id haven.IncidentID, kind string, at time.Time, text string) []Event {
-	e := Event{Kind: kind, At: at, Incident: id, Text: text}
+// incidentEvent returns an event of an incident. In headline, {host} stands for the incident's host.
+func (s *State) incidentEvent(id haven.IncidentID, kind string, at time.Time, headline, detail string) []Event {
+	e := Event{Kind: kind, At: at, Incident: id}
 	if in := s.Incidents[id]; in != nil {
 		e.Host = in.Host
 	}
+	e.Text = plain.Detailed(strings.Replace(headline, "{host}", string(e.Host), 1), detail)
 	return one(e)
 }

@@ -3,59 +3,61 @@ package ledger
 import (
 	"fmt"
 	"slices"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
-func (c Found) tell(s *State) []Event {
+func (c Found) events(s *State) []Event {
 	if s.Generation == c.Generation {
 		return nil
 	}
-	return one(Event{Kind: "ledger-founded", At: c.At, Text: fmt.Sprintf("the ledger of cluster %s begins, generation %d, by %s", c.Cluster, c.Generation, c.By)})
+	return one(Event{Kind: "ledger-founded", At: c.At, Text: fmt.Sprintf("Cluster %s was initialised by %s (ledger generation %d)", c.Cluster, c.By, c.Generation)})
 }
 
-func (c RegisterHost) tell(s *State) []Event {
+func (c RegisterHost) events(s *State) []Event {
 	e := Event{At: c.At, Host: c.Host}
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
-		e.Kind, e.Text = "host-joined", fmt.Sprintf("%s takes part", c.Host)
+		e.Kind, e.Text = "host-joined", fmt.Sprintf("%s joined the cluster", c.Host)
 	case h.Boot != c.Boot:
-		e.Kind, e.Text = "host-booted", fmt.Sprintf("%s has booted and takes part again", c.Host)
+		e.Kind, e.Text = "host-booted", fmt.Sprintf("%s rebooted and rejoined the cluster", c.Host)
 	case h.State != c.State || h.Incarnation != c.Incarnation || h.Over():
-		e.Kind, e.Text = "agent-started", fmt.Sprintf("the agent of %s was started again", c.Host)
+		e.Kind, e.Text = "agent-started", fmt.Sprintf("The agent on %s restarted", c.Host)
 	default:
 		return nil
 	}
 	return one(e)
 }
 
-func (c ReleaseHost) tell(s *State) []Event {
+func (c ReleaseHost) events(s *State) []Event {
 	if h := s.Hosts[c.Host]; h == nil || h.Released == c.By {
 		return nil
 	}
-	return acted(c.At, c.Host, "", "", "%s says that %s need not be waited for", c.By, c.Host)
+	return operatorEvent(c.At, c.Host, "", "", "%s released %s: recovery no longer waits for its report", c.By, c.Host)
 }
 
-func (c RemoveHost) tell(s *State) []Event {
+func (c RemoveHost) events(s *State) []Event {
 	if s.Hosts[c.Host] == nil {
 		return nil
 	}
-	return acted(c.At, c.Host, "", "", "%s removed %s for good", c.By, c.Host)
+	return operatorEvent(c.At, c.Host, "", "", "%s removed %s from the cluster", c.By, c.Host)
 }
 
-func (c LearnPower) tell(s *State) []Event {
+func (c LearnPower) events(s *State) []Event {
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
 		return nil
 	case c.By != "" && c.Clears > h.Power.Cleared:
-		return acted(c.At, c.Host, "", c.Reason, "%s trusts the fence devices of %s again", c.By, c.Host)
+		return operatorEvent(c.At, c.Host, "", c.Reason, "%s trusts the fence devices of %s again", c.By, c.Host)
 	case c.By == "" && c.Distrust != "" && c.Distrust != h.Power.Distrust:
-		return one(Event{Kind: "fence-device-distrusted", At: c.At, Host: c.Host, Text: c.Distrust})
+		return one(Event{Kind: "fence-device-distrusted", At: c.At, Host: c.Host, Text: fmt.Sprintf("The fence device of %s is not trusted: %s", c.Host, c.Distrust)})
 	}
 	return nil
 }
 
-func (c DoubtDevices) tell(s *State) []Event {
+func (c DoubtDevices) events(s *State) []Event {
 	h := s.Hosts[c.Host]
 	if h == nil || len(c.Doubts) == 0 && len(h.Power.Doubts) == 0 {
 		return nil
@@ -63,25 +65,25 @@ func (c DoubtDevices) tell(s *State) []Event {
 	after := PowerTrust{Doubts: c.Doubts}.Blocked()
 	switch {
 	case after == "":
-		return one(Event{Kind: "hold-over", Host: c.Host, Text: "its fence devices seem to be its own again"})
+		return one(Event{Kind: "hold-over", Host: c.Host, Text: fmt.Sprintf("%s's fence devices match the host again", c.Host)})
 	case after == (PowerTrust{Doubts: h.Power.Doubts}).Blocked():
 		return nil
 	}
-	return one(Event{Kind: "fence-device-mismatch", Host: c.Host, Text: after})
+	return one(Event{Kind: "fence-device-mismatch", Host: c.Host, Text: plain.About(c.Host, after)})
 }
 
-func (c DeclareWatchdog) tell(s *State) []Event {
+func (c DeclareWatchdog) events(s *State) []Event {
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil || h.Watchdog.Armed() == c.Watchdog.Armed():
 		return nil
 	case c.Watchdog.Armed():
-		return one(Event{Kind: "watchdog-armed", Host: c.Host, Text: fmt.Sprintf("%s is reset by its watchdog at most %s after its last sign of life", c.Host, c.Watchdog.Bound)})
+		return one(Event{Kind: "watchdog-armed", Host: c.Host, Text: fmt.Sprintf("%s armed its watchdog, which resets it within %s of its last heartbeat", c.Host, plain.Duration(c.Watchdog.Bound))})
 	}
-	return one(Event{Kind: "watchdog-disarmed", Host: c.Host, Text: fmt.Sprintf("the watchdog of %s is not armed any more", c.Host)})
+	return one(Event{Kind: "watchdog-disarmed", Host: c.Host, Text: fmt.Sprintf("%s disarmed its watchdog", c.Host)})
 }
 
-func (c SetArmed) tell(s *State) []Event {
+func (c SetArmed) events(s *State) []Event {
 	e := Event{Kind: "armed", At: c.At, Text: c.By + " armed recovery"}
 	switch {
 	case c.Armed && s.Disarm == nil, !c.Armed && s.Disarm != nil && (!c.Now || s.Disarm.Now):
@@ -89,13 +91,11 @@ func (c SetArmed) tell(s *State) []Event {
 	case !c.Armed:
 		e.Kind, e.Text = "disarmed", c.By+" disarmed recovery"
 	}
-	if c.Reason != "" {
-		e.Text += ", because: " + c.Reason
-	}
+	e.Text = withReason(e.Text, c.Reason)
 	return one(e)
 }
 
-func (c SetMaintenance) tell(s *State) []Event {
+func (c SetMaintenance) events(s *State) []Event {
 	h := s.Hosts[c.Host]
 	if h == nil {
 		return nil
@@ -107,36 +107,34 @@ func (c SetMaintenance) tell(s *State) []Event {
 	case c.LetGo && m.Keeps == "" && (m.VMs != MaintenanceShutdown || m.LetGo):
 		return nil
 	case c.LetGo:
-		return acted(c.At, c.Host, "", c.Reason, "%s lets the VMs of %s be started elsewhere", c.By, c.Host)
+		return operatorEvent(c.At, c.Host, "", c.Reason, "%s allowed the VMs of %s to restart elsewhere", c.By, c.Host)
 	case !c.On:
 		return one(Event{Kind: "maintenance-over", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s ended the maintenance of %s", c.By, c.Host)})
 	}
 	e := Event{Kind: "maintenance", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s put %s into maintenance", c.By, c.Host)}
-	if c.Reason != "" {
-		e.Text += ", because: " + c.Reason
-	}
+	e.Text = withReason(e.Text, c.Reason)
 	return one(e)
 }
 
-func (c RecordDecisions) tell(s *State) (all []Event) {
+func (c RecordDecisions) events(s *State) (all []Event) {
 	for _, d := range c.Decisions {
 		if !slices.ContainsFunc(s.Decisions, d.same) {
-			all = append(all, Event{Kind: "verdict-changed", At: d.At, Host: d.Host, Text: because(string(d.To), d.Why)})
+			all = append(all, Event{Kind: "verdict-changed", At: d.At, Host: d.Host, Text: plain.HostIs(d.Host, d.To, d.Why)})
 		}
 	}
 	return all
 }
 
-func (c GrantToken) tell(s *State) []Event {
+func (c GrantToken) events(s *State) []Event {
 	if s.Tokens[c.Name] != nil {
 		return nil
 	}
-	return acted(c.At, "", "", "", "%s made the token %s, for a %s", c.By, c.Name, c.Role)
+	return operatorEvent(c.At, "", "", "", "%s created the API token %q (%s)", c.By, c.Name, c.Role)
 }
 
-func (c RevokeToken) tell(s *State) []Event {
+func (c RevokeToken) events(s *State) []Event {
 	if t := s.Tokens[c.Name]; t == nil || t.Hash != c.Hash {
 		return nil
 	}
-	return acted(c.At, "", "", "", "%s revoked the token %s", c.By, c.Name)
+	return operatorEvent(c.At, "", "", "", "%s revoked the API token %q", c.By, c.Name)
 }

@@ -6,16 +6,18 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-func (c OpenIncident) tell(s *State) []Event {
+func (c OpenIncident) events(s *State) []Event {
 	if s.Incidents[c.ID] != nil {
 		return nil
 	}
-	return one(Event{Kind: "incident-opened", At: c.Entry.At, Host: c.Host, Incident: c.ID, Text: because(string(c.Verdict), c.Entry.What)})
+	return one(Event{Kind: "incident-opened", At: c.Entry.At, Host: c.Host, Incident: c.ID, Text: plain.About(c.Host, cmp.Or(c.Entry.What, plain.Verdict(c.Verdict)))})
 }
 
-func (c NoteIncident) tell(s *State) []Event {
+func (c NoteIncident) events(s *State) []Event {
 	in := s.Incidents[c.ID]
 	if in == nil || c.Entry.What != "" && slices.ContainsFunc(in.Timeline, c.Entry.same) {
 		return nil
@@ -25,112 +27,108 @@ func (c NoteIncident) tell(s *State) []Event {
 	case c.Response != "":
 		kind = "response"
 	case c.Hold != nil && c.Hold.Reason != "" && *c.Hold != in.Hold:
-		kind, text = "held", because(c.Hold.Reason, c.Hold.Detail)
+		kind, text = "held", plain.HoldClause(*c.Hold)
 	case c.Hold != nil && c.Hold.Reason == "" && in.Hold.Reason != "":
-		kind, text = "hold-over", "no longer held, "+in.Hold.Reason
+		kind, text = "hold-over", "hold ended (was: "+plain.HoldTitle(in.Hold.Reason)+")"
 	}
 	if text == "" && c.Step != "" && c.Step != in.Step {
-		text = "it is " + string(c.Step)
+		text = plain.Step(c.Step)
 	}
 	if text == "" {
 		return nil
 	}
-	return s.about(c.ID, kind, c.Entry.At, text)
+	return s.incidentEvent(c.ID, kind, c.Entry.At, "{host}", text)
 }
 
-func (c BeginFence) tell(s *State) []Event {
+func (c BeginFence) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && in.attempt(c.Attempt.N) != nil {
 		return nil
 	}
-	return s.about(c.ID, "fencing", c.Attempt.BegunAt, "power-off decided")
+	return s.incidentEvent(c.ID, "fencing", c.Attempt.BegunAt, "{host}: fencing started", "")
 }
 
-func (c EndFence) tell(s *State) []Event {
+func (c EndFence) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil {
 		if a := in.attempt(c.N); a == nil || !a.EndedAt.IsZero() {
 			return nil
 		}
 	}
-	return s.about(c.ID, "fencing-over", c.At, because("power-off over", c.Detail))
+	return s.incidentEvent(c.ID, "fencing-over", c.At, "{host}: fencing ended", c.Detail)
 }
 
-func (c RecordAct) tell(s *State) []Event { return s.withAct(c.describe(s), c.Act) }
+func (c RecordAct) events(s *State) []Event {
+	if s.acted(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The commands beside it have the events.
+		return nil
+	}
+	return s.auditEvent(c.Act)
+}
 
-// withAct attaches the audit entry to its events, with the name of the VM whose UUID is in its path.
-func (s *State) withAct(events []Event, a Act) []Event {
+func (s *State) auditEvent(a Act) []Event {
+	text := plain.Detailed(withReason(s.AuditSentence(a), a.Reason), a.Detail)
 	_, path, _ := strings.Cut(a.What, "/v1/vms/")
 	vm, _, _ := strings.Cut(path, "/")
-	for i := range events {
-		events[i].Act, events[i].VMName = &a, s.VMName(haven.VMID(strings.ToLower(vm)))
-	}
-	return events
+	return one(Event{Kind: "operator-acted", At: a.At, Host: a.Host, Text: text, VMName: s.VMName(haven.VMID(strings.ToLower(vm)))})
 }
 
-func (c RecordAct) describe(s *State) []Event {
-	switch {
-	case s.acted(c.Act) != nil:
-		return nil
-	case c.Action == ActCapReset:
-		return acted(c.At, "", "", c.Reason, "%s lets the power-downs so far count no more", c.By)
-	case c.Action != "":
-		return acted(c.At, c.Host, "", c.Reason, "%s asked for power %s of %s", c.By, c.Action, c.Host)
-	case c.Outcome == "":
-		return nil // the commands beside it tell
-	}
-	return acted(c.At, c.Host, "", c.Detail, "%s asked for %s: %s", c.By, c.What, c.Outcome)
+// AuditSentence says who did what.
+func (s *State) AuditSentence(a Act) string {
+	return audit.Sentence(audit.Entry{
+		By: a.By, What: a.What, Action: string(a.Action), Host: string(a.Host), Outcome: string(a.Outcome), Force: a.Force,
+		VMName: func(id string) string { return s.VMName(haven.VMID(strings.ToLower(id))) },
+	})
 }
 
-func (c EndAct) tell(s *State) []Event {
+func (c EndAct) events(s *State) []Event {
 	a := s.acted(Act{By: c.By, At: c.At})
 	if a == nil || a.Outcome == c.Outcome {
 		return nil
 	}
 	ended := *a
 	ended.Outcome, ended.Detail = c.Outcome, c.Detail
-	return s.withAct(acted(c.At, a.Host, "", c.Detail, "what %s asked for, %s, is over: %s", c.By, cmp.Or(string(a.Action), a.What), c.Outcome), ended)
+	return s.auditEvent(ended)
 }
 
-func (c ReleaseFenced) tell(s *State) []Event {
+func (c ReleaseFenced) events(s *State) []Event {
 	if h := s.Hosts[c.Host]; h == nil || h.Fenced == nil || h.Fenced.Incident != c.Incident {
 		return nil
 	}
-	return acted(c.At, c.Host, "", c.Reason, "%s released %s: it is given VMs again", c.By, c.Host)
+	return operatorEvent(c.At, c.Host, "", c.Reason, "%s released %s, which gets VMs again", c.By, c.Host)
 }
 
-func (c BeginOn) tell(s *State) []Event {
+func (c BeginOn) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && in.On != nil {
 		return nil
 	}
-	return s.about(c.ID, "power-on", c.On.BegunAt, "it is switched on again")
+	return s.incidentEvent(c.ID, "power-on", c.On.BegunAt, "{host} is being powered on again", "")
 }
 
-func (c EndOn) tell(s *State) []Event {
+func (c EndOn) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && !in.SwitchingOn() {
 		return nil
 	}
 	if c.Failed {
-		return s.about(c.ID, "power-on-failed", c.At, because("it was not switched on", c.Detail))
+		return s.incidentEvent(c.ID, "power-on-failed", c.At, "{host} could not be powered on", c.Detail)
 	}
-	return s.about(c.ID, "power-on-over", c.At, because("its power is on", c.Detail))
+	return s.incidentEvent(c.ID, "power-on-over", c.At, "{host} is powered on", c.Detail)
 }
 
-func (c ProveDead) tell(s *State) []Event {
+func (c ProveDead) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in != nil && in.Proof != nil {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Proof: &c.Proof, Text: cmp.Or(c.Proof.Detail, string(c.Proof.Kind))})
+	return one(Event{Kind: "host-proved-dead", At: c.Proof.At, Host: c.Proof.Host, Incident: c.ID, Text: plain.Confirmed(c.Proof)})
 }
 
-func (c ProveOff) tell(s *State) []Event {
+func (c ProveOff) events(s *State) []Event {
 	if h := s.Hosts[c.Proof.Host]; h == nil || h.Over() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
 		return nil
 	}
-	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Proof: &c.Proof, Text: cmp.Or(c.Proof.Detail, "it shut down and is off")})
+	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: plain.Confirmed(c.Proof)})
 }
 
-func (c CloseIncident) tell(s *State) []Event {
+func (c CloseIncident) events(s *State) []Event {
 	if in := s.Incidents[c.ID]; in == nil || !in.Open() {
 		return nil
 	}
-	return s.about(c.ID, "incident-closed", c.Entry.At, because("it is over", c.Outcome))
+	return s.incidentEvent(c.ID, "incident-closed", c.Entry.At, "{host}: incident closed", c.Outcome)
 }

@@ -17,7 +17,7 @@ func checkTold(t interface {
 ) {
 	t.Helper()
 	for _, e := range told {
-		if e.Kind == "" || e.Text == "" || e.Text == untold || strings.HasSuffix(e.Text, ": ") || strings.ContainsAny(e.Kind, " \n") {
+		if e.Kind == "" || e.Text == "" || e.Text == undescribed || strings.HasSuffix(e.Text, ": ") || strings.ContainsAny(e.Kind, " \n") {
 			t.Errorf("%+v tells %+v", c, e)
 		}
 	}
@@ -50,17 +50,20 @@ func TestTell(t *testing.T) {
 		do     Command
 		want   []Event
 	}{
-		{"opened", three(), opened("i1", "a", "a1"), []Event{{Kind: "incident-opened", At: stamp, Host: "a", Incident: "i1", Text: "failed: opened"}}},
-		{"started", ordered(), start, []Event{{Kind: "vm-started", At: later, Host: "b", VM: vm1, Incident: "i1", Text: "web on b: started", VMName: "web"}}},
-		{"disarmed", three(), SetArmed{By: "alice", Reason: "new switch", At: stamp}, []Event{{Kind: "disarmed", At: stamp, Text: "alice disarmed recovery, because: new switch"}}},
+		{"opened", three(), opened("i1", "a", "a1"), []Event{{Kind: "incident-opened", At: stamp, Host: "a", Incident: "i1", Text: "a: opened"}}},
+		{"started", ordered(), start, []Event{{Kind: "vm-started", At: later, Host: "b", VM: vm1, Incident: "i1", Text: "web is running on b", VMName: "web"}}},
+		{"disarmed", three(), SetArmed{By: "alice", Reason: "new switch", At: stamp}, []Event{{Kind: "disarmed", At: stamp, Text: "alice disarmed recovery (reason: new switch)"}}},
 		{"disarmed at once, which it was", with(three(), SetArmed{By: "alice", Now: true, At: stamp}), SetArmed{By: "bob", Now: true, At: stamp}, nil},
 		{"armed, which it was", three(), SetArmed{Armed: true, By: "alice", At: stamp}, nil},
 		{"maintenance, which there was", worked, SetMaintenance{Host: "a", On: true, By: "bob", At: later}, nil},
 		{"maintenance of another kind", worked, SetMaintenance{Host: "a", On: true, VMs: MaintenanceMigrate, By: "bob", At: later}, []Event{
 			{Kind: "maintenance", At: later, Host: "a", Text: "bob put a into maintenance"},
 		}},
+		{"refused", three(), RecordAct{Act: Act{
+			By: "maria", At: stamp, What: "POST /v1/vms/" + string(vm1) + "/start", Reason: "5m0s", Outcome: OutcomeRefused, Detail: "web is running",
+		}}, []Event{{Kind: "operator-acted", At: stamp, VMName: "web", Text: "maria tried to start web (reason: 5m0s): web is running"}}},
 		{"two verdicts", three(), RecordDecisions{Decisions: []Decision{{At: stamp, Host: "a", To: haven.VerdictSuspect, Why: "silent"}, {At: later, Host: "b", To: haven.VerdictHealthy}}}, []Event{
-			{Kind: "verdict-changed", At: stamp, Host: "a", Text: "suspect: silent"}, {Kind: "verdict-changed", At: later, Host: "b", Text: "healthy"},
+			{Kind: "verdict-changed", At: stamp, Host: "a", Text: "a is not responding: silent"}, {Kind: "verdict-changed", At: later, Host: "b", Text: "b is healthy"},
 		}},
 	}
 	for _, tt := range tests {

@@ -85,7 +85,7 @@ func (s *State) HistoryRoom(id haven.VMID) int {
 	return room
 }
 
-func (c SaveHistory) tell(s *State) []Event {
+func (c SaveHistory) events(s *State) []Event {
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.History.NeedsFullBackup || !c.Copy.NeedsFullBackup {
 		return nil

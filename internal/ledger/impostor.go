@@ -35,7 +35,7 @@ func (c RefuseBoot) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	case !h.Unregistered(c.Impostor.Boot):
 		return reject("host %s has registered, with boot %s", c.Host, h.Boot)
 	case !h.Refused(c.Impostor):
@@ -45,7 +45,7 @@ func (c RefuseBoot) apply(s *State, _ Position) error {
 	return nil
 }
 
-func (c RefuseBoot) tell(s *State) []Event {
+func (c RefuseBoot) events(s *State) []Event {
 	if h := s.Hosts[c.Host]; h == nil || h.Refused(Impostor{Boot: c.Impostor.Boot}) {
 		return nil
 	}

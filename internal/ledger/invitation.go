@@ -157,16 +157,16 @@ func (c WithdrawJoin) apply(s *State, _ Position) error {
 	return nil
 }
 
-func (c InviteHost) tell(s *State) []Event {
+func (c InviteHost) events(s *State) []Event {
 	if s.Invitations[c.Host].Hash == c.Hash {
 		return nil
 	}
-	return acted(c.At, "", "", "", "%s invited host %s to join", c.By, c.Host)
+	return operatorEvent(c.At, "", "", "", "%s invited host %s to join", c.By, c.Host)
 }
 
-func (c RevokeInvitation) tell(s *State) []Event {
+func (c RevokeInvitation) events(s *State) []Event {
 	if i, ok := s.Invitations[c.Host]; !ok || i.Hash != c.Hash {
 		return nil
 	}
-	return acted(c.At, "", "", "", "%s revoked the invitation of host %s", c.By, c.Host)
+	return operatorEvent(c.At, "", "", "", "%s revoked the invitation of host %s", c.By, c.Host)
 }

@@ -81,7 +81,7 @@ func tooNew(level int) error {
 // leaves newer fields out; a newer command it refuses.
 func encodeAt(level int, c Command) ([]byte, error) {
 	if n := cameWith(c); n > level {
-		return nil, fmt.Errorf("%w: %s came with level %d, in force is %d until every host understands more", ErrLevel, c.kind(), n, level)
+		return nil, fmt.Errorf("%w: %s needs level %d, but the cluster is at level %d until every host is upgraded", ErrLevel, c.kind(), n, level)
 	}
 	body, err := json.Marshal(c)
 	if err != nil {

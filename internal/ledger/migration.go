@@ -159,7 +159,7 @@ func (c BeginMigration) apply(s *State, at Position) error {
 	case vm.Desired != DesiredRunning:
 		return reject("VM %s was stopped by its user", c.VM)
 	case m.From == m.To:
-		return reject("VM %s is on %s already", c.VM, m.To)
+		return reworded(oldAlreadyThere, "%s is already on %s", c.VM, m.To)
 	case m.N != last.N+1:
 		return reject("migration %d of VM %s, the last one was %d", m.N, c.VM, last.N)
 	case m.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
@@ -264,7 +264,7 @@ func (s *State) sourceLeft(vm *VM, absent []Absence) error {
 		return nil
 	}
 	if !slices.ContainsFunc(absent, func(a Absence) bool { return a.Host == m.From && a.Boot == m.FromBoot && a.Via == "inventory" }) {
-		return reject("VM %s was on %s, which has not said itself that it does not have it any more", vm.ID, m.From)
+		return reworded(oldNotConfirmedGone, "%s was on %s, which has not confirmed that it no longer has it", vm.ID, m.From)
 	}
 	return nil
 }
@@ -317,11 +317,11 @@ func (c AskMove) apply(s *State, _ Position) error {
 	case c.carriedOut(vm):
 		return nil // it is in the log twice
 	case c.Wish.To != "" && (s.Hosts[c.Wish.To] == nil || s.Hosts[c.Wish.To].Role == haven.RoleWitness):
-		return reject("host %s is not registered, or a witness", c.Wish.To)
+		return reworded(oldNoHypervisor, "%s is not a hypervisor of this cluster", c.Wish.To)
 	case vm.Desired != DesiredRunning || vm.Phase != PhaseOwned:
-		return reject("VM %s does not run: it is %s, desired %s", c.VM, vm.Phase, vm.Desired)
+		return reworded(oldNotRunning, "%[1]s is not running", c.VM, vm.Phase, vm.Desired)
 	case c.Wish.To == vm.Owner:
-		return reject("VM %s is on %s already", c.VM, vm.Owner)
+		return reworded(oldAlreadyThere, "%s is already on %s", c.VM, vm.Owner)
 	}
 	wish := c.Wish
 	vm.Move, vm.Displaced = &wish, nil // The operator decides where it runs from now on.

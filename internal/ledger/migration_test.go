@@ -58,7 +58,7 @@ func TestMigrations(t *testing.T) {
 		{name: "P6: while disarmed", before: with(three(), SetArmed{By: "op"}), do: begin, reject: "disarmed"},
 		{name: "of a VM that somebody moves by hand", before: with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), do: begin, reject: "in a migration"},
 		{name: "arrives, by the word of its source alone", before: under, do: moved, check: result(MoveDone, "b")},
-		{name: "arrives, and its source still has it", before: under, do: MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1"}, reject: "a, which has not said"},
+		{name: "arrives, and its source still has it", before: under, do: MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1"}, reject: "a, which has not confirmed"},
 		{name: "is found elsewhere by the word of its source alone", before: under, do: MoveVM{VM: vm1, Epoch: 1, Host: "c", Boot: "c1", Absent: moved.Absent}, reject: "b has not said"},
 		{name: "is given up", before: under, do: failed, check: result(MoveFailed, "a")},
 		{name: "is given up by the target's beat", before: under, do: EndMigration{VM: vm1, N: 1, Result: MoveFailed, Absent: []Absence{notByBeat("b", "b1")}}, reject: "has not said itself"},
@@ -214,7 +214,7 @@ func TestMovesAndHostsThatAreOff(t *testing.T) {
 		"given up without the target's word": {under, failed, "has not said itself"},
 		"given up, and the target is off":    {with(under, off("b", "b1")), failed, ""},
 		"given up, and another host is off":  {with(under, off("c", "c1")), failed, "has not said itself"},
-		"begun towards a host that is off":   {with(three(), off("b", "b1")), begin, "proved off"},
+		"begun towards a host that is off":   {with(three(), off("b", "b1")), begin, "confirmed off"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			tryOne(t, tt.before, tt.do, tt.reject, nil)

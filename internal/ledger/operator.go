@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -180,11 +179,11 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	case c.By == "":
 		return reject("no operator is named")
 	case !slices.Contains([]MaintenanceVMs{MaintenanceLeave, MaintenanceMigrate, MaintenanceShutdown}, c.VMs):
-		return reject("%q is nothing that is done with the VMs of a host in maintenance", c.VMs)
+		return reworded(oldMaintenanceAction, "%q is not a valid action for the VMs of a host in maintenance", c.VMs)
 	case c.LetGo:
 		if h.Maintenance != nil && h.Maintenance.Keeps != "" {
 			s.act(Act{Action: ActConfirm, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
@@ -220,11 +219,11 @@ func (c SetMaintenance) replaces(m *Maintenance) bool {
 // it never ends silently.
 func (s *State) setHold(in *Incident, hold haven.Hold, e Entry) {
 	if was := in.Hold; was.Reason != "" && was.Reason != hold.Reason {
-		what := "no longer held, " + was.Reason
-		if !was.Since.IsZero() && e.At.After(was.Since) {
-			what += fmt.Sprintf(": after %s", e.At.Sub(was.Since).Round(time.Millisecond))
+		var lasted time.Duration
+		if !was.Since.IsZero() {
+			lasted = max(0, e.At.Sub(was.Since))
 		}
-		s.note(in, Entry{At: e.At, Term: e.Term, By: e.By, What: what})
+		s.note(in, Entry{At: e.At, Term: e.Term, By: e.By, What: s.holdEndedText(was.Reason, lasted)})
 	}
 	in.Hold = hold
 }

@@ -87,7 +87,7 @@ func (c BeginPlatformCall) Forbids(s *State) error {
 	switch c.Purpose {
 	case PurposeDown, PurposeRecover:
 		if t == nil || !s.AllowsTakeover(t.Incident) {
-			return reject("host %s is not proved dead", c.Host)
+			return reworded(oldNotDead, "host %s is not confirmed off", c.Host)
 		}
 		if !s.ArmedFor(t.Incident) {
 			return reject("recovery is disarmed by %s", s.Disarm.By)
@@ -166,7 +166,7 @@ func (c BeginPlatformCall) apply(s *State, at Position) error {
 func (c EndPlatformCall) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	if h == nil {
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	}
 	call, g := h.Platform.FindCall(c.N)
 	switch {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // ListGuests begins the takeover of an incident, or adds the guests that it does not have yet.
@@ -141,12 +142,12 @@ func (s *State) noteTakeover(t *Takeover, e Entry) {
 	}
 }
 
-func (c SettleGuest) tell(s *State) []Event {
+func (c SettleGuest) events(s *State) []Event {
 	g := s.Hosts[c.Host].Takeover().Guest(c.Guest)
 	if g == nil || g.Result == c.Result {
 		return nil
 	}
-	text := because(fmt.Sprintf("%s: %s", g.Name, c.Result), c.Detail)
+	text := plain.Detailed(fmt.Sprintf("%s: %s", g.Name, c.Result), c.Detail)
 	return one(Event{Kind: "guest-settled", At: c.Entry.At, Host: c.Host, VM: g.VM, Incident: c.ID, Text: text})
 }
 

@@ -52,7 +52,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
 	case h == nil || h.Boot != in.Boot || !h.ProvedDead():
-		return reject("host %s is not in boot %s any more, or not proved dead", in.Host, in.Boot)
+		return reworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
 	case h.Maintenance != nil:
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)
 	case in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff:
@@ -60,7 +60,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	case len(in.Attempts) == 0:
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:
-		return reject("a fence attempt of incident %s is not over", c.ID)
+		return reworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
 	case s.TakingOver(in):
 		return reject("the guests of host %s have not been taken over yet", in.Host)
 	case in.On != nil:
@@ -71,7 +71,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	on := c.On
 	on.EndedAt, on.Failed, on.Detail = time.Time{}, false, ""
 	in.On = &on
-	s.note(in, Entry{At: on.BegunAt, Term: on.Term, By: on.By, What: "power-on decided: it is proved off, and its VMs are handed over"})
+	s.note(in, Entry{At: on.BegunAt, Term: on.Term, By: on.By, What: s.text(textPowerOnBegun)})
 	return nil
 }
 
@@ -88,7 +88,7 @@ func (c EndOn) apply(s *State, _ Position) error {
 	on := *in.On
 	on.EndedAt, on.Failed, on.Detail = c.At, c.Failed, c.Detail
 	in.On = &on
-	what := "power-on over: " + c.Detail
+	what := s.text(textPowerOnEnded, c.Detail)
 	if c.Failed {
 		what = "power-on failed: " + c.Detail
 	}

@@ -30,7 +30,7 @@ func (ReleaseFenced) kind() string { return "release-fenced" }
 func (c ReleaseFenced) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	if h == nil {
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	}
 	if c.By == "" || c.At.IsZero() {
 		return reject("a release without a name or a time")
@@ -40,7 +40,7 @@ func (c ReleaseFenced) apply(s *State, _ Position) error {
 		if known := s.acted(act); known != nil && known.Action == ActRelease {
 			return nil
 		}
-		return reject("host %s does not wait for a release from incident %q", c.Host, c.Incident)
+		return reworded(oldNoRelease, "%[1]s is not waiting for a release", c.Host, c.Incident)
 	}
 	h.Fenced = nil
 	s.joined(c.Host)

@@ -36,7 +36,7 @@ func TestFencedHostTakesNoOrder(t *testing.T) {
 		do     Command
 		reject string
 	}{
-		{name: "auto: still dead", before: dead(), do: order(vm1, 2, "a", "a1", not("b", "b1"), not("c", "c1")), reject: "proved dead"},
+		{name: "auto: still dead", before: dead(), do: order(vm1, 2, "a", "a1", not("b", "b1"), not("c", "c1")), reject: "confirmed off"},
 		{name: "auto: in a boot that did not register", before: dead(), do: order(vm1, 2, "a", "a2", not("b", "b1"), not("c", "c1")), reject: "registered with boot a1"},
 		{name: "auto: without its own word", before: with(dead(), register("a", "a2", "sa", 2)), do: order(vm1, 2, "a", "a2", not("b", "b1"), not("c", "c1")), reject: "has not said"},
 		{name: "auto: with the word of its old boot", before: with(dead(), register("a", "a2", "sa", 2)), do: order(vm1, 2, "a", "a2", not("a", "a1"), not("b", "b1"), not("c", "c1")), reject: "has not said"},
@@ -46,9 +46,9 @@ func TestFencedHostTakesNoOrder(t *testing.T) {
 		{name: "manual: it booted while it was fenced", before: with(three(), rebooted...), do: order(vm1, 2, "a", "a2", all...), reject: "no operator has released it"},
 		{name: "manual: another host", before: fencedHost(), do: order(vm1, 2, "b", "b1", all...)},
 		{name: "manual: one more boot is no release", before: with(fencedHost(), register("a", "a3", "sa", 3)), do: order(vm1, 2, "a", "a3", not("a", "a3"), not("b", "b1"), not("c", "c1")), reject: "no operator has released it"},
-		{name: "a release from another incident", before: fencedHost(), do: other, reject: "does not wait"},
+		{name: "a release from another incident", before: fencedHost(), do: other, reject: "is not waiting"},
 		{name: "a release by nobody", before: fencedHost(), do: nameless, reject: "without a name"},
-		{name: "a release of what was not fenced", before: three(), do: release, reject: "does not wait"},
+		{name: "a release of what was not fenced", before: three(), do: release, reject: "is not waiting"},
 	}
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) {

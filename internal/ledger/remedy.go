@@ -89,11 +89,11 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 	case vm.OnTheMove():
 		return reject("VM %s is on the move", c.VM)
 	case busy || r.N != last.N+1:
-		return reject("remedy %d of VM %s does not follow on remedy %d", r.N, c.VM, last.N)
+		return reworded(oldRemediationOrder, "remediation %d of VM %s does not follow remediation %d", r.N, c.VM, last.N)
 	case r.Do != TreatResume && r.Do != TreatReset && r.Do != TreatStop:
-		return reject("%q is no treatment", r.Do)
+		return reworded(oldNoRemediation, "%q is not a remediation", r.Do)
 	case r.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
-		return reject("remedy of term %s in a log entry of term %d.%d", r.Term, s.Generation, at.Term)
+		return reworded(oldRemediationTerm, "remediation of term %s in a log entry of term %d.%d", r.Term, s.Generation, at.Term)
 	}
 	r.EndedAt, r.Failed, r.Detail = time.Time{}, false, ""
 	vm.Remedies = keepLast(append(vm.Remedies, r), MaxRemedies)
@@ -103,7 +103,7 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 func (c EndRemedy) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.LastRemedy().N != c.N || c.N == 0 {
-		return reject("remedy %d is not the latest of VM %s", c.N, c.VM)
+		return reworded(oldRemediationNotLatest, "remediation %d is not the latest of VM %s", c.N, c.VM)
 	}
 	r := &vm.Remedies[len(vm.Remedies)-1]
 	if r.EndedAt.IsZero() {

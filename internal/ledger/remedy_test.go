@@ -34,7 +34,7 @@ func TestRemedies(t *testing.T) {
 		{"in maintenance", with(three(), SetMaintenance{Host: "a", On: true, By: "op"}), begin(1, TreatStop), "maintenance"},
 		{"of a VM that is on the move", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), begin(1, TreatResume), "on the move"},
 		{"of a VM that its user stopped", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}), begin(1, TreatResume), "stopped by its user"},
-		{"of no known kind", three(), begin(1, "shake"), "is no treatment"},
+		{"of no known kind", three(), begin(1, "shake"), "is not a remediation"},
 		{"is over twice", with(three(), begin(1, TreatResume), end), end, ""},
 		{"ends and never began", three(), end, "not the latest"},
 		{"frees a VM that was to be stopped", with(three(), begin(1, TreatStop)), free, ""},

@@ -43,7 +43,7 @@ func (c SetRemoval) apply(s *State, at Position) error {
 	maintenance := SetMaintenance{Host: c.Host, On: c.On, By: c.By, Reason: c.Reason, At: c.At}
 	switch other := s.Removing(); {
 	case h == nil:
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	case c.By == "":
 		return reject("no operator is named")
 	case !c.On:
@@ -69,14 +69,14 @@ func (c SetRemoval) apply(s *State, at Position) error {
 	return maintenance.apply(s, at)
 }
 
-func (c SetRemoval) tell(s *State) []Event {
+func (c SetRemoval) events(s *State) []Event {
 	switch h := s.Hosts[c.Host]; {
 	case h == nil || c.On == (h.Removal != nil):
 		return nil
 	case c.On:
-		return acted(c.At, c.Host, "", c.Reason, "%s began to remove %s", c.By, c.Host)
+		return operatorEvent(c.At, c.Host, "", c.Reason, "%s began to remove %s", c.By, c.Host)
 	}
-	return acted(c.At, c.Host, "", c.Reason, "%s cancelled the removal of %s", c.By, c.Host)
+	return operatorEvent(c.At, c.Host, "", c.Reason, "%s cancelled the removal of %s", c.By, c.Host)
 }
 
 // Removing returns the host that is being removed, or nil.
@@ -93,11 +93,11 @@ func (s *State) Removing() (first *Host) {
 // that their users shut off do not count.
 func (s *State) CheckEmpty(h *Host, stopped bool) error {
 	if h.Incident != "" {
-		return reject("incident %s about host %s is not over: its VMs go first", h.Incident, h.ID)
+		return reworded(oldIncidentOpen, "incident %s is still open; wait until the VMs of %s have restarted", h.Incident, h.ID)
 	}
 	left, err := s.leftAt(h.ID)
 	if err == nil && len(left) > 0 && !stopped {
-		return reject("VMs that their users stopped are on host %s, and would be forgotten with their definitions: %s", h.ID, s.namesOf(left))
+		return reworded(oldStoppedVMs, "these stopped VMs on %s would be lost with their definitions: %s", h.ID, s.namesOf(left))
 	}
 	return err
 }

@@ -47,17 +47,17 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 	case h == nil && (listed || s.removed(c.Host, c.Boot)):
 		return nil
 	case h == nil:
-		return reject("host %s is not registered", c.Host)
+		return notRegistered(c.Host)
 	case c.By == "":
 		return reject("no operator is named")
 	case h.Boot != c.Boot:
 		return reject("host %s is registered with boot %q, not %q", c.Host, h.Boot, c.Boot)
 	case h.Boot == "" && s.Generation > 1 && !s.released(h):
-		return reject("host %s has not spoken since the ledger was restored, and may run VMs: 'haven host release %s' when it runs none", c.Host, c.Host)
+		return reworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
 	case alive && h.Watchdog.Armed():
 		return reject("the watchdog of host %s is still armed", c.Host)
 	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // of one that never took part, the name is the word
-		return reject("host %s is not proved dead: 'haven fence confirm %s' when it is off for good", c.Host, c.Host)
+		return reworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
 	}
 	if err := s.CheckEmpty(h, c.Stopped); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (s *State) leftAt(host haven.HostID) (stopped []haven.VMID, err error) {
 		}
 	}
 	if len(waiting) > 0 {
-		return nil, reject("VMs of host %s have not found another one yet: %s", host, s.namesOf(waiting))
+		return nil, reworded(oldNoNewHost, "these VMs of %s have no new host yet: %s", host, s.namesOf(waiting))
 	}
 	return stopped, nil
 }

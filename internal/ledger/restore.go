@@ -112,14 +112,14 @@ func (s *State) endIncidents(r Renewal) {
 	for _, in := range s.OpenIncidents() {
 		for i := range in.Attempts {
 			if a := &in.Attempts[i]; a.EndedAt.IsZero() {
-				a.EndedAt, a.Detail = r.At, "not followed: the ledger was restored"
+				a.EndedAt, a.Detail = r.At, s.text(textNotFollowed)
 			}
 		}
 		if in.On != nil && in.On.EndedAt.IsZero() {
-			in.On.EndedAt, in.On.Detail = r.At, "not followed: the ledger was restored"
+			in.On.EndedAt, in.On.Detail = r.At, s.text(textNotFollowed)
 		}
 		in.Hold, in.Step, in.ClosedAt, in.Outcome = haven.Hold{}, haven.StepClosed, r.At, "the ledger was restored by "+r.By
-		s.note(in, Entry{At: r.At, What: "closed: " + in.Outcome})
+		s.note(in, Entry{At: r.At, What: s.text(textClosed, in.Outcome)})
 		s.finished(in.ID)
 	}
 	s.trimIncidents()
@@ -145,9 +145,6 @@ func (s *State) newerHosts(p *State) map[haven.HostID]bool {
 	return newer
 }
 
-// restoredOnly is why nobody starts a VM that only the copy knows.
-const restoredOnly = "the restored copy has it, and the ledger before did not: it may have been unprotected or undefined since, and its old host may start it"
-
 // learnVMs takes over what the present ledger knows of VMs: where they are, what they are
 // and whether they are to run. One that it does not protect was taken from Haven after the
 // copy was made, or lost; the copy cannot tell. It may be back in the hands of a VM manager
@@ -155,7 +152,7 @@ const restoredOnly = "the restored copy has it, and the ledger before did not: i
 func (s *State) learnVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 	for id, vm := range s.VMs {
 		if p.VMs[id] == nil {
-			vm.GaveUp = &GaveUp{At: at, Why: restoredOnly, Restored: true, Host: vm.Owner}
+			vm.GaveUp = &GaveUp{At: at, Why: s.text(textOnlyInBackup), Restored: true, Host: vm.Owner}
 		}
 	}
 	for _, id := range p.VMIDs() {

@@ -165,7 +165,7 @@ func (s *State) arrived(vm *VM, storedSHA string) {
 	vm.Revision = VMRevision{Host: vm.Owner, Seen: r.Seen, Outdated: outdated}
 }
 
-func (c ReviseVM) tell(s *State) []Event {
+func (c ReviseVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.Definition.SHA == c.Definition.SHA {
 		return nil
 	}

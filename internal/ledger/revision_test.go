@@ -64,7 +64,7 @@ func TestOutdatedDefinitions(t *testing.T) {
 		{"revised", with(changed, revise(2, "")), start, ""},
 		{"revised to still other disks", with(changed, revise(3, "")), start, "outdated"},
 		{"the last heartbeat does not undo a revision", with(diedAfter(), revise(2, "")), noteDisks(1, 20), "not known to have changed"},
-		{"revised while it runs", withSource(), revise(2, ""), "does not wait"},
+		{"revised while it runs", withSource(), revise(2, ""), "is not waiting"},
 		{"a plain retry", with(changed, RetryVM{VM: vm1, Epoch: 1, By: "op", AcceptChangedDisks: true}), start, "outdated"},
 		{"old disks accepted", with(changed, RetryVM{VM: vm1, Epoch: 1, By: "op", AcceptOldDisks: true}), start, ""},
 		{"an operator's definition is on its way", with(diedAfter(), fromB), start, "outdated"},

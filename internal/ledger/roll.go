@@ -74,7 +74,7 @@ func (s *State) covered(listed []Absence, roll Roll, except haven.HostID) error 
 	}
 	switch {
 	case roll != Roll{} && s.Level < rollLevel:
-		return reject("a roll of hosts came with level %d, in force is %d", rollLevel, s.Level)
+		return reworded(oldChecksumLevel, "an absence checksum needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", rollLevel, s.Level)
 	case rollOf(rest) == roll:
 		return nil
 	case roll != Roll{}:

@@ -165,15 +165,13 @@ func (s *State) learnSettings(p *State, generation uint64) {
 	}
 }
 
-func (c ChangeSettings) tell(s *State) []Event {
+func (c ChangeSettings) events(s *State) []Event {
 	next, err := c.next(s)
 	if err != nil || next == s.Settings {
 		return nil
 	}
 	r := next.History[len(next.History)-1]
-	text := fmt.Sprintf("%s made version %d of the settings (%s)", c.By, r.Version, r.Kind)
-	if c.Reason != "" {
-		text += ", because: " + c.Reason
-	}
+	text := fmt.Sprintf("%s saved version %d of the settings (%s)", c.By, r.Version, r.Kind)
+	text = withReason(text, c.Reason)
 	return one(Event{Kind: "settings-changed", At: c.At, Text: text})
 }

@@ -30,7 +30,7 @@ func (c ProveOff) apply(s *State, _ Position) error {
 	h := s.Hosts[p.Host]
 	switch {
 	case h == nil:
-		return reject("host %s is not registered", p.Host)
+		return notRegistered(p.Host)
 	case c.Unregistered && s.Level >= OffBootsLevel:
 		return h.endUnregistered(p)
 	case h.Boot != p.Boot:

@@ -31,11 +31,11 @@ func (c SetSigner) apply(s *State, _ Position) error {
 	return nil
 }
 
-func (c SetSigner) tell(s *State) []Event {
+func (c SetSigner) events(s *State) []Event {
 	if s.Signer != nil && s.Signer.Chain == c.Chain {
 		return nil
 	}
-	return acted(c.At, "", "", "", "%s installed a signer for host certificates", c.By)
+	return operatorEvent(c.At, "", "", "", "%s installed a signer for host certificates", c.By)
 }
 
 // learnSigner keeps the present signer across a restore. The backup's may have been replaced, or be

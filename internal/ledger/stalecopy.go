@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // CutLevel is the level from which VMs can be freed from a host that is not proved dead.
@@ -160,17 +161,17 @@ func (s *State) noteHost(h *Host, e Entry) {
 	}
 }
 
-func (c FreeFenced) tell(s *State) []Event {
+func (c FreeFenced) events(s *State) []Event {
 	if c.applied(s) {
 		return nil
 	}
-	return s.about(c.ID, "vms-fenced", c.Proof.At, because(fmt.Sprintf("%d VMs can no longer write on %s", len(c.VMs), c.Proof.Host), c.Proof.Detail))
+	return s.incidentEvent(c.ID, "vms-fenced", c.Proof.At, plain.Count(len(c.VMs), "VM")+" can no longer write on {host}", c.Proof.Detail)
 }
 
-func (c ClearStaleCopies) tell(s *State) []Event {
+func (c ClearStaleCopies) events(s *State) []Event {
 	h := s.Hosts[c.Host]
 	if h == nil || !slices.ContainsFunc(c.Copies, func(f FencedVM) bool { return slices.Contains(h.StaleCopies, f) }) {
 		return nil
 	}
-	return one(Event{Kind: "stale-copies-stopped", At: c.Entry.At, Host: c.Host, Incident: h.Incident, Text: fmt.Sprintf("%d stale copies are gone", len(c.Copies))})
+	return one(Event{Kind: "stale-copies-stopped", At: c.Entry.At, Host: c.Host, Incident: h.Incident, Text: fmt.Sprintf("%s: %s stopped", c.Host, plain.Count(len(c.Copies), "stale VM copy"))})
 }

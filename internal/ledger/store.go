@@ -229,7 +229,7 @@ func (s *State) check() error {
 	}
 	for id, w := range s.Wishes {
 		if w == nil {
-			return fmt.Errorf("what was said of VM %q is damaged", id)
+			return fmt.Errorf("the override of VM %q is damaged", id)
 		}
 	}
 	for id, in := range s.Incidents {

@@ -44,7 +44,7 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 	case w.Bound < 0 || w.Bound > MaxWatchdogBound:
 		return reject("a watchdog that resets after %s", w.Bound)
 	case w.Armed() && len(w.Stores) == 0:
-		return reject("a watchdog without a store whose beats show life")
+		return reworded(oldWatchdogStore, "a watchdog needs a heartbeat store")
 	case !w.Armed() && len(w.Stores) > 0:
 		return reject("stores of a watchdog that is not armed")
 	case len(w.Stores) > MaxWatchdogStores || slices.Contains(w.Stores, ""):

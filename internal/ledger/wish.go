@@ -96,7 +96,7 @@ func (c SetWish) apply(s *State, _ Position) error {
 		return nil
 	}
 	if s.Wishes[c.VM] == nil && len(s.Wishes) >= MaxWishes {
-		return reject("something is said of %d VMs, the limit", MaxWishes)
+		return reworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxWishes)
 	}
 	if s.Wishes == nil {
 		s.Wishes = map[haven.VMID]*Wish{}

@@ -110,13 +110,13 @@ func recoveryKinds() []Kind {
 		{"incident-opened", ClassIncident, Critical, true, headline, seeIncident},
 		{"verdict-changed", ClassIncident, Info, false, headline, seeIncident},
 		{
-			"host-proved-dead", ClassIncident, Critical, true, "{host} is confirmed down",
+			"host-proved-dead", ClassIncident, Critical, true, "{host} is confirmed off",
 			"Nothing: Haven restarts its protected VMs on other hosts. " + seeIncident,
 		},
 		{"incident-closed", ClassIncident, Info, false, "The incident of {host} is closed", ""},
 		{"response", ClassIncident, Critical, true, "{host} is stopping its VMs for a restart elsewhere", seeIncident},
 
-		{"fencing", ClassFence, Critical, false, "Haven is fencing {host}", "Nothing yet: its VMs restart once it is confirmed down. " + seeIncident},
+		{"fencing", ClassFence, Critical, false, "Haven is fencing {host}", "Nothing yet: its VMs restart once it is confirmed off. " + seeIncident},
 		{"fence-blocked", ClassFence, Critical, true, "Fencing of {host} failed", adviceOf(haven.HoldFenceBlocked)},
 
 		{"storage-cut", ClassFence, Critical, false, "Haven is cutting {host} off from shared storage", seeIncident},

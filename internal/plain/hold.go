@@ -10,20 +10,15 @@ import (
 // HoldTitle returns the cause of a hold as a short clause.
 func HoldTitle(reason string) string { return cmp.Or(holds.Of(reason).Title, reason) }
 
-// Hold renders a hold: its cause and its details. It returns "" for no hold.
-func Hold(h haven.Hold, names Names) string {
-	return opening(renderer{names: names}.hold(h.Reason, h.Detail))
-}
+// Hold is HoldClause with a capital, and with the names of VMs. It returns "" for no hold.
+func Hold(h haven.Hold, names Names) string { return names.In(Capital(HoldClause(h))) }
 
-func (r renderer) hold(reason, detail string) string {
-	h := holds.Of(reason)
-	switch {
-	case detail == "":
-		return HoldTitle(reason)
-	case h.Vague:
-		return h.Title + ": " + r.render(detail)
+// HoldClause describes a hold: its details, after its cause unless they name it.
+func HoldClause(h haven.Hold) string {
+	if h.Detail == "" || holds.Of(h.Reason).Vague {
+		return Detailed(HoldTitle(h.Reason), h.Detail)
 	}
-	return r.render(detail)
+	return h.Detail
 }
 
 // HoldAdvice returns what an operator should do about a hold of a host, or of the named VM.

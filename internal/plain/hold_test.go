@@ -23,7 +23,7 @@ func TestEveryHoldHasWords(t *testing.T) {
 			found++
 			reason, _ := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)
 			h := holds.Of(reason)
-			if word := wording.Private(h.Title + " " + h.Advice); h.Title == "" || h.Advice == "" || word != "" {
+			if word := wording.Private(h.Title + " " + h.Advice.String()); h.Title == "" || h.Advice.String() == "" || word != "" {
 				t.Errorf("hold %s: %+v has no title, no advice or the term %q", reason, h, word)
 			}
 		}

@@ -22,7 +22,7 @@ var verdicts = map[haven.Verdict]string{
 	haven.VerdictAgentDown:   "up without its agent",
 	haven.VerdictUnreachable: "unreachable but still active",
 	haven.VerdictFailed:      "presumed down",
-	haven.VerdictDead:        "confirmed down",
+	haven.VerdictDead:        "confirmed off",
 }
 
 // Step names a step of an incident.
@@ -32,29 +32,26 @@ var steps = map[haven.Step]string{
 	haven.StepSuspected:  "checking the host",
 	haven.StepConfirmed:  "failure detected",
 	haven.StepFencing:    "fencing the host",
-	haven.StepProved:     "host confirmed down",
+	haven.StepProved:     "host confirmed off",
 	haven.StepPlacing:    "finding hosts for its VMs",
 	haven.StepRestarting: "restarting its VMs",
 	haven.StepClosed:     "closed",
 }
 
-var proofs = map[haven.ProofKind]struct{ name, sentence string }{
-	haven.ProofPowerOff:   {"BMC power-off", "Confirmed off by its BMC"},
-	haven.ProofWatchdog:   {"watchdog", "Reset by its watchdog: no heartbeat before the deadline"},
-	haven.ProofDevice:     {"fence device", "Cut off from its storage by its fence device"},
-	haven.ProofOperator:   {"operator's confirmation", "Confirmed off by an operator"},
-	haven.ProofKdump:      {"crash dump", "Confirmed crashed: its crash kernel reported"},
-	haven.ProofReboot:     {"reboot", "Rebooted, so its VMs are no longer running there"},
-	haven.ProofStorageCut: {"storage fencing", "Confirmed cut off from shared storage"},
+var proofs = map[haven.ProofKind]string{
+	haven.ProofPowerOff:   "Confirmed off by its BMC",
+	haven.ProofWatchdog:   "Reset by its watchdog: no heartbeat before the deadline",
+	haven.ProofDevice:     "Cut off from its storage by its fence device",
+	haven.ProofOperator:   "Confirmed off by an operator",
+	haven.ProofKdump:      "Confirmed crashed: its crash kernel reported",
+	haven.ProofReboot:     "Rebooted, so its VMs are no longer running there",
+	haven.ProofStorageCut: "Confirmed cut off from shared storage",
 }
-
-// ProofKind names a kind of proof.
-func ProofKind(k haven.ProofKind) string { return cmp.Or(proofs[k].name, string(k)) }
 
 // Proof renders a proof. An operator's reason is kept as it is.
 func Proof(p haven.Proof) string {
 	if p.Kind != haven.ProofOperator {
-		return cmp.Or(proofs[p.Kind].sentence, Text(p.Detail, nil), string(p.Kind))
+		return cmp.Or(proofs[p.Kind], Capital(p.Detail), string(p.Kind))
 	}
 	text := "Confirmed off by " + cmp.Or(p.By, "an operator")
 	if p.Detail != "" {
@@ -130,32 +127,8 @@ func evidenceDetail(e haven.Evidence, names Names) string {
 	switch {
 	case e.Kind == haven.EvidenceGossip, e.Kind == haven.EvidenceObserver && e.Value == haven.Yes:
 		return ""
-	case strings.HasPrefix(string(e.Kind), "probe-"):
-		return probeDetail(e)
-	}
-	return Clause(e.Detail, names)
-}
-
-// probeDetail keeps the cause of a failed probe, and drops the calls that led to it.
-func probeDetail(e haven.Evidence) string {
-	switch {
-	case e.Value == haven.Yes && strings.HasPrefix(e.Detail, "boot "):
+	case e.Kind == haven.EvidenceProbeAgent && e.Value == haven.Yes: // Its detail is the boot ID.
 		return ""
-	case e.Value != haven.No:
-		return Clause(e.Detail, nil)
-	case strings.Contains(e.Detail, "deadline exceeded"), strings.Contains(e.Detail, "timeout"):
-		return "timed out"
 	}
-	return lastCause(e.Detail)
-}
-
-// Cause renders the innermost error of a chain of Go errors.
-func Cause(chain string) string { return Clause(lastCause(chain), nil) }
-
-// lastCause returns the innermost error of a chain.
-func lastCause(chain string) string {
-	if at := strings.LastIndex(chain, ": "); at >= 0 {
-		return chain[at+len(": "):]
-	}
-	return chain
+	return names.In(e.Detail)
 }

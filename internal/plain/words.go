@@ -76,6 +76,14 @@ func List[S ~string](items []S) string {
 	return b.String()
 }
 
+// Some lists at most so many items, and counts the rest: "a, b and 3 more".
+func Some[S ~string](items []S, most int) string {
+	if more := len(items) - most; more > 0 {
+		items = append(items[:most:most], S(strconv.Itoa(more)+" more"))
+	}
+	return List(items)
+}
+
 // Sentence gives s a capital and a full stop. A first word that looks like a name keeps its case.
 func Sentence(s string) string {
 	if s == "" || strings.ContainsAny(s[len(s)-1:], ".?!") {

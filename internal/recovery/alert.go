@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // alerter notifies operators of holds, and of what waits for them. It changes nothing.
@@ -105,12 +105,12 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
 	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
-		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: plain.About(h.Host, h.Hold.Detail)})
 	case h.Hold.Reason == haven.HoldStorageCut: // Each of its steps has a notice.
 	case h.Of == HeldHost:
-		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: h.Hold.Detail})
+		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: plain.About(h.Host, h.Hold.Detail)})
 	case h.Of == HeldCluster:
-		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: h.Hold.Reason + ": " + h.Hold.Detail})
+		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
 	}
 }
 
@@ -119,7 +119,7 @@ func (al *alerter) holdOver(memo *holdRecord) {
 	h := memo.held
 	al.notice(Notice{
 		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
-		Text: fmt.Sprintf("%sno longer held, %s: after %s", called(h), h.Hold.Reason, memo.ended.Sub(memo.since).Round(time.Second)),
+		Text: fmt.Sprintf("%s is no longer on hold after %s (was: %s)", cmp.Or(h.Name, string(h.Host), "Failover"), plain.Duration(memo.ended.Sub(memo.since)), plain.HoldTitle(h.Hold.Reason)),
 	})
 }
 
@@ -143,7 +143,7 @@ func (al *alerter) alarmHolds() {
 			h := memo.held
 			al.notice(Notice{
 				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: begun(key.reason, memo.since),
-				Text: fmt.Sprintf("held for %s, %s: %s; released by %s", al.now.Sub(memo.since).Round(time.Second), key.reason, h.Hold.Detail, holds.Of(key.reason).Ends),
+				Text: fmt.Sprintf("%s has been on hold for %s. %s", cmp.Or(h.Host, "Failover"), plain.Duration(al.now.Sub(memo.since)), plain.Hold(h.Hold, nil)),
 			})
 		}
 	}
@@ -160,18 +160,12 @@ func (al *alerter) alarmVMs(reason string, memos []*holdRecord) {
 		if memo.since.Before(longest) {
 			longest = memo.since
 		}
-		if len(names) < namedHolds {
-			names = append(names, memo.held.Name)
-		}
-	}
-	more := ""
-	if len(memos) > len(names) {
-		more = fmt.Sprintf(" and %d more", len(memos)-len(names))
+		names = append(names, memo.held.Name)
 	}
 	al.notice(Notice{
 		Kind: "hold-lasts", Alarm: true, About: "vms/" + reason,
-		Text: fmt.Sprintf("held VMs: %d, %s, the longest for %s: %s%s; released by %s",
-			len(memos), reason, al.now.Sub(longest).Round(time.Second), strings.Join(names, ", "), more, holds.Of(reason).Ends),
+		Text: fmt.Sprintf("%d %s been on hold for up to %s (%s): %s",
+			len(memos), plain.Pick(len(memos), "VM has", "VMs have"), plain.Duration(al.now.Sub(longest)), plain.HoldTitle(reason), plain.Some(names, namedHolds)),
 	})
 }
 
@@ -190,9 +184,9 @@ func (al *alerter) watchDisarm(s *ledger.State) {
 	}
 	switch {
 	case pending != "" && al.disarmWaitsFor == "":
-		al.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "disarmed by " + s.Disarm.By + "; pending: " + pending})
+		al.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "Disarmed by " + s.Disarm.By + "; still in progress: " + pending})
 	case pending == "" && al.disarmWaitsFor != "" && s.Disarm != nil:
-		al.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "what was under way is finished: nothing is fenced or started until 'haven arm'"})
+		al.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "Recovery is now fully disarmed: Haven fences and restarts nothing"})
 	}
 	al.disarmWaitsFor = pending
 }
@@ -217,13 +211,6 @@ func vmOf(h Held) haven.VMID {
 func incidentOf(h Held) haven.IncidentID {
 	if h.Of == HeldIncident {
 		return haven.IncidentID(h.ID)
-	}
-	return ""
-}
-
-func called(h Held) string {
-	if h.Name != "" {
-		return h.Name + " is "
 	}
 	return ""
 }

@@ -79,10 +79,10 @@ type Config struct {
 	// ShutdownTimeout how long a guest is given then.
 	OnShutdown      map[haven.HostID]ShutdownPolicy
 	ShutdownTimeout time.Duration
-	// RestartAfterShutdown is how long VMs wait for a host that shut down and is proved off,
+	// RestartAfterShutdown is how long VMs wait for a host that shut down and is confirmed off,
 	// before they start elsewhere. 0: for ever.
 	RestartAfterShutdown time.Duration
-	// FenceAfterShutdown are the hosts that are fenced if they are not proved off by then.
+	// FenceAfterShutdown are the hosts that are fenced if they are not confirmed off by then.
 	FenceAfterShutdown map[haven.HostID]bool
 	// Storage are the devices that cut each host off from its storage. If there are any,
 	// WriteTargets must list what a VM writes to.

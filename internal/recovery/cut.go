@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Cut has one device cut a host off from its storage, and verifies that.
@@ -139,7 +140,7 @@ func (ct *cutter) beginCut(h *ledger.Host, in *ledger.Incident, p *cutProgress, 
 		return
 	}
 	names := ct.cfg.storageNames(h.ID)
-	what := "storage cut decided, through " + strings.Join(names, ", ")
+	what := "storage fencing started through " + strings.Join(names, ", ")
 	ct.propose(ledger.BeginCut{ID: in.ID, N: h.Cuts + 1, Devices: names, Entry: ct.entry(nil, "%s", what)})
 	ct.notice(Notice{Kind: "storage-cut", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(h.Cuts + 1), Text: what + ": " + view.Explanation})
 	ct.wake(time.Millisecond)
@@ -217,9 +218,9 @@ func (ct *cutter) free(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *
 	proof := haven.Proof{
 		Kind: haven.ProofStorageCut, Host: h.ID, Boot: h.Boot, By: string(ct.in.Self), At: ct.now, Detail: strings.Join(slices.Compact(details), "; "),
 	}
-	what := fmt.Sprintf("%d VMs are cut off from all their disks, and restart elsewhere (%s)", len(vms), proof.Detail)
+	what := fmt.Sprintf("%d %s elsewhere (%s)", len(vms), plain.Pick(len(vms), "VM is cut off from its disks and restarts", "VMs are cut off from their disks and restart"), proof.Detail)
 	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, Manual: ct.cfg.ManualRelease[h.ID], Entry: ct.entry(nil, "%s", what)})
-	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: what})
+	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: plain.About(h.ID, what)})
 	ct.wake(time.Millisecond)
 	return true
 }
@@ -233,7 +234,7 @@ func (ct *cutter) holdUncovered(s *ledger.State, h *ledger.Host) {
 	for _, vm := range protectedOn(s, h) {
 		_, why := ct.fenceable(vm, func(name string) bool { return cutMayWork(h, name) })
 		if why != "" && (vm.Hold.Reason == "" || vm.Hold.Reason == haven.HoldNotCovered) {
-			ct.holdVM(vm, haven.Hold{Reason: haven.HoldNotCovered, Detail: fmt.Sprintf("%s; it waits until %s is proved off or returns", why, h.ID)})
+			ct.holdVM(vm, haven.Hold{Reason: haven.HoldNotCovered, Detail: fmt.Sprintf("%s; it waits until %s is confirmed off or returns", why, h.ID)})
 		}
 	}
 }
@@ -257,12 +258,12 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 		// The next try waits for the ledger to have this result.
 		*dev = deviceProgress{verified: ct.now, target: act.Target, detail: d.Detail, retry: backoff{after: ct.now.Add(time.Second)}}
 		if lapsed := act.Again && !d.NothingSent; lapsed {
-			note.Entry = ct.entry(nil, "the cut through %s could not be verified, and was made again: stale copies of VMs may have written meanwhile", act.Device)
-			ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device + "/lapsed", Text: note.Entry.What})
+			note.Entry = ct.entry(nil, "storage fencing through %s could not be verified, and was repeated: stale copies of VMs may have written meanwhile", act.Device)
+			ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device + "/lapsed", Text: plain.About(h.ID, note.Entry.What)})
 		} else if was.Verified {
 			return
 		} else {
-			note.Entry = ct.entry(nil, "cut off through %s: %s", act.Device, d.Detail)
+			note.Entry = ct.entry(nil, "it is cut off from storage through %s: %s", act.Device, d.Detail)
 		}
 		note.Verified = true
 		ct.propose(note)
@@ -273,10 +274,10 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	if h.Over() || d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
 		return // It was withdrawn, and did not fail.
 	}
-	if note.Problem = d.Err.Error(); was.Verified || was.Problem != note.Problem {
-		note.Entry = ct.entry(nil, "the cut through %s is not verified: %s", act.Device, note.Problem)
+	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {
+		note.Entry = ct.entry(nil, "storage fencing through %s is not verified: %s", act.Device, note.Problem)
 		ct.propose(note)
-		ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device, Text: note.Entry.What})
+		ct.notice(Notice{Kind: "storage-cut-failed", Alarm: true, Host: h.ID, Incident: act.Incident, About: act.Device, Text: plain.About(h.ID, note.Entry.What)})
 	}
 }
 

@@ -50,7 +50,7 @@ func (c *Config) cutTimeout(host haven.HostID) (longest time.Duration) {
 func (c *Config) covering(vm *ledger.VM) (devices []string, why string) {
 	targets := c.WriteTargets(vm)
 	if len(targets) == 0 {
-		return nil, "it has no writable disk, so a storage cut would not stop it"
+		return nil, "it has no writable disk, so storage fencing would not stop it"
 	}
 	for _, t := range targets {
 		before := len(devices)
@@ -91,7 +91,7 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 		return nil, why
 	}
 	if i := slices.IndexFunc(devices, func(name string) bool { return !off(name) }); i >= 0 {
-		return nil, fmt.Sprintf("the cut through %s is not verified", devices[i])
+		return nil, fmt.Sprintf("storage fencing through %s is not verified", devices[i])
 	}
 	return devices, ""
 }

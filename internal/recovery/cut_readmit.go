@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Readmit restores a host's access to its storage, and verifies that.
@@ -18,7 +19,7 @@ type Readmit struct {
 	Boot    haven.BootID
 	N       int
 	Devices []string
-	// Dead means that the host is proved off. It will run the on command of on_at_boot devices
+	// Dead means that the host is confirmed off. It will run the on command of on_at_boot devices
 	// when it boots.
 	Dead bool
 }
@@ -26,7 +27,7 @@ type Readmit struct {
 // Key of a readmission.
 func (a Readmit) Key() string { return "readmit/" + string(a.Host) }
 
-// readmitDeadAfter is how long a host that is proved off stays cut off. A wrong proof shows within
+// readmitDeadAfter is how long a host that is confirmed off stays cut off. A wrong proof shows within
 // that time, and a server boots more slowly.
 const readmitDeadAfter = 10 * time.Second
 
@@ -57,7 +58,7 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 	case !r.verified.IsZero() && !r.verified.Before(quiet):
 		what := "verified through " + strings.Join(h.Cut.Names(), ", ")
 		ct.propose(ledger.EndCut{Host: h.ID, N: h.Cut.N, Entry: ct.entry(nil, "readmitted: %s", what)})
-		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, About: fmt.Sprint(h.Cut.N), Text: "its storage access is restored, " + what})
+		ct.notice(Notice{Kind: "host-readmitted", Host: h.ID, Incident: h.Cut.Incident, About: fmt.Sprint(h.Cut.N), Text: string(h.ID) + "'s storage access is restored, " + what})
 		ct.wake(time.Millisecond)
 	case !r.verified.IsZero() && ct.waitUntil(quiet), ct.waitUntil(r.retry.after):
 	default:
@@ -72,7 +73,7 @@ func (ct *cutter) cutInFlight(h *ledger.Host) bool {
 	})
 }
 
-// mayReturn reports whether a host is back, or is proved off and should find its storage when it
+// mayReturn reports whether a host is back, or is confirmed off and should find its storage when it
 // boots. One that a level has cut off may still run all its VMs.
 func (ct *cutter) mayReturn(h *ledger.Host) bool {
 	view := ct.in.Hosts[h.ID]
@@ -110,7 +111,7 @@ func (ct *cutter) forgottenCopy(s *ledger.State, h *ledger.Host) string {
 		return restored + "no report has come yet from " + someOf(awaited)
 	}
 	if !inv.Complete {
-		return restored + "the host cannot tell which VMs it has; start libvirtd there, or reboot it"
+		return restored + "the host cannot list its VMs; start libvirtd there, or reboot it"
 	}
 	for _, id := range ct.vmIDs {
 		switch vm := s.VMs[id]; {
@@ -176,7 +177,7 @@ var ErrWithdrawn = errors.New("the ledger no longer asks for it")
 
 // readmitFailed records and reports why a host is not let back in, once for each cause.
 func (ct *cutter) readmitFailed(h *ledger.Host, why string) {
-	n := Notice{Kind: "readmit-failed", Alarm: true, Host: h.ID, Incident: h.Incident, About: fmt.Sprint(h.Cuts), Text: why}
+	n := Notice{Kind: "readmit-failed", Alarm: true, Host: h.ID, Incident: h.Incident, About: fmt.Sprint(h.Cuts), Text: plain.About(h.ID, why)}
 	switch {
 	case h.Cut == nil:
 		ct.notice(n)
@@ -202,12 +203,12 @@ func CutHold(h *ledger.Host) haven.Hold {
 			case d.Verified:
 				parts = append(parts, "it is cut off through "+d.Name)
 			default:
-				parts = append(parts, strings.TrimSuffix("the cut through "+d.Name+" is not verified: "+d.Problem, ": "))
+				parts = append(parts, plain.Detailed("storage fencing through "+d.Name+" is not verified", d.Problem))
 			}
 		}
 	}
 	if n := len(h.StaleCopies); n > 0 {
-		parts = append(parts, fmt.Sprintf("it may still run stale copies of %d VMs", n))
+		parts = append(parts, "it may still run "+plain.Count(n, "stale VM copy"))
 	}
 	if h.Cut != nil && h.Cut.Problem != "" {
 		parts = append(parts, h.Cut.Problem)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // StopStale has a host destroy its stale copies, and confirm that no write of them is left.
@@ -69,7 +70,7 @@ func (ct *cutter) stopStaleCopies(s *ledger.State, h *ledger.Host, p *cutProgres
 	case !view.Connected:
 		p.gone = nil
 	case len(p.gone) > 0 && !view.staleReported: // A report that still lists them would look like a duplicate.
-		ct.propose(ledger.ClearStaleCopies{Host: h.ID, Boot: h.Boot, Copies: p.gone, Entry: ct.entry(nil, "its stale copies of %d VMs are stopped", len(p.gone))})
+		ct.propose(ledger.ClearStaleCopies{Host: h.ID, Boot: h.Boot, Copies: p.gone, Entry: ct.entry(nil, "%s stopped", plain.Count(len(p.gone), "stale VM copy"))})
 		p.gone = nil
 		ct.wake(time.Millisecond)
 	case s.Disarm == nil && !ct.waitUntil(p.stop.after):
@@ -122,7 +123,7 @@ func (ic *inventoryCache) lapsedCutHold(s *ledger.State, vm *ledger.VM) haven.Ho
 		for _, d := range h.Cut.Devices {
 			if d.Needed && !d.Verified && ic.cfg.mayCover(id, d.Name, vm) {
 				return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-					"the cut of %[1]s through %[2]s is no longer verified, so its stale copy there may write; repair the device, or power the host off and run: haven fence confirm %[1]s --reason \"how you know\" --by NAME", id, d.Name)}
+					"storage fencing of %s through %s is no longer verified, so its stale copy there may write; repair the device, or power the host off and confirm that", id, d.Name)}
 			}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // failbackPlanner decides which VMs that a failure displaced are to migrate back now. The migrator
@@ -93,7 +94,7 @@ func (fp *failbackPlanner) request(s *ledger.State, vm *ledger.VM) (moveRequest,
 		return moveRequest{}, false
 	}
 	reason := fmt.Sprintf("failback: a host failure displaced it from %s at %s UTC, and the target has been healthy for %s",
-		vm.Displaced.Host, vm.Displaced.At.UTC().Format(time.DateTime), fp.cfg.FailbackDelay)
+		vm.Displaced.Host, vm.Displaced.At.UTC().Format(time.DateTime), plain.Duration(fp.cfg.FailbackDelay))
 	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveFailback, Since: vm.Displaced.At, Reason: reason}, among: hosts}, true
 }
 
@@ -157,5 +158,5 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 	case last != nil && last.Errand.Cause == ledger.MoveFailback && last.Errand.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:
 		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
 	}
-	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, cfg.FailbackDelay)
+	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, plain.Duration(cfg.FailbackDelay))
 }

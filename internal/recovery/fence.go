@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // fencer powers failed hosts off and on again, within the safety limits (P6).
@@ -40,18 +41,14 @@ func newFencer(sc *stepContext) *fencer {
 	}
 }
 
-// awaitingProof is the hold of a host that cannot be fenced. It adds what its watchdog may
-// still prove, and what an operator can do.
-func awaitingProof(reason, why string, host haven.HostID, view HostView) haven.Hold {
+// awaitingProof returns the hold of a host that cannot be fenced, with the state of its watchdog.
+func awaitingProof(reason, why string, view HostView) haven.Hold {
 	watchdog := cmp.Or(view.Watchdog, "its watchdog is not armed")
-	return haven.Hold{
-		Reason: reason, Watchdog: watchdog,
-		Detail: fmt.Sprintf("%s; %s; if it is off, say so: haven fence confirm %s --reason \"how you know\" --by NAME", why, watchdog, host),
-	}
+	return haven.Hold{Reason: reason, Watchdog: watchdog, Detail: why + "; " + watchdog}
 }
 
-// provedFirst is how an attempt ends whose host was proved dead otherwise.
-const provedFirst = "another proof came first"
+// provedFirst is how an attempt ends whose host was confirmed off otherwise.
+const provedFirst = "it was confirmed off in another way"
 
 // backoff counts failed attempts, and holds the last error and the time of the next attempt.
 type backoff struct {
@@ -95,7 +92,7 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
 		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
 	}, Manual: fc.cfg.ManualRelease[h.ID]})
-	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: "power-off decided: " + view.Explanation})
+	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: plain.About(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
 }
 
@@ -108,7 +105,7 @@ func (fc *fencer) fenceHold(s *ledger.State, h *ledger.Host, in *ledger.Incident
 		return hold
 	}
 	if !fc.cfg.Devices[h.ID] {
-		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", h.ID, view)
+		return awaitingProof(haven.HoldNoDevice, "no fence device is configured", view)
 	}
 	return fc.limitHold(s, in, view)
 }
@@ -131,16 +128,16 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 		return haven.Hold{Reason: haven.HoldObserver, Detail: view.NoFence}
 	}
 	if h.Role == haven.RoleWitness {
-		return haven.Hold{Reason: haven.HoldActionNone, Detail: "it is a witness: it runs no VMs, and nothing is won by powering it off"}
+		return haven.Hold{Reason: haven.HoldActionNone, Detail: "a witness runs no VMs, so it is not fenced"}
 	}
 	switch fc.cfg.action(h.ID) {
 	case haven.ActionOff, haven.ActionReboot:
 	case haven.ActionBlink:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host: its identify light is made to blink, and nothing else", h.ID, view)
+		return awaitingProof(haven.HoldActionNone, "fencing.action is blink for this host, so Haven only blinks its identify light", view)
 	case haven.ActionNone, haven.ActionOn, haven.ActionStatus, haven.ActionTest:
 		fallthrough
 	default:
-		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", h.ID, view)
+		return awaitingProof(haven.HoldActionNone, "fencing.action is none for this host", view)
 	}
 	return haven.Hold{}
 }
@@ -150,7 +147,7 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
 	may, whose := fc.cfg.Cap.Allow(fc.now, fc.history(s, ""), in.ID, in.Host), ""
 	if limit := fc.cfg.hostCap(in.Host); may.Allowed && limit.Count > 0 {
-		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "of this host, "
+		may, whose = limit.Allow(fc.now, fc.history(s, in.Host), in.ID, in.Host), "for this host, "
 	}
 	if may.Allowed {
 		return haven.Hold{}
@@ -158,7 +155,7 @@ func (fc *fencer) limitHold(s *ledger.State, in *ledger.Incident, view HostView)
 	if !may.Until.IsZero() {
 		fc.await(Timer{Kind: TimerCap, Host: in.Host}, may.Until.Sub(fc.now))
 	}
-	return awaitingProof(haven.HoldCap, whose+may.Why+"; it goes on by itself when the limit allows", in.Host, view)
+	return awaitingProof(haven.HoldCap, whose+may.Why+"; fencing resumes when the limit allows", view)
 }
 
 // history returns the past power-offs of one host, or of all hosts.
@@ -191,7 +188,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	}
 	detail := d.Detail
 	if d.Err != nil {
-		detail = d.Err.Error()
+		detail = plain.Error(d.Err)
 	}
 	if in.Proof != nil && !proves(in, d) {
 		detail = provedFirst
@@ -210,10 +207,10 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	if h := s.Hosts[in.Host]; h != nil && fc.cutSuffices(s, h) {
 		return // No VM waits for the power-off.
 	}
-	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, fencePause(r.n)), in.Host, fc.in.Hosts[in.Host])
+	hold := awaitingProof(haven.HoldFenceBlocked, fmt.Sprintf("%s; next attempt in %s", detail, plain.Duration(fencePause(r.n))), fc.in.Hosts[in.Host])
 	hold.Since = fc.now
-	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)})
-	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: hold.Detail})
+	fc.propose(ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: fc.entry(nil, "recovery paused: %s", plain.HoldClause(hold))})
+	fc.notice(Notice{Kind: "fence-blocked", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, plain.HoldClause(hold))})
 }
 
 // keepProof keeps the proof that a fence attempt produced, if any, until the ledger has it. A proof
@@ -224,9 +221,9 @@ func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 		return false
 	}
 	fc.proofs[in.ID] = ledger.ProveDead{
-		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "proved dead: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
+		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
 	}
-	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: d.Proof.Detail})
+	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.Confirmed(*d.Proof)})
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Dump is what a host's crash kernel has reported.
@@ -27,7 +28,7 @@ func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) h
 		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)
 		return haven.Hold{
 			Reason: haven.HoldDumpWait,
-			Detail: fmt.Sprintf("its power-off waits up to %s for a crash kernel to report (fencing.kdump.wait)", fc.cfg.DumpWait),
+			Detail: fmt.Sprintf("its power-off waits up to %s for a crash kernel to report (fencing.kdump.wait)", plain.Duration(fc.cfg.DumpWait)),
 		}
 	}
 	return haven.Hold{}
@@ -36,7 +37,7 @@ func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) h
 func writingDump(h *ledger.Host) haven.Hold {
 	return haven.Hold{
 		Reason: haven.HoldDump,
-		Detail: fmt.Sprintf("it reports a crash dump, but the message is no proof, so its VMs wait until it has rebooted or is off; to give up the dump, run: haven fence off %s", h.ID),
+		Detail: fmt.Sprintf("host %s reports a crash dump, but the message cannot be verified, so its VMs wait until it has rebooted or is off", h.ID),
 	}
 }
 
@@ -47,8 +48,8 @@ func (ih *incidentHandler) proveByDump(s *ledger.State, h *ledger.Host, in *ledg
 		return false
 	}
 	proof := haven.Proof{Kind: haven.ProofKdump, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: view.Dump.Proof, Evidence: view.Evidence}
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[h.ID]})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + "; it is left on to write its dump"})
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed crashed: %s", proof.Detail), Manual: ih.cfg.ManualRelease[h.ID]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof) + "; it is left on to write its dump"})
 	ih.wake(time.Millisecond)
 	return true
 }

@@ -6,13 +6,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // PowerOn switches a host on that was powered off.
 type PowerOn struct {
 	Incident haven.IncidentID
 	Host     haven.HostID
-	Boot     haven.BootID // that is proved dead
+	Boot     haven.BootID // that is confirmed off
 }
 
 // Blink makes a host's identify light blink.
@@ -77,12 +78,12 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 	}
 	if why != "" {
 		if waiting+ordered == 0 {
-			fc.notice(Notice{Kind: "power-on-withheld", Host: in.Host, Incident: in.ID, Text: "it stays off: " + why})
+			fc.notice(Notice{Kind: "power-on-withheld", Host: in.Host, Incident: in.ID, Text: string(in.Host) + " stays off: " + why})
 		}
 		return false
 	}
 	fc.propose(ledger.BeginOn{ID: in.ID, On: ledger.PowerOn{Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now}})
-	fc.notice(Notice{Kind: "power-on", Host: in.Host, Incident: in.ID, Text: "it is proved off and its VMs are handed over: it is switched on again"})
+	fc.notice(Notice{Kind: "power-on", Host: in.Host, Incident: in.ID, Text: string(in.Host) + " is being powered on again; its VMs are reassigned"})
 	fc.wake(time.Millisecond)
 	return true
 }
@@ -100,7 +101,7 @@ func (fc *fencer) powerOnBlocked(in *ledger.Incident, waiting int, end *ledger.E
 		return false
 	case r.n >= onTries && waiting == 0:
 		*end = ledger.EndOn{ID: in.ID, Failed: true, Detail: r.why, At: fc.now}
-		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, About: "given up", Text: fmt.Sprintf("it was not switched on: %s; its VMs are handed over; 'haven fence on %s' tries again", r.why, in.Host)})
+		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, About: "given up", Text: fmt.Sprintf("%s could not be powered on: %s. Its VMs are reassigned. To try again, run: haven fence on %[1]s", in.Host, r.why)})
 		return true
 	case fc.now.Before(r.after):
 		fc.wake(r.after.Sub(fc.now))
@@ -124,10 +125,10 @@ func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	case s.Disarm != nil:
 		return "recovery is disarmed by " + s.Disarm.By
 	case h != nil && h.Maintenance != nil:
-		return "it is in maintenance by " + h.Maintenance.By
+		return "it was put into maintenance by " + h.Maintenance.By
 	}
 	if by := poweredOff(s, in); by != "" {
-		return "it was powered off by " + by + "; 'haven fence on " + string(in.Host) + "' switches it on"
+		return "it was powered off by " + by + ". To power it on, run: haven fence on " + string(in.Host)
 	}
 	return fc.atHostLimit(s, in)
 }
@@ -163,7 +164,7 @@ func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 		return ""
 	}
 	if may := limit.Allow(fc.now, fc.history(s, in.Host), "", in.Host); !may.Allowed {
-		return "it reached its own limit: " + may.Why
+		return "it reached its own limit on power-offs: " + may.Why
 	}
 	return ""
 }
@@ -176,17 +177,17 @@ func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 	}
 	if d.Err == nil {
 		fc.powerOnEnds[in.ID] = ledger.EndOn{ID: in.ID, Detail: d.Detail, At: fc.now}
-		fc.notice(Notice{Kind: "power-on-over", Host: in.Host, Incident: in.ID, Text: "its power is on: " + d.Detail})
+		fc.notice(Notice{Kind: "power-on-over", Host: in.Host, Incident: in.ID, Text: plain.Detailed(string(in.Host)+" is powered on", d.Detail)})
 		return
 	}
 	if fc.staysOff(s, s.Hosts[in.Host], in) != "" {
 		return // that is why, and it is not tried again
 	}
 	r := fc.powerOnBackoff[in.ID]
-	r.n, r.why = r.n+1, d.Err.Error()
+	r.n, r.why = r.n+1, plain.Error(d.Err)
 	pause := fencePause(r.n)
 	if r.after = fc.now.Add(pause); r.n == 1 {
-		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, Text: fmt.Sprintf("it was not switched on: %s; it is tried again in %s", r.why, pause)})
+		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, Text: fmt.Sprintf("%s could not be powered on: %s; next attempt in %s", in.Host, r.why, plain.Duration(pause))})
 	}
 	fc.powerOnBackoff[in.ID] = r
 }
@@ -214,10 +215,10 @@ func (fc *fencer) blinkDone(s *ledger.State, act Blink, d Done) {
 	fc.blinkReported[in.ID] = true
 	what := "its identify light blinks: " + d.Detail
 	if d.Err != nil {
-		what = "its identify light does not blink: " + d.Err.Error()
+		what = "its identify light does not blink: " + plain.Error(d.Err)
 	}
 	fc.propose(ledger.NoteIncident{ID: in.ID, Entry: fc.entry(nil, "%s", what)})
-	fc.notice(Notice{Kind: "blink", Alarm: true, Host: in.Host, Incident: in.ID, Text: what})
+	fc.notice(Notice{Kind: "blink", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, what)})
 }
 
 // prunePowerOns drops the power-on and blink state of incidents that no longer need it.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // What a hold can be of.
@@ -73,7 +74,7 @@ func AwaitsRelease(h *ledger.Host) haven.Hold {
 	}
 	return haven.Hold{
 		Reason: haven.HoldRelease, Since: h.RegisteredAt,
-		Detail: fmt.Sprintf("it is back after it was fenced in incident %s (%s); it is given no VMs until 'haven fence release %s'", h.Fenced.Incident, h.Fenced.Proof, h.ID),
+		Detail: fmt.Sprintf("it is back after fencing (incident %s), and gets no VMs until it is released", h.Fenced.Incident),
 	}
 }
 
@@ -84,21 +85,20 @@ func wrongDevice(h *ledger.Host) haven.Hold {
 	if why == "" {
 		return haven.Hold{}
 	}
-	return haven.Hold{Reason: haven.HoldIdentity, Detail: fmt.Sprintf(
-		"%s; nothing is powered off on a guess: 'haven host trust-bmc %s' when the device is its own, 'haven fence confirm %s' when the host is off", why, h.ID, h.ID)}
+	return haven.Hold{Reason: haven.HoldIdentity, Detail: fmt.Sprintf("%s. Haven will not fence %s", why, h.ID)}
 }
 
 // disarmed is the hold that an operator's disarm makes.
 func disarmed(s *ledger.State) haven.Hold {
 	d := s.Disarm
-	detail := d.By + " disarmed recovery"
+	detail := "operator " + d.By + " disarmed recovery"
 	if d.Reason != "" {
 		detail += " (" + d.Reason + ")"
 	}
 	if incidents, orders := s.DisarmPending(); len(incidents)+len(orders) > 0 {
-		detail += "; pending: " + Finishing(incidents, orders)
+		detail += "; still in progress: " + Finishing(incidents, orders)
 	}
-	return haven.Hold{Reason: haven.HoldDisarmed, Detail: detail + "; 'haven arm' ends it", Since: d.At}
+	return haven.Hold{Reason: haven.HoldDisarmed, Detail: detail, Since: d.At}
 }
 
 // Finishing says what is being finished before a disarm takes effect.
@@ -108,7 +108,7 @@ func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 		parts = append(parts, fmt.Sprintf("incident %s is being finished", joined(incidents)))
 	}
 	if len(orders) > 0 {
-		parts = append(parts, fmt.Sprintf("%d VMs are being started", len(orders)))
+		parts = append(parts, fmt.Sprintf("%d %s being started", len(orders), plain.Pick(len(orders), "VM is", "VMs are")))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -127,24 +127,24 @@ func generation(s *ledger.State) haven.Hold {
 	if len(awaited) == 0 {
 		return haven.Hold{}
 	}
-	return haven.Hold{Reason: haven.HoldGeneration, Detail: fmt.Sprintf("after the restore of the ledger no word yet from %v; 'haven host release' lets one go", awaited)}
+	return haven.Hold{Reason: haven.HoldGeneration, Detail: "no report from " + plain.List(awaited) + " since the ledger was restored"}
 }
 
 // maintenance is the hold of a host that an operator has in maintenance.
 func maintenance(h *ledger.Host) haven.Hold {
-	detail := "host is in maintenance by " + h.Maintenance.By
+	detail := fmt.Sprintf("operator %s put %s into maintenance", h.Maintenance.By, h.ID)
 	if h.Maintenance.Reason != "" {
 		detail += " (" + h.Maintenance.Reason + ")"
 	}
-	return haven.Hold{Reason: haven.HoldMaintenance, Detail: fmt.Sprintf("%s; 'haven maintenance off %s' or 'haven fence confirm %s' releases its VMs", detail, h.ID, h.ID)}
+	return haven.Hold{Reason: haven.HoldMaintenance, Detail: detail}
 }
 
 // mayWrite is the hold of a VM that ended on a host with a store that hangs.
 func mayWrite(store string) haven.Hold {
 	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf(
-		"its process is gone from its host, but store %s hangs there: a write of it may still be under way; it goes on when the store answers again; when the host is off, say so: haven fence confirm", store)}
+		"it has stopped, but store %s hangs on its host, so a write may still be pending; the restart waits for that store", store)}
 }
 
 func unproved(why string) haven.Hold {
-	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf("it was to be stopped on its host, and is not proved gone: %s; it is asked again; when the host is off, say so: haven fence confirm", why)}
+	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf("it is not confirmed stopped on its host: %s; Haven keeps trying", why)}
 }

@@ -1,13 +1,13 @@
 package recovery
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // incidentHandler records verdicts, opens an incident for each host in trouble, and takes it
@@ -105,9 +105,9 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 	id := ih.incidentID(s, h)
 	ih.propose(ledger.OpenIncident{
 		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: ih.now.Add(-view.SuspectedFor),
-		Entry: ih.entry(view.Evidence, "%s after %s of suspicion: %s", view.Verdict, round(view.SuspectedFor), view.Explanation),
+		Entry: ih.entry(view.Evidence, "%s: %s", plain.Verdict(view.Verdict), view.Explanation),
 	})
-	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
+	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	ih.applyVerdict(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
 }
 
@@ -166,9 +166,9 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 	if view.Verdict != in.Verdict {
 		ih.propose(ledger.NoteIncident{
 			ID: in.ID, Verdict: view.Verdict, Step: ih.revertedStep(in, view),
-			Entry: ih.entry(view.Evidence, "now %s: %s", view.Verdict, view.Explanation),
+			Entry: ih.entry(view.Evidence, "now %s: %s", plain.Verdict(view.Verdict), view.Explanation),
 		})
-		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: fmt.Sprintf("%s: %s", view.Verdict, view.Explanation)})
+		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	}
 	if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByBoot(h, in, view) {
 		return
@@ -204,7 +204,7 @@ func (ih *incidentHandler) applyVerdict(s *ledger.State, h *ledger.Host, in *led
 		if in.Step == haven.StepSuspected {
 			ih.propose(ledger.NoteIncident{
 				ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict,
-				Entry: ih.entry(view.Evidence, "confirmed: %s", view.Explanation),
+				Entry: ih.entry(view.Evidence, "failure detected: %s", view.Explanation),
 			})
 			ih.wake(time.Millisecond)
 		}
@@ -225,14 +225,14 @@ func (ih *incidentHandler) closeIfHealthy(h *ledger.Host, in *ledger.Incident) {
 		ih.wake(left)
 		return
 	}
-	outcome := "host is healthy again"
+	outcome := "host is healthy again" // Agents of ledger level 3 look for this prefix.
 	if in.Partial != nil {
-		outcome = fmt.Sprintf("host is healthy again and has no stale copies; %d VMs were fenced on it", len(in.VMs))
+		outcome = fmt.Sprintf("host is healthy again and has no stale copies; %s had been fenced on it", plain.Count(len(in.VMs), "VM"))
 	} else if len(in.Attempts) > 0 {
-		outcome = "host is healthy again; fencing was given up"
+		outcome = "host is healthy again; fencing was cancelled"
 	}
-	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
-	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: outcome})
+	ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "incident closed: %s", outcome)})
+	ih.notice(Notice{Kind: "incident-closed", Host: h.ID, Incident: in.ID, Text: plain.About(h.ID, outcome)})
 }
 
 // settle follows the VMs of a proved incident until each runs again, and then closes it.
@@ -264,21 +264,21 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 	switch {
 	case waiting+ordered == 0 && staysOpen:
 	case waiting+ordered == 0:
-		outcome := fmt.Sprintf("all %d VMs run again", len(in.VMs))
+		outcome := plain.Count(len(in.VMs), "VM") + " restarted"
 		switch {
 		case len(in.VMs) == 0:
 			outcome = "it ran no protected VMs"
 		case running < len(in.VMs):
-			outcome = fmt.Sprintf("%d of %d VMs run again; the others were lost once more, given up by their users, may run outside the cluster, or are not to be started", running, len(in.VMs))
+			outcome = fmt.Sprintf("%d of %s restarted; the rest failed again, were stopped, may run outside the cluster or are set not to restart", running, plain.Count(len(in.VMs), "VM"))
 		}
 		outcome = withGuests(in, outcome)
-		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "closed: %s", outcome)})
-		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: outcome})
+		ih.propose(ledger.CloseIncident{ID: in.ID, Outcome: outcome, Entry: ih.entry(nil, "incident closed: %s", outcome)})
+		ih.notice(Notice{Kind: "incident-closed", Host: in.Host, Incident: in.ID, Text: plain.About(in.Host, outcome)})
 	case waiting > 0 && waiting == locked && in.Step == haven.StepRestarting: // two lines for each retry would flood the timeline
 	case waiting > 0 && in.Step != haven.StepPlacing:
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: ih.entry(nil, "%d VMs want a host", waiting)})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepPlacing, Entry: ih.entry(nil, "%d %s a new host", waiting, plain.Pick(waiting, "VM needs", "VMs need"))})
 	case waiting == 0 && in.Step != haven.StepRestarting:
-		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: ih.entry(nil, "%d VMs are being started", ordered)})
+		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepRestarting, Entry: ih.entry(nil, "%d %s being started", ordered, plain.Pick(ordered, "VM is", "VMs are"))})
 	}
 }
 
@@ -289,7 +289,7 @@ const watchdogHoldEvery = 5 * time.Second
 // waits for a proof that cannot come, or confirms by hand what will soon be proved (P9).
 func (ih *incidentHandler) refreshWatchdogHold(in *ledger.Incident, view HostView) {
 	hold := in.Hold
-	was := cmp.Or(hold.Watchdog, legacyWatchdog(hold))
+	was := hold.Watchdog
 	at := strings.LastIndex(hold.Detail, was)
 	if was == "" || at < 0 || view.Watchdog == "" || view.Watchdog == was || view.Fired != nil {
 		return

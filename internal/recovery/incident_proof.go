@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // registerWithin is how long a rebooted host may take to register before its helper's heartbeat is
@@ -23,9 +24,9 @@ func (ih *incidentHandler) proveByPower(h *ledger.Host, in *ledger.Incident, vie
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
 			Detail: view.Explanation, Evidence: view.Evidence,
 		},
-		Entry: ih.entry(view.Evidence, "proved dead: %s", view.Explanation), Manual: ih.cfg.ManualRelease[h.ID],
+		Entry: ih.entry(view.Evidence, "confirmed off by its BMC, so its VMs may restart"), Manual: ih.cfg.ManualRelease[h.ID],
 	})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: view.Explanation})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.HostIs(h.ID, haven.VerdictDead, view.Explanation)})
 	ih.wake(time.Millisecond)
 }
 
@@ -40,8 +41,8 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 		ih.propose(ledger.NoteIncident{ID: in.ID, Step: haven.StepConfirmed, Verdict: view.Verdict})
 	}
 	proof := *view.Fired
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved dead: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail})
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed off: %s", proof.Detail), Manual: ih.cfg.ManualRelease[in.Host]})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof)})
 	ih.wake(time.Millisecond)
 	return true
 }
@@ -79,9 +80,9 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	if !ih.agentOverdue(h) {
 		return false
 	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("it runs in boot %s, says its helper; its agent does not register", view.Beat.Boot), Evidence: view.Evidence}
-	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "proved: boot %s is over: %s", h.Boot, proof.Detail)})
-	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: proof.Detail + ": look at havend there"})
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", view.Beat.Boot), Evidence: view.Evidence}
+	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed rebooted: %s", proof.Detail)})
+	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof) + "; check havend on it"})
 	ih.wake(time.Millisecond)
 	return true
 }
@@ -93,7 +94,7 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	}
 	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Beat) {
 		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
-			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it had VMs without its agent, and is off",
+			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it ran VMs without its agent, and is now off",
 		}})
 	}
 }
@@ -114,7 +115,7 @@ func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view H
 	}
 	ih.propose(ledger.ProveOff{Proof: haven.Proof{
 		Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now,
-		Detail: "it shut down, and its BMC says that it is off", Evidence: view.Evidence,
+		Detail: "it shut down, and its BMC reports power off", Evidence: view.Evidence,
 	}})
 }
 
@@ -133,14 +134,14 @@ func (ih *incidentHandler) countLeftBehind(s *ledger.State, h *ledger.Host) int 
 // proveShutOff frees the VMs of a host that shut down, on its BMC's proof that it is off.
 func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view HostView, vms int) {
 	in := s.Incidents[h.Incident]
-	why := fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC says that it is off", vms)
+	why := fmt.Sprintf("it shut down with %s to restart elsewhere, and its BMC reports power off", plain.Count(vms, "VM"))
 	evidence := view.Evidence
 	if !view.Off { // The ledger has the proof. The BMC may have been unplugged since.
-		why = fmt.Sprintf("it shut down with %d VMs that were to be started elsewhere, and its BMC proved it off at %s UTC", vms, h.Off.At.UTC().Format(time.DateTime))
+		why = fmt.Sprintf("it shut down with %s to restart elsewhere, and its BMC reported power off at %s UTC", plain.Count(vms, "VM"), h.Off.At.UTC().Format(time.DateTime))
 		evidence = h.Off.Evidence
 	}
 	if !ih.shutdowns.failsOver(s, h) {
-		why += fmt.Sprintf("; it did not return within %s (response.shutdown.restart_after)", ih.cfg.RestartAfterShutdown)
+		why += fmt.Sprintf("; it did not return within %s (response.shutdown.restart_after)", plain.Duration(ih.cfg.RestartAfterShutdown))
 	}
 	if in == nil {
 		in = &ledger.Incident{ID: ih.incidentID(s, h), Host: h.ID, Boot: h.Boot}
@@ -149,8 +150,8 @@ func (ih *incidentHandler) proveShutOff(s *ledger.State, h *ledger.Host, view Ho
 	ih.propose(ledger.ProveDead{
 		ID:    in.ID,
 		Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: why, Evidence: evidence},
-		Entry: ih.entry(evidence, "proved off: %s", why),
+		Entry: ih.entry(evidence, "confirmed off: %s", why),
 	})
-	ih.notice(Notice{Kind: "host-proved-dead", Host: h.ID, Incident: in.ID, Text: why})
+	ih.notice(Notice{Kind: "host-proved-dead", Host: h.ID, Incident: in.ID, Text: plain.HostIs(h.ID, haven.VerdictDead, why)})
 	ih.wake(time.Millisecond)
 }

@@ -88,7 +88,7 @@ type HostView struct {
 	// first suspected, and have not failed since.
 	DevicesAnswer bool
 	// Disowned are the VMs of a host whose reports the ledger does not take, because
-	// its boot is proved dead, for example. They only show what runs twice.
+	// its boot is confirmed off, for example. They only show what runs twice.
 	Disowned []haven.VMInfo
 	// Beat is what the host's own beats tell of its VMs, for a host that does
 	// not answer.

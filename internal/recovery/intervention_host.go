@@ -15,7 +15,7 @@ import (
 // before an operator is called. Fencing goes on trying meanwhile.
 const devicePatience = 8 * time.Second
 
-// hostIntervention reports whether a failed host will not be proved off without an operator.
+// hostIntervention reports whether a failed host will not be confirmed off without an operator.
 func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
 	h := s.Hosts[in.Host]
 	if in.Proof != nil || h == nil || h.Boot != in.Boot || h.Role == haven.RoleWitness {
@@ -127,8 +127,7 @@ func IncidentHold(in *ledger.Incident) haven.Hold {
 	if in.Hold.Reason != "" || in.Proof != nil || !pending || !failed {
 		return in.Hold
 	}
-	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf(
-		"%s; attempt %d is running; if %s is off, run: %s", last.Detail, attempt.N, in.Host, holds.ConfirmOff().For(in.Host, "").Command)}
+	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf("%s; attempt %d is running", last.Detail, attempt.N)}
 }
 
 // AwaitingProof lists the protected VMs that an open incident's host has not given up yet.

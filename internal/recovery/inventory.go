@@ -104,7 +104,7 @@ func (ic *inventoryCache) excludeDormant() {
 			ic.in.Hosts, own = maps.Clone(ic.in.Hosts), true
 		}
 		view := ic.in.Hosts[id]
-		view.Refuses = cmp.Or(view.Refuses, "its VM manager does not run")
+		view.Refuses = cmp.Or(view.Refuses, "libvirt is not running there")
 		ic.in.Hosts[id] = view
 	}
 }

@@ -14,7 +14,7 @@ const helperGrace = 30 * time.Second
 
 // unregisteredVMs returns the VMs of a host that has rebooted and runs without its agent. Somebody
 // started them by hand, and the host's helper listed them (P1). They count as running until the
-// host is proved off (P2). known is false while this master may not have read the list yet.
+// host is confirmed off (P2). known is false while this master may not have read the list yet.
 func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
 	h, view := s.Hosts[host], ic.in.Hosts[host]
 	if !h.Over() || view.Connected {
@@ -58,7 +58,7 @@ func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven
 }
 
 // OpenBoots are the boots of a host that is over for the ledger which never registered, wrote
-// beats, and are not proved off; sorted. There are none while the ledger
+// beats, and are not confirmed off; sorted. There are none while the ledger
 // could not record such a proof.
 func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
 	for boot := range beats.OtherBoots {

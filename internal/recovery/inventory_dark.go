@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A dark host shows no sign of life and is not proved dead, as after a power failure that also took
+// A dark host shows no sign of life and is not confirmed off, as after a power failure that also took
 // its BMC. It blocks only the VMs that it may have (P1); see docs/dev/decisions/0032-dark-hosts.md.
 
 // StoredBeats is what the stores hold of a host's heartbeats, however old.
@@ -220,7 +220,7 @@ func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, silent []ha
 			}
 		}
 		if r.why != "" {
-			return "; " + string(id) + " shows no sign of life, but the start waits for it because " + r.why
+			return "; " + string(id) + " does not respond, but the start waits for it because " + r.why
 		}
 	}
 	return ""

@@ -73,7 +73,7 @@ func TestDarkHost(t *testing.T) {
 	noStore := func(c *Config) { c.HasStores = false }
 	noRecords := func(_ *world, v *HostView) { v.Stored = StoredBeats{} }
 	lists := func(_ *world, v *HostView) { v.Stored.Records[0].VMs = []haven.VMID{web} }
-	const starts, alive = "", "not there from [d]"
+	const starts, alive = "", "waiting for d to confirm"
 	for _, tc := range []struct {
 		name   string
 		cfg    func(*Config)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // hostSurvey summarises the inventories of all hosts for one step. Without it, each of a thousand
@@ -182,13 +183,13 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
 	for _, host := range silent {
 		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
-			return fmt.Sprintf("; it was started by hand on %[1]s, whose agent does not run: start havend there; if the host is off, say so: haven fence confirm %[1]s --reason \"how you know\" --by NAME", host)
+			return fmt.Sprintf("; it was started by hand on %s, whose agent does not run: start havend there, or confirm that the host is off", host)
 		}
 		if info, ok := ic.replies[host].inv.Find(id); ok && info.State == haven.VMUnknown && info.Reason != "" {
 			return fmt.Sprintf("; %s: %s", host, info.Reason)
 		}
 		if view := ic.in.Hosts[host]; view.Connected && !view.Inventory.Complete && view.Inventory.Why != "" {
-			return fmt.Sprintf("; %s cannot tell which VMs it has (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
+			return fmt.Sprintf("; %s cannot list its VMs (%s): start or restart libvirtd there, or power the host off", host, view.Inventory.Why)
 		}
 	}
 	return ""
@@ -199,7 +200,7 @@ func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []ha
 func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
 	for _, id := range silent {
 		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
-			return fmt.Sprintf("; %s shut down, and no device proves that it is off; if it is, say so, and its own VMs start elsewhere too: haven fence confirm %s --reason \"how you know\" --by NAME", id, id)
+			return fmt.Sprintf("; %s shut down, but is not confirmed off; confirming that also restarts its own VMs elsewhere", id)
 		}
 	}
 	return ""
@@ -254,10 +255,4 @@ func heartbeatOmits(b BeatList, id haven.VMID, boot haven.BootID, since time.Tim
 }
 
 // someOf names the first few of some hosts: after a power cut each VM may wait for hundreds.
-func someOf(hosts []haven.HostID) string {
-	const few = 8
-	if len(hosts) > few {
-		return fmt.Sprintf("%v and %d more", hosts[:few], len(hosts)-few)
-	}
-	return fmt.Sprint(hosts)
-}
+func someOf(hosts []haven.HostID) string { return plain.Some(hosts, 8) }

@@ -26,7 +26,6 @@ func TestWatchdogPartOfAHoldIsCorrected(t *testing.T) {
 		want string
 	}{
 		{haven.Hold{Detail: "no BMC. Timer off. Confirm.", Watchdog: "Timer off"}, "no BMC. Timer on. Confirm."},
-		{haven.Hold{Detail: "no BMC; its watchdog is not armed; if it is off, say so: confirm"}, "no BMC; Timer on; if it is off, say so: confirm"},
 		{haven.Hold{Detail: "too many hosts are down"}, ""},
 	} {
 		m, got := New(Config{}), ""
@@ -36,14 +35,6 @@ func TestWatchdogPartOfAHoldIsCorrected(t *testing.T) {
 		}
 		if got != tt.want {
 			t.Errorf("%q became %q, want %q", tt.hold.Detail, got, tt.want)
-		}
-	}
-}
-
-func TestKindOfDeferral(t *testing.T) {
-	for _, m := range []ledger.Migration{{Waits: "capacity", Detail: "No room: none"}, {Detail: "capacity: b: 1 MiB free"}} {
-		if got := waitsFor(&m); got != "capacity" {
-			t.Errorf("%+v waits for %q", m, got)
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 	}
 	if !said.complete() {
 		if len(said.silent) > 0 {
-			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was on the move; no word from " + someOf(said.silent)})
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(said.silent)})
 		}
 		return
 	}
@@ -183,7 +183,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 	to := said.present[0]
 	if h := s.Hosts[to]; to != vm.Owner && h.MayHaveForgottenCopies() {
 		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-			"%s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
+			"host %s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
 		vl.wake(time.Second)
 		return
 	}
@@ -196,13 +196,13 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 			vl.wake(min(left, time.Second))
 			return
 		}
-		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("%s has a copy of it, paused, which a migration left; 'virsh destroy' there has it started anew, 'virsh resume' has the copy go on: only when it had arrived whole", to)})
+		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("a migration left a paused copy on %s. Run 'virsh destroy' there to have the VM restarted, or 'virsh resume' only if the migration had completed", to)})
 		vl.wake(time.Second)
 		return
 	}
 	delete(vl.pausedSince, vm.ID)
 	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)})
-	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s runs on %s %s", vm.Name, to, since) + ledger.ExplainDark(said.dark)})
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s is %s running on %s", vm.Name, since, to) + ledger.ExplainDark(said.dark)})
 }
 
 // followManualStart looks for a VM that Haven is not starting but that somebody started by hand.
@@ -234,6 +234,6 @@ func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
 	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
 		return false
 	}
-	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host died, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
+	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: fmt.Sprintf("it was being migrated away from %s when that host failed, and was seen on no other host of the cluster; it may run outside", vm.Owner), At: vl.now, Restored: true})
 	return true
 }

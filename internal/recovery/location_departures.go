@@ -9,7 +9,7 @@ import (
 )
 
 // noteDepartures records manual migrations that only the source's heartbeats show. It runs first in
-// a step: once the host is proved dead its VMs are freed, and one that may have arrived outside the
+// a step: once the host is confirmed off its VMs are freed, and one that may have arrived outside the
 // cluster must be known by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {

@@ -6,13 +6,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // copies lists, for each VM, the hosts on which it can write to its disks.
 type copies map[haven.VMID][]haven.HostID
 
 // findCopies records which hosts have a writable copy of each VM. It includes reports that the
-// ledger rejects: a host that is proved dead but alive still has its VMs.
+// ledger rejects: a host that is confirmed off but alive still has its VMs.
 func (vl *vmLocator) findCopies(s *ledger.State) {
 	vl.copies, vl.anyMigrating, vl.duplicates = make(copies, len(vl.copies)), false, map[haven.VMID]bool{}
 	for _, host := range vl.hostIDs {
@@ -67,7 +68,7 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	at := vl.copies[vm.ID]
 	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == "" // The other kind is sharesDisk's.
 	if len(at) > 1 && !held && vl.duplicateLasts(vm.ID) {
-		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("seen running on %v; stop the wrong one by hand", at)}
+		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("running on %s at the same time", plain.List(at))}
 		vl.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: vm.ID, Host: at[0], Text: vm.Name + ": " + hold.Detail})
 	}
@@ -110,7 +111,7 @@ func (vl *vmLocator) reportUnprotectedDuplicates(s *ledger.State) {
 		}
 		vl.duplicateReported[id] = true
 		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: id, Host: at[0], Text: fmt.Sprintf(
-			"%s, which is not protected: seen running on %v; stop the wrong one by hand", vl.nameOf(id, at), at)})
+			"%s, which is not protected, is running on %s at the same time", vl.nameOf(id, at), plain.List(at))})
 	}
 }
 

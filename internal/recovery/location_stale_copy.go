@@ -45,11 +45,11 @@ func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hol
 	}
 	switch at := vl.elsewhere(vm); {
 	case halved:
-		return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off half-way, and each end has a part of its memory: end neither; virsh migrate --postcopy-resume goes on with it"}
+		return haven.Hold{Reason: haven.HoldPaused, Detail: "its post-copy migration was interrupted, and each host has part of its memory. Stop neither copy; continue with 'virsh migrate --postcopy-resume'"}
 	case at != "" || vl.hasStaleCopy(vm):
 		return staleCopyHold(vm, at)
 	}
-	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration broke off and left it paused; when no other host has a copy of it: virsh resume " + vm.Name}
+	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume " + shellWord(vm.Name)}
 }
 
 // trackRunElsewhere looks for a migrating VM whose owner cannot report its state. If the VM runs
@@ -97,12 +97,11 @@ func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
 // staleCopyHold returns the hold of a VM that ran on at another host, and still runs there unless
 // at is empty.
 func staleCopyHold(vm *ledger.VM, at haven.HostID) haven.Hold {
-	where := "it went on on another host, and is not seen there any more"
+	where := "it continued on another host, and is no longer seen there"
 	if at != "" {
 		where = "it runs on " + string(at)
 	}
-	return haven.Hold{Reason: haven.HoldRest, Detail: fmt.Sprintf(
-		"%s; what %s has, paused, %s", where, vm.Owner, legacyRest)}
+	return haven.Hold{Reason: haven.HoldRest, Detail: fmt.Sprintf("%s; the paused copy on %s is stale: never resume it", where, vm.Owner)}
 }
 
 // stateUnknown reports whether a host may have a VM and does not know its state.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // migrator begins the live migrations that operators, maintenance, host shutdowns and failback
@@ -134,7 +135,7 @@ func (mg *migrator) landDone(s *ledger.State, act Land, d Done) {
 	}
 	seen := mg.progressOf(vm)
 	if d.Err != nil {
-		seen.landError = d.Err.Error()
+		seen.landError = plain.Error(d.Err)
 		return
 	}
 	seen.landDoneAt, seen.landError = mg.now, ""
@@ -152,7 +153,7 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 		seen.ran = true
 	}
 	if seen.overAt.IsZero() && !s.Boots(mig.From, mig.FromBoot) {
-		seen.overAt = mg.now // It is proved off: it says nothing more, and has nothing.
+		seen.overAt = mg.now // It is confirmed off: it says nothing more, and has nothing.
 	}
 	if seen.overAt.IsZero() && (seen.askedAt.IsZero() || mg.now.Sub(seen.askedAt) >= every) {
 		if mg.begin(Move{VM: vm.ID, Epoch: vm.Epoch, N: mig.N, From: mig.From, To: mig.To, Cancel: mg.cancelReason(s, vm)}) {
@@ -165,7 +166,7 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 	}
 	if seen.overAt.IsZero() {
 		if silent := mg.now.Sub(later(seen.answeredAt, seen.since)); silent > mg.cfg.UnknownAfter {
-			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it is on its way from %s to %s, and %s does not say how that stands", mig.From, mig.To, mig.From)})
+			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it is migrating from %s to %s, and %s does not report the progress", mig.From, mig.To, mig.From)})
 		} else if vm.Hold.Reason == haven.HoldMigrating {
 			mg.holdVM(vm, haven.Hold{})
 		}
@@ -183,7 +184,7 @@ func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	mg.wake(time.Millisecond)
 	if over.Result != ledger.MoveCancelled {
 		mig := vm.Moving()
-		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s did not move to %s: %s", vm.Name, mig.To, over.Detail)})
+		mg.notice(Notice{Kind: "vm-move-failed", Alarm: true, Host: mig.From, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s could not migrate to %s: %s", vm.Name, mig.To, over.Detail)})
 	}
 }
 
@@ -197,11 +198,11 @@ func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
 	case mg.in.Hosts[mig.To].Leave != haven.LeaveNone:
 		return "its target is leaving"
 	case target.Maintenance != nil:
-		return "its target is in maintenance by " + target.Maintenance.By
+		return "its target was put into maintenance by " + target.Maintenance.By
 	case s.Disarm != nil && s.Disarm.Now:
 		return "recovery is disarmed by " + s.Disarm.By
 	case mg.withdrawn(s, vm, mig):
-		return "it is not wanted any more"
+		return "the migration is no longer requested"
 	}
 	return ""
 }

@@ -22,7 +22,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	switch {
 	case to.runs() && (!to.copied() || mg.progressOf(vm).ran):
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, At: mg.now})
-		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s arrived on %s before its host died", vm.Name, mig.To)})
+		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s arrived on %s before its host failed", vm.Name, mig.To)})
 		mg.wake(time.Millisecond)
 		return true
 	case to.known && to.has == haven.No:
@@ -32,7 +32,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 		seen := mg.progressOf(vm)
 		mg.resolveCopy(vm, seen, !seen.arrived)
 	case mg.now.Sub(since) > mg.cfg.UnknownAfter:
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its host died while it moved to %s, which does not say whether it has it", mig.To)})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its host failed during its migration to %s, which has not reported whether it arrived", mig.To)})
 	}
 	mg.wake(moveEvery)
 	return true
@@ -108,11 +108,11 @@ func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act Land
 		seen.landFirstAt = mg.now
 	}
 	if mg.now.Sub(seen.landFirstAt) > mg.cfg.UnknownAfter {
-		what := "let it run there"
+		what := "resume it"
 		if act.Discard {
-			what = "end the copy there, which is not the VM"
+			what = "stop that stale copy"
 		}
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; it is tried again and again", act.Host, act.Host, what, cmp.Or(seen.landError, "it does not answer"))})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; Haven keeps trying", act.Host, act.Host, what, cmp.Or(seen.landError, "it does not answer"))})
 	}
 	every := queryEvery
 	if mg.now.Sub(seen.landFirstAt) > mg.cfg.UnknownAfter {
@@ -133,7 +133,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	since := later(seen.overAt, seen.landDoneAt)
 	from := mg.queryEnd(s, vm.ID, mig.From, mig.FromBoot, since)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
-	over := ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveFailed, Detail: cmp.Or(seen.detail, "it is where it was"), Absent: to.absent, At: mg.now}
+	over := ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveFailed, Detail: cmp.Or(seen.detail, "it is still on its host"), Absent: to.absent, At: mg.now}
 	if known := from.known && to.known; known {
 		seen.unclearSince = time.Time{}
 	} else if seen.unclearSince.IsZero() {
@@ -144,7 +144,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	switch {
 	case !from.known || !to.known:
 		if mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter {
-			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was on its way from %s to %s, and not both have said who has it", mig.From, mig.To)})
+			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was migrating from %s to %s, and one of them has not reported the outcome", mig.From, mig.To)})
 		}
 	case to.copied() && gaveAway && !seen.ran:
 		mg.resolveCopy(vm, seen, false)
@@ -155,7 +155,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	case to.runs() && from.has == haven.No, gaveAway && to.has == haven.No && to.info.State != "" && (seen.arrived || mg.locations.reachedCluster(vm)):
 		// What arrived may have ended since. As its owner the target says whether its user wanted that.
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: mg.now})
-		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s runs on %s now", vm.Name, mig.To)})
+		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)})
 		mg.wake(time.Millisecond)
 	case stays && mg.thirdHost(vm) != "": // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
 		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
@@ -168,12 +168,12 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		}
 		mg.moveFailed(vm, over)
 	case from.has == haven.No && to.has == haven.No:
-		over.Result, over.Detail = ledger.MoveLost, cmp.Or(seen.detail, "neither end has it any more")
+		over.Result, over.Detail = ledger.MoveLost, cmp.Or(seen.detail, "it is on neither host")
 		mg.lostInTransit(s, vm, over, from.info, seen.arrived || mg.locations.reachedCluster(vm))
 	case from.stranded() && to.has == haven.No && mg.now.Sub(since) > mg.cfg.UnknownAfter:
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and left it on %s: %s; it may have run on %s since. Destroy it and start it anew, or resume it if you know that it did not", mig.From, from, mig.To)})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration has ended, and left it on %s: %s; it may have run on %s since. Destroy it and start it again, or resume it if you know that it did not", mig.From, from, mig.To)})
 	case from.info.State != haven.VMMigrating && mg.now.Sub(since) > mg.cfg.UnknownAfter:
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration is over, and both ends have something of it: %s: %s, %s: %s; when one is gone, Haven goes on", mig.From, from, mig.To, to)})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration has ended, but both hosts have a copy: %s: %s, %s: %s; Haven waits until one is gone", mig.From, from, mig.To, to)})
 	}
 }
 
@@ -222,5 +222,5 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 func (mg *migrator) lostWithSource(s *ledger.State, vm *ledger.VM) {
 	mig := vm.Moving()
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, mg.inventories.phaseSince(vm.ID))
-	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host died; it is not protected, and nobody starts it"})
+	mg.moveFailed(vm, ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveLost, Absent: to.absent, At: mg.now, Detail: "its host failed; it is not protected, so it is not restarted"})
 }

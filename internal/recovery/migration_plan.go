@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -170,14 +171,14 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	r, treated := vm.Treated()
 	switch {
 	case info.State == haven.VMPaused:
-		return "paused", "a VM that arrives is let run, and this one is paused; virsh resume or virsh shutdown ends that"
+		return "paused", "it is paused, and a migration would resume it. Resume it or shut it down first"
 	case info.State != haven.VMRunning:
 		return "", ""
 	case mg.shuttingDown(vm):
 		// Its new host would take its end for its user's wish.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case treated:
-		return "treated", fmt.Sprintf("%s for %s is under way", r.Do, r.For)
+		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Do, plain.HoldTitle(r.For))
 	}
 	return "", ""
 }
@@ -205,7 +206,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
 			// After a boot its agent is there first. One failure would end an operator's wish.
-			hosts[i].Refuses = "its VM manager does not answer in full"
+			hosts[i].Refuses = "libvirt does not answer completely there"
 		}
 	}
 	vms := make([]vmrestart.PlanVM, len(all))
@@ -254,7 +255,7 @@ func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
 		for i, p := range placed {
 			for _, g := range vms[i].Groups {
 				if mate, ok := stays[g]; ok && p.Host != "" {
-					placed[i] = vmrestart.Placement{VM: p.VM, Hold: placed[mate].Hold, Why: fmt.Sprintf("%s, group %s, which it is kept together with, stays: %s", vms[mate].Name, g.Name, placed[mate].Why)}
+					placed[i] = vmrestart.Placement{VM: p.VM, Hold: placed[mate].Hold, Why: fmt.Sprintf("%s, group %s, which is in its affinity group, stays: %s", vms[mate].Name, g.Name, placed[mate].Why)}
 					changed = true
 					break
 				}
@@ -282,7 +283,7 @@ func bound(l pendingMove, allowed []haven.HostID) string {
 	if l.want.to != "" {
 		return fmt.Sprintf("%s is not one of the hosts on which it may run", l.want.to)
 	}
-	return fmt.Sprintf("it may run on %v only", allowed)
+	return fmt.Sprintf("it may run only on %s", plain.List(allowed))
 }
 
 // deferMove records why a VM does not migrate, once for each kind of reason.
@@ -290,15 +291,15 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	last := l.vm.Migration
 	mg.lastBlocked[l.vm.ID] = mg.now
 	mg.wake(time.Second)
-	why = kind + ": " + why // older masters read the kind from there
+	why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	if last != nil && last.Result == ledger.MoveWaits && last.Errand.Same(l.want.Errand) {
-		if at, told := mg.lastDeferred[l.vm.ID]; waitsFor(last) == kind || told && mg.now.Sub(at) < deferredEvery {
+		if at, known := mg.lastDeferred[l.vm.ID]; last.Waits == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
 			return
 		}
 	}
 	mg.lastDeferred[l.vm.ID] = mg.now
 	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Errand: l.want.Errand, Detail: why, Waits: kind, At: mg.now})
-	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s is to leave %s and does not: %s", l.vm.Name, l.vm.Owner, why)})
+	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s cannot leave %s yet: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
 // beginMove records a migration. The source is asked only once the ledger has it (P7).
@@ -315,7 +316,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	if l.want.Cause == ledger.MoveFailback {
 		p.Why = l.want.Reason
 	}
-	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s moves from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
+	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})
 	mg.wake(time.Millisecond)
 }
 

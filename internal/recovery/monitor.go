@@ -115,7 +115,7 @@ func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
 	mon.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
 	text := vm.Name + " was undefined by its user"
 	if !vm.Passenger {
-		text += " and is not protected any more"
+		text += " and is no longer protected"
 	}
 	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 }
@@ -167,18 +167,18 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
 			by = ledger.FreedByRemedy
 		}
-		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by a response on its host"})
-		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by a response on its host, as configured"})
+		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
+		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
 		mon.wake(time.Millisecond)
 	default:
 		mon.freeGone(vm, info.Reason)
 	}
 }
 
-// freeGone frees a VM that ended by itself.
+// freeGone frees a VM that stopped unexpectedly.
 func (mon *vmMonitor) freeGone(vm *ledger.VM, why string) {
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why})
-	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " ended by itself (" + why + ")"})
+	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " stopped unexpectedly (" + why + ")"})
 	mon.wake(time.Millisecond)
 }
 

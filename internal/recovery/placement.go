@@ -88,7 +88,7 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 	for i := range all {
 		all[i].Starting = 0
 		if all[i].ID == vm.Owner {
-			all[i].Refuses = "it is to leave that host"
+			all[i].Refuses = "the VM is leaving that host"
 		}
 	}
 	return all

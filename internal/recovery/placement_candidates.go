@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -228,7 +229,7 @@ func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
 	in := s.Incidents[h.Incident]
 	switch {
 	case h.ProvedDead():
-		return "it is proved dead"
+		return "it is confirmed off"
 	case h.Excluded():
 		return "it was cut off from its storage, and is not readmitted yet"
 	case in != nil && in.Step != haven.StepSuspected && in.Boot == h.Boot:
@@ -237,15 +238,15 @@ func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
 		return "its agent does not report"
 	case view.Verdict != haven.VerdictHealthy && view.Verdict != haven.VerdictUnknown:
 		// A master that cannot trust its own paths knows no verdict; that stops
-		// fencing, not the restart of VMs whose host is proved dead (P6). A host
+		// fencing, not the restart of VMs whose host is confirmed off (P6). A host
 		// that reports and takes orders is good enough for them.
-		return fmt.Sprintf("it is %s", view.Verdict)
+		return "it is " + plain.Verdict(view.Verdict)
 	case h.Maintenance != nil:
-		return "it is in maintenance by " + h.Maintenance.By
+		return "it was put into maintenance by " + h.Maintenance.By
 	case h.Fenced != nil:
-		return fmt.Sprintf("it was fenced in incident %s and is not released: haven fence release %s", h.Fenced.Incident, h.ID)
+		return fmt.Sprintf("it was fenced in incident %s and gets no VMs until you run: haven fence release %s", h.Fenced.Incident, h.ID)
 	case view.Quarantine != "":
-		return "it is quarantined: " + view.Quarantine
+		return "it is " + view.Quarantine
 	case view.Leave != haven.LeaveNone:
 		return fmt.Sprintf("it is leaving: %s", view.Leave)
 	case view.Refuses != "":

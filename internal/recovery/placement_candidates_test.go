@@ -38,7 +38,7 @@ func TestWhereVMsMayGo(t *testing.T) {
 			w.state.Wishes = map[haven.VMID]*ledger.Wish{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
 		}, at: "c"},
 		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, offer: map[haven.HostID]haven.HostOffers{"b": {Networks: []string{}}}, at: "c"},
-		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, offer: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is not there; c: machine type q35"},
+		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, offer: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
 		{name: "tied to its host", facts: haven.VMFacts{Obstacles: []haven.Obstacle{{Reason: haven.ObstacleHostDevice, Why: "it uses hostdev 1"}}}, hold: haven.HoldNoHost, why: "b: it can run on a only (host-device): it uses hostdev 1"},
 		{name: "kept apart from one that runs", facts: haven.VMFacts{Policy: apart}, setup: func(w *world) { w.tell("db", haven.VMFacts{Policy: apart}) }, at: "c"},
 		{name: "overhead", setup: func(w *world) { w.cfg.OverheadMiB = 4096; w.m = New(w.cfg) }, at: "c"},

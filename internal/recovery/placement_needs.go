@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -108,7 +109,7 @@ func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 			return unmet && n.HoldsData() && !n.Optional()
 		})
 		if i >= 0 && !vm.ChangedDisksAccepted {
-			want.Lacks[id] = fmt.Sprintf("%s, or if you restored it since: haven vm retry %s --accept-changed-disks", pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]], vm.Name)
+			want.Lacks[id] = fmt.Sprintf("%s, or if you restored it since: haven vm retry %s --accept-changed-disks", pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]], plain.ShellWord(vm.Name))
 			continue
 		}
 		if delete(want.Lacks, id); want.Failed == nil {
@@ -148,7 +149,7 @@ func FirmwareProblem(vm *ledger.VM) haven.NeedCheck {
 	}
 	c.Remedy = fmt.Sprintf("see the log of havend on %s", vm.LastHost)
 	if vm.Phase != ledger.PhaseOwned {
-		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, vm.Name)
+		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, plain.ShellWord(vm.Name))
 	}
 	return c
 }

@@ -38,23 +38,23 @@ func PolicyProblems(s *ledger.State) []PolicyProblem {
 		vms = append(vms, vmrestart.WaveVM{ID: id, Name: vm.Name, After: policy.StartAfter})
 		names[vm.Name] = id
 		if vm.Facts.PolicyError != "" {
-			all = append(all, PolicyProblem{id, vm.Name, "the policy in its definition counts for nothing: " + vm.Facts.PolicyError})
+			all = append(all, PolicyProblem{id, vm.Name, "the policy in its definition is ignored: " + vm.Facts.PolicyError})
 		}
 		for _, h := range policy.AllowedHosts {
 			if s.Hosts[h] == nil {
-				all = append(all, PolicyProblem{id, vm.Name, "allowed_hosts: " + string(h) + " never took part in the cluster"})
+				all = append(all, PolicyProblem{id, vm.Name, "allowed_hosts: " + string(h) + " never joined the cluster"})
 			}
 		}
 		for _, g := range policy.Groups {
 			if first, known := groups[g.Name]; !known {
 				groups[g.Name] = member{vm.Name, g}
 			} else if first.group != g {
-				all = append(all, PolicyProblem{id, vm.Name, fmt.Sprintf("groups: %s: it says %s, %s, and %s says %s, %s: between them the rule does not count", g.Name, g.Rule, g.Strength, first.vm, first.group.Rule, first.group.Strength)})
+				all = append(all, PolicyProblem{id, vm.Name, fmt.Sprintf("groups: %s: it has %s, %s, but %s has %s, %s: the rule is ignored between them", g.Name, g.Rule, g.Strength, first.vm, first.group.Rule, first.group.Strength)})
 			}
 		}
 	}
 	for _, p := range vmrestart.CheckStartAfter(vms) {
-		all = append(all, PolicyProblem{p.VM, p.Name, "start_after: " + strings.TrimPrefix(p.Why, "start after ")})
+		all = append(all, PolicyProblem{p.VM, p.Name, "start_after: " + p.Why})
 		for _, name := range p.Circle { // it is the problem of all of them
 			if id := names[name]; id != p.VM && !slices.ContainsFunc(all, func(o PolicyProblem) bool { return o.VM == id && strings.HasSuffix(o.Why, p.Why) }) {
 				all = append(all, PolicyProblem{id, name, "start_after: " + p.Why})

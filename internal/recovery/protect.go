@@ -46,7 +46,7 @@ const (
 	UnprotectedManaged   Unprotected = "managed"       // a cloud manager owns it
 	UnprotectedTransient Unprotected = "transient"     // it has no stored definition, and nobody asked to protect it
 	UnprotectedOperator  Unprotected = "opted-out"     // an operator said so
-	UnprotectedNobody    Unprotected = "not-chosen"    // restart.protect is opt-in, and nobody chose it
+	UnprotectedNobody    Unprotected = "not-chosen"    // restart.protect is opt-in, and the VM has not opted in
 	UnprotectedStopped   Unprotected = "not-running"   // its user does not want it to run
 	UnprotectedUnread    Unprotected = "not-in-ledger" // its definition and policy are not committed yet
 )
@@ -161,9 +161,9 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 			return
 		}
 		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot})
-		text := vm.Name + " is not protected any more: restart.protect is opt-in, and nobody chose it"
+		text := vm.Name + " is no longer protected: restart.protect is opt-in, and the VM has not opted in"
 		if why == UnprotectedOperator {
-			text = vm.Name + " is not protected any more: " + s.Wishes[vm.ID].By + " said so"
+			text = vm.Name + " is no longer protected, at the request of " + s.Wishes[vm.ID].By
 		}
 		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 		return

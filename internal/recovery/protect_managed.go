@@ -64,6 +64,6 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 	pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
 	pr.notice(Notice{
 		Kind: "vm-unprotected", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
-		Text: fmt.Sprintf("%s is not protected any more: it belongs to %s", vm.Name, manager.Title()),
+		Text: fmt.Sprintf("%s is no longer protected: it belongs to %s", vm.Name, manager.Title()),
 	})
 }

@@ -21,11 +21,11 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	case info.Manager != "":
 		return "it belongs to " + info.Manager.Title() + ": migrate it there"
 	case !info.Persistent:
-		return "it is transient: a migration would define it for good, a shutdown would leave nothing of it"
+		return "it is transient: a migration would make it persistent, and a shutdown would remove it"
 	case info.State != haven.VMRunning:
 		return "it is not protected, and " + string(info.State)
 	case !s.TakesPassengers():
-		return "it is not protected, and not all hosts have a version that takes such VMs along"
+		return "it is not protected, and not all hosts have a version that migrates unprotected VMs"
 	}
 	return ""
 }

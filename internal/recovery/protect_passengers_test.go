@@ -12,7 +12,7 @@ func TestUndefinedPassenger(t *testing.T) {
 	for _, passenger := range []bool{true, false} {
 		m := New(Config{})
 		m.monitor.forgetVM(&ledger.VM{Name: "web", Passenger: passenger})
-		if text := m.out.Notices[0].Text; strings.Contains(text, "not protected any more") == passenger {
+		if text := m.out.Notices[0].Text; strings.Contains(text, "no longer protected") == passenger {
 			t.Errorf("passenger %t: %s", passenger, text)
 		}
 	}

@@ -117,7 +117,7 @@ func wrongDeviceIsNotFenced(t *testing.T, lesson ledger.Command, why string) {
 		t.Fatal(err)
 	}
 	w.script(t, "run 1s")
-	if logged("alarm fence-device-mismatch: "+why) != 1 {
+	if logged("alarm fence-device-mismatch: a: "+why) != 1 {
 		t.Error("nobody was told before it was needed")
 	}
 	w.script(t, "silent a", "verdict a failed", "run 1m", "master", "run 10m")
@@ -125,7 +125,7 @@ func wrongDeviceIsNotFenced(t *testing.T, lesson ledger.Command, why string) {
 		t.Fatalf("%d power-offs", n)
 	}
 	in := w.state.OpenIncidents()[0]
-	if in.Hold.Reason != haven.HoldIdentity || !strings.Contains(in.Hold.Detail, "haven host trust-bmc a") || logged("alarm hold-lasts") == 0 {
+	if in.Hold.Reason != haven.HoldIdentity || !strings.Contains(in.Hold.Detail, why) || logged("alarm hold-lasts") == 0 {
 		t.Errorf("hold %+v", in.Hold)
 	}
 	if err := w.apply(ledger.LearnPower{Host: "a", By: "maria", Clears: 1, At: w.now}); err != nil {
@@ -261,7 +261,7 @@ func TestHoldSaysHowTheWatchdogStands(t *testing.T) {
 		w.script(t, "run 6s")
 		h.watchdog = tc.says
 		w.script(t, "run 11s")
-		if got := hold().Detail; !strings.Contains(got, tc.says) || strings.Contains(got, tc.not) || strings.Count(got, "fence confirm a") != 1 {
+		if got := hold().Detail; !strings.Contains(got, tc.says) || strings.Contains(got, tc.not) || strings.Count(got, "its watchdog") != 1 {
 			t.Errorf("%s: %s", tc.name, got)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // remediator resumes, resets or stops VMs that are paused or hung on their host.
@@ -62,18 +63,18 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 	rm.locations.clearInterrupted(vm.ID, info.Standing())
 	switch info.Standing() {
 	case haven.StandingIOError:
-		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + rm.failedDisk(vm) + "; when the storage is back: virsh resume " + vm.Name}
+		return haven.Hold{Reason: haven.HoldIOError, Detail: "its host paused it: " + rm.failedDisk(vm)}
 	case haven.StandingHung:
-		return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its watchdog fired, and paused it; virsh reset and virsh resume let it go on"}
+		return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its watchdog fired and paused it, so it needs a resume after the reset"}
 	case haven.StandingStuck:
 		why := "its host paused it: " + info.Reason
 		if info.Reason == "unknown" {
-			why = "QEMU stopped it by itself, after an error that its log on the host may tell"
+			why = "QEMU paused it after an error; see its log on the host"
 		}
-		return haven.Hold{Reason: haven.HoldPaused, Detail: why + "; look at it, then: virsh resume, or virsh destroy and virsh start"}
+		return haven.Hold{Reason: haven.HoldPaused, Detail: why + ". Check it, then run 'virsh resume', or 'virsh destroy' and 'virsh start'"}
 	case haven.StandingRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
-			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "it runs, but its guest agent does not answer any more, and it uses neither its disks nor its networks; virsh reset lets it go on"}
+			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}
 		}
 	case haven.StandingMoving:
 		return rm.locations.interruptedHold(vm, info)
@@ -93,7 +94,7 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 	}
 	switch len(disks) {
 	case 0:
-		return "a disk of it failed"
+		return "one of its disks failed"
 	case 1:
 		return disks[0] + " failed, or has no space left"
 	}
@@ -122,7 +123,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	}
 	n, last := rm.recentRemedies(vm, hold.Reason)
 	if do != ledger.TreatResume && n >= treatmentsPerHour {
-		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s, again: it was treated %d times within the hour", hold.Reason, n)})
+		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s again, after %s within an hour", plain.HoldTitle(hold.Reason), plain.Count(n, "remediation"))})
 		return
 	}
 	rm.holdVM(vm, hold)
@@ -144,7 +145,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	rm.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
 		N: vm.LastRemedy().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Do: do, For: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
-	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemedy().N + 1), Text: fmt.Sprintf("%s: %s, as its policy says: %s", vm.Name, do, hold.Reason)})
+	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemedy().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
 	rm.wake(time.Millisecond)
 }
 
@@ -247,7 +248,7 @@ func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.
 	case inFlight, try.endedAt.Equal(rm.now):
 		return
 	case hold.Reason == "" && r.Do != ledger.TreatStop:
-		rm.endRemedy(vm, r, false, "it goes on")
+		rm.endRemedy(vm, r, false, "it is running again")
 		return
 	case try.times >= treatTries && r.Do != ledger.TreatStop: // what may be half stopped is asked for ever
 		rm.endRemedy(vm, r, true, "its host does not answer")
@@ -271,11 +272,7 @@ type remedyAttempts struct {
 func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
 	rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
 	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
-	word := "done"
-	if failed {
-		word = "failed"
-	}
-	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: fmt.Sprintf("%s: %s for %s %s: %s", vm.Name, r.Do, r.For, word, detail)})
+	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Do), failed, detail)})
 }
 
 // remedyDone handles the result of a remedy. A stopped VM is freed only when its host has proved it
@@ -290,13 +287,13 @@ func (rm *remediator) remedyDone(s *ledger.State, act Treat, d Done) {
 	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
 	case d.Err != nil && !d.Refused: // It is asked again: the ledger says so still.
 	case d.Err != nil:
-		rm.endRemedy(vm, r, true, d.Err.Error())
+		rm.endRemedy(vm, r, true, plain.Error(d.Err))
 	case act.Do != ledger.TreatStop:
 		rm.endRemedy(vm, r, false, d.Detail)
 	case d.Gone == haven.Yes:
 		rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
 		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: rm.now, Detail: d.Detail})
-		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy says: " + d.Detail})
+		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy requires: " + d.Detail})
 		rm.wake(time.Millisecond)
 	default:
 		rm.holdVM(vm, unproved(d.Detail))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // responder carries out the configured responses for live hosts that are isolated or have lost
@@ -126,14 +127,14 @@ func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 		return
 	}
 	if in.Response != ResponseIsolation {
-		rp.beginResponse(h, in, ResponseIsolation, "response to isolation: its beat says that it stops its VMs, so that they may be started elsewhere")
+		rp.beginResponse(h, in, ResponseIsolation, "it is isolated and is stopping its VMs, so that they can restart elsewhere")
 		return
 	}
 	for _, vm := range vms {
 		if vm.OnTheMove() || rp.locations.departed(vm) || !heartbeatOmits(view.Beat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
 			continue
 		}
-		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: rp.now, Detail: "the isolated host's beat says that it stopped it"})
+		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: rp.now, Detail: "its isolated host reports that it stopped the VM"})
 		rp.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: in.ID, Text: vm.Name + " was stopped by its isolated host, as configured"})
 		rp.wake(time.Millisecond)
 	}
@@ -155,7 +156,7 @@ func vmsOn(s *ledger.State, h *ledger.Host) []*ledger.VM {
 // on were not stopped by their users.
 func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
 	rp.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: rp.entry(nil, "%s", what)})
-	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: what})
+	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.About(h.ID, what)})
 	rp.wake(time.Millisecond)
 }
 
@@ -173,7 +174,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsLost(s, vm) })
 	if in.Response != ResponseStorageLost {
 		if len(vms) > 0 {
-			rp.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("response to lost storage after %s: its %d VMs are stopped there, to be started elsewhere", rp.cfg.StorageLostDelay, len(vms)))
+			rp.beginResponse(h, in, ResponseStorageLost, fmt.Sprintf("it lost its storage %s ago: stopping %s for a restart elsewhere", plain.Duration(rp.cfg.StorageLostDelay), plain.Count(len(vms), "VM")))
 		}
 		return
 	}
@@ -208,7 +209,7 @@ func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView
 	case view.Hold.Reason != "":
 		return view.Hold
 	case !view.Connected:
-		return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: "its agent does not report: nobody can stop its VMs and prove them gone"}
+		return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: "its agent does not report, so its VMs cannot be stopped"}
 	}
 	return haven.Hold{}
 }
@@ -257,7 +258,7 @@ func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	}
 	why := d.Detail
 	if d.Err != nil {
-		why = d.Err.Error()
+		why = plain.Error(d.Err)
 	}
 	rp.holdVM(vm, unproved(why))
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -154,7 +155,7 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 			continue
 		}
 		if rs.now.Sub(rs.migrations.progressOf(mate).since) > rs.cfg.UnknownAfter {
-			rs.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: fmt.Sprintf("%s, which it is kept together with, is on its way from %s to %s", mate.Name, mig.From, mig.To)})
+			rs.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: fmt.Sprintf("%s, which is in its affinity group, is migrating from %s to %s", mate.Name, mig.From, mig.To)})
 		}
 		rs.wake(200 * time.Millisecond)
 		return true
@@ -222,7 +223,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	}
 	if left := rs.pause(vm, next); left > 0 {
 		if vm.Freed.By == ledger.FreedByGone { // No start failed, so nothing says yet why it waits.
-			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it ended by itself again (%s), and is started %s after that; at once with 'haven vm retry %s'", vm.Freed.Detail, next.pause, vm.Name)})
+			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it stopped unexpectedly again (%s), and restarts after %s", vm.Freed.Detail, plain.Duration(next.pause))})
 		}
 		rs.await(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)
 		return false
@@ -252,7 +253,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 		return presence{}, false
 	case len(said.silent) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "no word that it is not there from " + someOf(said.silent) + rs.inventories.whyUnknown(s, vm.ID, said.silent) +
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(said.silent) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, said.silent) +
 			rs.inventories.whyAwaited(s, vm, said.silent) + rs.inventories.shutdownAdvice(said.silent)})
 		return presence{}, false
 	case !said.complete():
@@ -267,7 +268,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 }
 
 // contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from
-// the boot that was proved dead (P1). An order that was already sent cannot be recalled.
+// the boot that was confirmed off (P1). An order that was already sent cannot be recalled.
 func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hold {
 	hosts := []haven.HostID{vm.Freed.Host}
 	if in := s.Incidents[vm.Incident]; in != nil {
@@ -281,7 +282,7 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 			return view.Hold
 		case view.MayOutlive:
 			return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-				"a beat of %s was read late, and may be younger than the proof of its death; it goes on when that beat stands still", id)}
+				"a heartbeat of %s arrived after it was confirmed off; the restart waits until its heartbeats have stopped", id)}
 		}
 	}
 	return haven.Hold{}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -26,12 +27,12 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 	}
 	listed, roll := s.Fold(vm, said.absent)
 	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: said.dark, At: rs.now, Displaced: displacedByFailure(vm)})
-	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s goes to %s: %s", vm.Name, h.ID, p.Why) + ledger.ExplainDark(said.dark)})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being restarted on %s: %s", vm.Name, h.ID, p.Why) + ledger.ExplainDark(said.dark)})
 	rs.wake(time.Millisecond)
 }
 
 // followOrder follows an order until it ends. It stays with its target until the target reports the
-// result or is proved dead.
+// result or is confirmed off.
 func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
@@ -53,7 +54,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf(
 			"it ran on %s and changed its disks before its start was reported; check its disks there, and run 'virsh start %s'", o.Target, shellWord(vm.Name))})
 	case why != "" && (late || h.State != o.TargetState):
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("order %s is at %s, %s", o.ID, o.Target, why)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("its start was ordered on %s, %s", o.Target, why)})
 	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:
 		rs.holdVM(vm, haven.Hold{})
 	}
@@ -77,7 +78,7 @@ func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
 		return
 	}
 	if info, listed := inv.Find(vm.ID); listed && info.State == haven.VMRunning {
-		rs.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted, Detail: "found running"})
+		rs.report(s, vm, haven.OrderReport{Boot: inv.Boot, State: vm.Order.TargetState, Order: vm.Order.ID, VM: vm.ID, Epoch: vm.Epoch, Status: haven.OrderStarted})
 	}
 }
 
@@ -115,7 +116,7 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 	}
 	rs.wake(time.Millisecond)
 	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // each 2 s the same is no news
-		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: vm.Name + " on " + string(h.ID) + ": " + string(r.Status) + " " + r.Detail})
+		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: plain.Start(vm.Name, h.ID, r)})
 	}
 	return true
 }
@@ -139,18 +140,18 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 	case h.State != o.TargetState:
 		// Nobody knows what the agent that had the order began, and a start that
 		// waits in the VM manager shows nowhere.
-		return "whose agent lost its data directory since; a start of the VM there by hand, or a reboot of the host, ends this"
+		return "whose agent has since lost its data directory. Start the VM there by hand, or reboot that host"
 	case !view.Connected:
-		return "which does not answer; it stays there until the host answers or is proved dead"
+		return "which does not answer. Haven waits until that host answers or is confirmed off"
 	case o.Status == haven.OrderNone && view.Refuses != "":
-		return "which answers, but has not taken it: " + view.Refuses
+		return "which has not accepted the order: " + view.Refuses
 	case o.Status == haven.OrderNone:
-		return "which answers, but has not taken it"
+		return "which has not accepted the order"
 	case o.Term.Generation < generation:
 		// It stands no more, so its target does not try again, which alone would tell.
-		return "which has not learnt what became of a start from before the ledger was restored; a reboot of the host ends this, or, when the VM runs nowhere, a start there by hand"
+		return "which does not know the outcome of a start from before the ledger was restored. Reboot that host or, if the VM runs nowhere, start it there by hand"
 	case o.Status == haven.OrderUnknown:
-		return "which does not know what became of it: " + o.Detail
+		return "which does not know the outcome: " + o.Detail
 	}
 	return ""
 }

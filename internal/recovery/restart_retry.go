@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // RetryDelays are the pauses after the first, second … start that failed. The first
@@ -19,7 +20,7 @@ func RetryDelays() []time.Duration {
 const LockRetry = 2 * time.Second
 
 // releaseWait is how long a start waits for the release of its dead host's locks. A start that meets a
-// lock costs LockRetry, but the lock may also have ended by itself.
+// lock costs LockRetry, but the lock may also have stopped unexpectedly.
 const releaseWait = 3 * time.Second
 
 // waitsForRelease reports whether a VM's first start waits for the release of its dead host's locks.
@@ -93,9 +94,11 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	case n <= 0:
 		return nextTry{}
 	case n > len(delays):
-		why := fmt.Sprintf("%d starts failed", failed-ended)
-		if ended > 0 {
-			why = fmt.Sprintf("it ended by itself %d times, and %s", ended, why)
+		why := plain.Count(failed-ended, "start") + " failed"
+		if crashes := "it stopped unexpectedly " + plain.Count(ended, "time"); ended == failed {
+			why = crashes
+		} else if ended > 0 {
+			why = crashes + ", and " + why
 		}
 		return nextTry{spent: fmt.Sprintf("%s; the last time on %s: %s", why, last.Host, last.Detail)}
 	}
@@ -115,11 +118,12 @@ func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	} else {
 		why = vm.GaveUp.Why
 	}
-	then := fmt.Sprintf("it is tried again when a host joins, or now with 'haven vm retry %s'", vm.Name)
 	if vm.Unclaimed() {
-		then = fmt.Sprintf("'haven vm retry %[1]s' starts it from the ledger's definition, 'haven vm unprotect %[1]s' gives it up", vm.Name)
+		why += "; a retry starts it from the recorded definition, and unprotecting it gives it up"
+	} else {
+		why += "; Haven tries again when a host joins"
 	}
-	rs.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why + "; " + then})
+	rs.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why})
 }
 
 // failures returns the hosts on which a VM failed lately, ranked by the latest failure on each. A

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -60,12 +59,11 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Beat.Boot) {
 		sh.await(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
-	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf(
-		"%[1]s was shut down. Power it on or, to start its VMs on other hosts, make sure that it is off and run: %[2]s", h.ID, holds.ConfirmOff().For(h.ID, "").Command)})
+	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf("its host %s was shut down", h.ID)})
 }
 
 // restartsElsewhere reports whether a stranded VM is to start on another host as soon as its own is
-// proved off.
+// confirmed off.
 func (sh *shutdownHandler) restartsElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	return sh.leftBehind(s, vm) || sh.stranded(s, vm) && sh.delayOver(s, vm)
 }
@@ -86,7 +84,7 @@ func shutdownDeadline(s *ledger.State, vm *ledger.VM, delay time.Duration) (time
 	return vm.Hold.Since.Add(delay), h != nil && h.Boot == vm.OwnerBoot && h.Maintenance == nil
 }
 
-// OverdueShutdowns returns the hosts that announced a shutdown, are not proved off, and have kept a
+// OverdueShutdowns returns the hosts that announced a shutdown, are not confirmed off, and have kept a
 // VM waiting for longer than delay.
 func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[haven.HostID]bool {
 	overdue := map[haven.HostID]bool{}
@@ -115,7 +113,7 @@ func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Interven
 	case h.Over():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
 	case al.cfg.FenceAfterShutdown[h.ID]:
-		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is proved off.", at)
+		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is confirmed off.", at)
 	case al.cfg.Devices[h.ID]:
 		iv.Why += fmt.Sprintf(" From %s UTC on, Haven starts its VMs on other hosts if its BMC reports that it is off.", at)
 	default:

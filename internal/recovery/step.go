@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // stepContext is all that the parts of a Machine share: the configuration, the input and
@@ -80,8 +81,8 @@ func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {
 	}
 	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: sc.entry(nil, "")}
 	if hold.Reason != "" {
-		note.Entry = sc.entry(nil, "held, %s: %s", hold.Reason, hold.Detail)
-		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: hold.Reason + ": " + hold.Detail})
+		note.Entry = sc.entry(nil, "recovery paused: %s", plain.HoldClause(hold))
+		sc.notice(Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: plain.About(in.Host, plain.HoldClause(hold))})
 	}
 	sc.propose(note)
 }
@@ -97,18 +98,18 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 		hold.Since = sc.now
 	}
 	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // That is announced once for the whole host.
-		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: vm.Name + ": " + hold.Reason + ": " + hold.Detail})
+		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: plain.About(vm.Name, plain.HoldClause(hold))})
 	}
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
 // refreshHold updates the detail of a hold whose reason is unchanged.
 func (sc *stepContext) refreshHold(vm *ledger.VM, hold haven.Hold) {
-	last, told := sc.holdRefreshed[vm.ID]
-	if !told {
+	last, known := sc.holdRefreshed[vm.ID]
+	if !known {
 		sc.holdRefreshed[vm.ID] = sc.now
 	}
-	if !told || hold.Detail == vm.Hold.Detail || sc.now.Sub(last) < refreshHoldEvery {
+	if !known || hold.Detail == vm.Hold.Detail || sc.now.Sub(last) < refreshHoldEvery {
 		return
 	}
 	sc.holdRefreshed[vm.ID], hold.Since = sc.now, vm.Hold.Since
@@ -130,5 +131,3 @@ func later(a, b time.Time) time.Time {
 	}
 	return b
 }
-
-func round(d time.Duration) time.Duration { return d.Round(10 * time.Millisecond) }

@@ -14,7 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // bmcDevice names the fence device of each host's BMC, and bmcKey is its section.
@@ -184,7 +183,7 @@ func (f *findings) firstHost(seen doctor.Seen) {
 		for _, d := range host.Devices {
 			switch {
 			case d.Failed != "":
-				f.fail(checkBMC, "%s; %s", plain.DeviceError(d.Detail), d.Advice)
+				f.fail(checkBMC, "%s; %s", d.Detail, d.Advice)
 			case d.Power == haven.PowerOff && !d.Storage:
 				f.fail(checkBMC, "device %s reports that its host is off, so it belongs to another host", d.Device)
 			}

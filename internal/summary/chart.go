@@ -244,7 +244,7 @@ func (c *chart) steps(in client.Incident) client.Lane {
 
 func stepText(s haven.Step) string {
 	return cmp.Or(map[haven.Step]string{
-		haven.StepSuspected: "Checking", haven.StepConfirmed: "Host has failed", haven.StepFencing: "Fencing", haven.StepProved: "Confirmed down",
+		haven.StepSuspected: "Checking", haven.StepConfirmed: "Host has failed", haven.StepFencing: "Fencing", haven.StepProved: "Confirmed off",
 		haven.StepPlacing: "Finding hosts", haven.StepRestarting: "Restarting VMs",
 	}[s], string(s))
 }

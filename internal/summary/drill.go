@@ -24,9 +24,6 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 	}
 	for i := range w.Steps {
 		w.Steps[i].Text = w.Steps[i].What
-		if i > 0 && repeatsReason(w.Steps[i-1].What, w.Steps[i].What) {
-			w.Steps[i].Text = "The proof is recorded, so its VMs may restart"
-		}
 	}
 	vms := make([]client.WhatIfVM, len(w.VMs))
 	for i := range w.VMs {
@@ -49,12 +46,6 @@ func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 	if first.Reason != "" {
 		w.Fix = Fix(first.Reason, d.Host, "")
 	}
-}
-
-// repeatsReason reports whether step is a proof whose reason the previous step has already given.
-func repeatsReason(previous, step string) bool {
-	reason, proof := strings.CutPrefix(step, "proved dead: ")
-	return proof && strings.HasSuffix(previous, ": "+reason)
 }
 
 // splitHold reads a drill's "reason: detail".

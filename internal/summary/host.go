@@ -120,7 +120,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was declared down%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
 	case h.Proof != nil:
-		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed down%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
+		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed off%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
 	case h.Verdict == haven.VerdictUnknown:
 		s.Title, s.Happened = fmt.Sprintf("The state of %s is unknown", h.Host), fmt.Sprintf("Haven lacks the evidence to say whether %s is healthy.", h.Host)

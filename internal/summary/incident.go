@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -47,7 +46,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
 		if r := f.Actions[i]; r.Incident != in.ID || r.Step == holds.StepRetry {
-			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
+			s.Affected += " " + plain.Sentence(cmp.Or(r.Why, r.Summary))
 		}
 	}
 	if f.Stale {
@@ -193,10 +192,11 @@ func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
 		advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
 }
 
-// returned reports whether an incident ended because its host recovered, and not by the host's
-// removal or a restore of the ledger. Only the stored outcome, which never changes, tells.
+// returned reports whether an incident ended because its host recovered. The only other end without
+// a proof is a restore of the ledger, whose entry in the time line names no master.
 func returned(in client.Incident) bool {
-	return in.Proof == nil && strings.HasPrefix(in.Outcome, "host is healthy again")
+	end := slices.IndexFunc(in.Timeline, func(e client.TimelineEntry) bool { return e.Step == haven.StepClosed })
+	return in.Proof == nil && end >= 0 && in.Timeline[end].By != ""
 }
 
 // Response describes what was begun on an incident's host, as configured.

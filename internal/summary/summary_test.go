@@ -178,7 +178,7 @@ func TestChart(t *testing.T) {
 		got = append(got, line)
 	}
 	if want := []string{
-		"Haven, 0 Monitoring, 2 Checking, 10 Confirmed down, 15 Closed", "Network, 0 OK, 1 No answer", "Storage nfs1, 0 OK, 3 No heartbeat",
+		"Haven, 0 Monitoring, 2 Checking, 10 Confirmed off, 15 Closed", "Network, 0 OK, 1 No answer", "Storage nfs1, 0 OK, 3 No heartbeat",
 		"Power, 0 Not recorded, 5 On, 11 Off", "web, 0 On h2, 2 State unknown, 11 Down, 12 Starting on h1, 14 Running on h1",
 	}; !slices.Equal(got, want) {
 		t.Errorf("got\n%s", strings.Join(got, "\n"))

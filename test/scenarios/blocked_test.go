@@ -62,7 +62,7 @@ func (s *site) mainsCut(i int, ends func(*site, *lab.Host, string), proof haven.
 	nonce := s.nonce(g)
 	s.ok(victim.CutMains(s.t.Context()))
 	held := s.blocked(victim)
-	for _, want := range []string{"bmc: not proved off: time is up", "next attempt in ", "haven fence confirm " + victim.Name} {
+	for _, want := range []string{"the BMC does not answer", "next attempt in "} {
 		if !strings.Contains(held.Hold.Detail, want) {
 			s.t.Errorf("P9: the hold does not say %q", want)
 		}
@@ -182,7 +182,7 @@ func (s *site) wrongPassword() {
 	nonce := s.nonce(g)
 	s.ok(victim.Hang(s.t.Context()))
 	held := s.blocked(victim)
-	if !strings.Contains(held.Hold.Detail, "does not let us read its power state") || !strings.Contains(held.Hold.Detail, "password") {
+	if !strings.Contains(held.Hold.Detail, "refused the credentials") || !strings.Contains(held.Hold.Detail, "password") {
 		s.t.Errorf("P9: the hold does not tell of the password")
 	}
 	s.stays(g, nonce)

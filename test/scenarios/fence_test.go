@@ -267,7 +267,7 @@ func TestTwoSupplies(t *testing.T) {
 	s.ok(victim.Hang(t.Context()))
 	in := s.blocked(victim)
 	s.outlets(victim, false, true)
-	for _, want := range []string{"psu-a: off, read", "psu-b: not proved off", "haven fence confirm " + victim.Name} {
+	for _, want := range []string{`psu-a reports "off"`, "fence device psu-b "} {
 		if !strings.Contains(in.Hold.Detail, want) {
 			t.Errorf("P9: the hold does not say %q", want)
 		}
@@ -360,7 +360,7 @@ func (s *site) escalates(i int, fault func(*lab.Host) error, asked bool) {
 	if in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff || len(strip) > 0 && in.Proof.At.Before(strip[len(strip)-1].At) {
 		s.t.Errorf("P2: the proof is %+v", in.Proof)
 	}
-	if !inTimeline(in, "level 1: bmc: not proved off: ", "level 2: psu-a: ") {
+	if !inTimeline(in, "level 1: the BMC ", "level 2: fence device psu-a ") {
 		s.t.Errorf("P9: the time line does not tell of the two levels: %+v", in.Timeline)
 	}
 	s.ok(victim.SulkBMC(lab.BMCObeys))

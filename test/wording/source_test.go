@@ -18,15 +18,18 @@ import (
 
 const root = "../.."
 
-// exempt reports whether a directory is not shipped, or its text is stored data that internal/plain renders.
+// oldSentences has the text of the lower ledger levels, which cannot change.
+const oldSentences = "internal/ledger/text.go"
+
+// exempt reports whether a directory is not shipped.
 func exempt(dir string) bool {
 	name := filepath.Base(dir)
 	return name == "testdata" || name == "node_modules" || strings.HasSuffix(name, "test") || name != "." && name[0] == '.' ||
-		slices.Contains([]string{"build", "dist", "internal/testkit", "internal/ledger", "internal/recovery"}, dir)
+		slices.Contains([]string{"build", "dist", "internal/testkit"}, dir)
 }
 
-// reporter matches the names of the functions that make an error or a log line.
-var reporter = regexp.MustCompile(`^(New|Errorf|Refused|(Debug|Info|Warn|Error)(Context)?)$`)
+// reporter matches the names of the functions that make an error, a log line or a stored sentence.
+var reporter = regexp.MustCompile(`^(New|Errorf|Refused|Sprintf|entry|reject|reworded|(Debug|Info|Warn|Error)(Context)?)$`)
 
 // privateTerms returns the private terms in a file's errors and log lines, each with its position.
 // src is as for parser.ParseFile.
@@ -42,7 +45,11 @@ func privateTerms(path string, src any) ([]string, error) {
 		if !ok {
 			continue
 		}
-		if fn, ok := call.Fun.(*ast.SelectorExpr); !ok || !reporter.MatchString(fn.Sel.Name) {
+		fn, _ := call.Fun.(*ast.Ident)
+		if selector, ok := call.Fun.(*ast.SelectorExpr); ok {
+			fn = selector.Sel
+		}
+		if fn == nil || !reporter.MatchString(fn.Name) {
 			continue
 		}
 		for _, arg := range call.Args {
@@ -80,7 +87,7 @@ func TestErrorsAndLogsUsePlainTerms(t *testing.T) {
 			return err
 		case d.IsDir() && exempt(rel):
 			return fs.SkipDir
-		case d.IsDir() || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
+		case d.IsDir() || rel == oldSentences || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go"):
 			return nil
 		}
 		checked++

@@ -8,9 +8,9 @@ const NAMED_HOSTS = 5;
 
 /** @type {Record<string, string>} API values that are not plain English. */
 const LABELS = {
-  "storage-lost": "storage lost", "agent-down": "agent down", dead: "confirmed down", shutoff: "shut off",
+  "storage-lost": "storage lost", "agent-down": "agent down", dead: "confirmed off", shutoff: "shut off",
   freed: "waiting for a host", ordered: "starting", placed: "starting", moved: "migrated", waits: "waiting", begun: "started",
-  confirmed: "diagnosed", proved: "confirmed down", placing: "placing VMs", restarting: "restarting VMs",
+  confirmed: "diagnosed", proved: "confirmed off", placing: "placing VMs", restarting: "restarting VMs",
 };
 
 /** @type {(value: string) => string} */

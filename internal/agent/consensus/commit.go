@@ -9,7 +9,6 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // ApplyTimeout bounds one commit through Raft.
@@ -59,7 +58,7 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 		}
 		for i, e := range errs {
 			if e != nil {
-				nd.d.Log.Info("the ledger rejected a command", "command", ledger.Kind(cmds[i]), "why", plain.Refusal(e.Error(), nil))
+				nd.d.Log.Info("the ledger rejected a command", "command", ledger.Kind(cmds[i]), "why", ledger.Reason(e))
 			}
 		}
 		all = append(all, errs...)

@@ -72,7 +72,7 @@ func (lp *Loop) notifyHold(of string, h detector.Hold) {
 	}
 	since := lp.d.Clock.TimeOf(h.Since).UTC().Format("20060102T1504Z")
 	lp.d.Notices.Notify(notify.Event{
-		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.About(of, h.Reason+": "+h.Detail, nil),
+		Kind: notify.KindHoldAlarm, Host: haven.HostID(of), Hold: h.Reason, Text: plain.About(of, plain.HoldClause(haven.Hold{Reason: h.Reason, Detail: h.Detail})),
 		ID: notify.NewID(notify.KindHoldAlarm, of, h.Reason, since),
 	})
 }

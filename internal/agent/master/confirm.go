@@ -50,7 +50,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		case vm.Owner != from || vm.OwnerBoot != q.Boot || vm.Order.TargetState != q.State:
 			ans.Why = "the order is for another host, boot or agent state"
 		case h == nil || h.ProvedDead():
-			ans.Why = "the host is confirmed down until it reboots"
+			ans.Why = "the host is confirmed off until it reboots"
 		case s.Disarm != nil && s.Disarm.Now:
 			// A disarm without "now" only prevents new orders.
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
@@ -102,7 +102,7 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 		default:
 			r, under := vm.Treated()
 			if ans.Stands = under && r.N == q.N && string(r.Do) == q.Do; !ans.Stands {
-				ans.Why = "the ledger does not ask for it any more"
+				ans.Why = "it is no longer needed"
 			}
 		}
 	})

@@ -119,7 +119,7 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 				guid = "" // the device may belong to another host
 			}
 			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
-				distrust = "it said off while the host lived on"
+				distrust = "it reported off while the host was still running"
 			}
 			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
 			if known.Distrust != "" {

@@ -15,7 +15,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -48,7 +47,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity, r.Departed); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
-			ack.Rejected, ack.WantInventory = why.Error(), !sv.d.Evidence.AddRejectedReport(r, time.Now())
+			ack.Rejected, ack.WantInventory = ledger.Reason(why), !sv.d.Evidence.AddRejectedReport(r, time.Now())
 			return ack, nil
 		}
 		return peer.Ack{}, why
@@ -179,7 +178,7 @@ func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, 
 	if errs[0] != nil {
 		sv.d.Detector.Watchdogs.Refuse(r, time.Now())
 		sv.d.Throttle.Warn(ctx, sv.d.Log, "watchdog/"+string(r.Host),
-			"could not record the state of a host's watchdog", "host", r.Host, "why", plain.Refusal(errs[0].Error(), nil))
+			"could not record the state of a host's watchdog", "host", r.Host, "why", ledger.Reason(errs[0]))
 	} else {
 		sv.d.Log.Info("watchdog state recorded", "host", r.Host, "boot", r.Boot, "bound", r.Watchdog.Bound, "stores", r.Watchdog.Stores)
 	}

@@ -60,7 +60,7 @@ func (ns *Sender) Publish(n recovery.Notice) {
 		level = slog.LevelWarn
 	}
 	e := ns.noticeEvent(n)
-	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", e.Text)
+	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", e.Text, "do", e.Do)
 	ns.Notify(e)
 }
 
@@ -70,15 +70,6 @@ func (ns *Sender) VMName(id haven.VMID) (name string) {
 		ns.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { name = s.VMName(id) })
 	}
 	return name
-}
-
-// noticeText renders a notice, and returns the name of its VM.
-func (ns *Sender) noticeText(n recovery.Notice) (text, vm string) {
-	switch n.Kind {
-	case recovery.KindActionRequired, notify.KindNotReady, notify.KindReady, notify.KindCapacityLost, notify.KindCapacityBack:
-		return n.Text, ns.VMName(n.VM) // These are written in plain sentences.
-	}
-	return plain.Event(n.Kind, n.Host, n.VM, n.Text, ns.VMName), ns.VMName(n.VM)
 }
 
 // holdOf returns the reason of the hold that a notice of the class of holds is about, or "".
@@ -101,7 +92,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
 		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Do: n.Do,
 	}
-	e.Text, e.VMName = ns.noticeText(n)
+	e.Text, e.VMName = n.Text, ns.VMName(n.VM)
 	switch {
 	case !n.Alarm && e.Severity == notify.Critical:
 		e.Severity = notify.Info // such as the hold of a start-up grace

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,7 +18,6 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // auditedWrite is an operator's write request in progress. Its audit entry is committed with the
@@ -150,12 +150,14 @@ func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	act := d.act()
 	act.Outcome = ledger.OutcomeDone
 	if err != nil {
-		act.Outcome, act.Detail = ledger.OutcomeFailed, notices.Clip(err.Error(), maxReason)
+		act.Outcome, act.Detail = ledger.OutcomeFailed, notices.Clip(plain.Error(err), maxReason)
 		answer, _ := errors.AsType[*client.Error](err)
 		switch {
 		case answer != nil && answer.Status == http.StatusBadRequest:
 			return
-		case answer != nil && answer.Status == http.StatusConflict, errors.Is(err, haven.ErrNotFound):
+		case answer != nil && answer.Status == http.StatusConflict:
+			act.Outcome, act.Detail = ledger.OutcomeRefused, notices.Clip(cmp.Or(answer.Detail, answer.Title), maxReason)
+		case errors.Is(err, haven.ErrNotFound):
 			act.Outcome = ledger.OutcomeRefused
 		}
 	}
@@ -234,14 +236,6 @@ func viewAct(act ledger.Act) client.Audit {
 	}
 }
 
-// sentence says who did what.
-func sentence(s *ledger.State, act ledger.Act) string {
-	return audit.Sentence(audit.Entry{
-		By: act.By, What: act.What, Action: string(act.Action), Host: string(act.Host), Outcome: string(act.Outcome), Force: act.Force,
-		VMName: func(id string) string { return s.VMName(haven.VMID(id)) },
-	})
-}
-
 // viewAudit returns the audit log, newest first.
 func (au *Audit) viewAudit(bool) (any, error) {
 	out := []client.Audit{}
@@ -251,7 +245,7 @@ func (au *Audit) viewAudit(bool) (any, error) {
 			if what, with, ok := strings.Cut(v.What, " {"); ok { // An escaped path has no space or brace.
 				v.What, v.With = what, "{"+with
 			}
-			v.Sentence, v.DetailText = sentence(s, act), plain.Refusal(strings.TrimPrefix(act.Detail, "refused: "), s.VMName)
+			v.Sentence, v.DetailText = s.AuditSentence(act), act.Detail
 			out = append(out, v)
 		}
 	})
@@ -274,23 +268,32 @@ func (au *Audit) viewActs(bool) (any, error) {
 // commitOne commits commands for an operator. If the ledger rejects one, it returns a conflict
 // error with the reason.
 func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
-	errs, err := au.d.Consensus.Commit(ctx, auditOf(ctx).enter(cmds)...)
+	cmds = auditOf(ctx).enter(cmds)
+	errs, err := au.d.Consensus.Commit(ctx, cmds...)
 	if err != nil {
 		return err
 	}
 	au.d.Detector.Wake()
 	for _, e := range errs {
 		if e != nil {
-			return au.refusal(e)
+			return au.refusal(ctx, cmds, e)
 		}
 	}
 	return nil
 }
 
-// refusal returns the conflict error for a rejection by the ledger, in plain words.
-func (au *Audit) refusal(rejected error) (err error) {
-	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		err = api.Refused("%s", plain.Refusal(rejected.Error(), s.VMName))
-	})
-	return err
+// refusal returns the conflict error for a rejection by the ledger. If cmds had an audit entry whose
+// outcome the ledger decides, it adds the reason to that entry.
+func (au *Audit) refusal(ctx context.Context, cmds []ledger.Command, rejected error) error {
+	var why string
+	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = plain.Names(s.VMName).In(ledger.Reason(rejected)) })
+	for _, c := range cmds {
+		if r, ok := c.(ledger.RecordAct); ok && r.Outcome == "" {
+			end := ledger.EndAct{By: r.By, At: r.At, Outcome: ledger.OutcomeRefused, Detail: notices.Clip(why, maxReason)}
+			if _, err := au.d.Consensus.Commit(ctx, end); err != nil {
+				au.d.Log.Warn("cannot record the reason for a refusal in the audit log", "by", r.By, "why", why, "error", err)
+			}
+		}
+	}
+	return api.Refused("%s", why)
 }

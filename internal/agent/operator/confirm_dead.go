@@ -61,7 +61,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	now := c.At
 	entry := ledger.Entry{
 		At: now, Term: m.Term, By: cm.d.Host,
-		What:     fmt.Sprintf("%s says%s that the host is off: %s", q.By, map[bool]string{true: ", and forces it,"}[q.Force], q.Reason),
+		What:     fmt.Sprintf("%s confirmed%s that the host is off: %s", q.By, map[bool]string{true: " with --force"}[q.Force], q.Reason),
 		Evidence: j.Evidence,
 	}
 	if !open {

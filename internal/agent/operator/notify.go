@@ -22,7 +22,7 @@ func (cm *Commands) notifyActed(c *api.Call, q client.Act, with auditDetails) {
 	if act.By = q.By; c.Path("action") != "" {
 		act.Outcome = ledger.OutcomeBegun // The result of a power command has its own notification.
 	}
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { text = sentence(s, act) })
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { text = s.AuditSentence(act) })
 	if q.Reason != "" {
 		text += ". Reason: " + q.Reason
 	}

@@ -36,7 +36,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = wish.CheckLevel(s) })
 	if err != nil {
-		return nil, cm.audit.refusal(err)
+		return nil, cm.audit.refusal(ctx, nil, err)
 	}
 	if err := cm.audit.commitOne(ctx, wish); err != nil {
 		return nil, err

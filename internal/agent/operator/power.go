@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
@@ -183,7 +184,7 @@ func (cm *Commands) runPowerCommand(
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest: // see operate
 	}
 	if err != nil {
-		answer.Status, answer.Detail = "failed", err.Error()
+		answer.Status, answer.Detail = "failed", plain.Error(err)
 	}
 	answer.DetailText = answer.Detail
 	cm.d.Log.Warn("an operator's power command has finished", "by", q.By, "host", answer.Host, "action", answer.Action, "status",

@@ -17,7 +17,7 @@ func (cm *Commands) readmit(ctx context.Context, c *api.Call, q client.Act) erro
 	if err != nil {
 		return err
 	}
-	entry := ledger.Entry{At: c.At, By: cm.d.Host, What: fmt.Sprintf("%s readmits it: %s", q.By, q.Reason)}
+	entry := ledger.Entry{At: c.At, By: cm.d.Host, What: fmt.Sprintf("%s readmitted the host: %s", q.By, q.Reason)}
 	var cmd ledger.Command
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		cmd, err = readmission(s, id, cm.d.Config.Current().Hosts[id].Fencing.Storage, q, entry)

@@ -18,7 +18,6 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // deviceTests keeps the latest test of each fence device.
@@ -48,7 +47,8 @@ func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceT
 	}
 	is = deviceTest{host: r.Host, Reading: r.Reading, Failure: fencing.FailureOf(err), at: now, since: now}
 	if err != nil {
-		is.detail = strings.ToValidUTF8(err.Error()[:min(len(err.Error()), MaxDetail)], "")
+		text := fencing.Explain(err)
+		is.detail = strings.ToValidUTF8(text[:min(len(text), MaxDetail)], "")
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -162,11 +162,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	e := notify.Event{Kind: notify.KindDeviceBad, Host: r.Host}
 	about := is
 	if is.Failure != fencing.FailureNone {
-		detail := is.detail
-		if is.Failure == fencing.FailureUnreachable {
-			detail = plain.Cause(detail)
-		}
-		e.Text = fmt.Sprintf("Fence device %s of %s failed its test (%s): %s", r.Key, r.Host, is.Failure, detail)
+		e.Text = fmt.Sprintf("Fence device %s of %s failed its test (%s): %s", r.Key, r.Host, is.Failure, is.detail)
 		advice := is.Failure.Advice()
 		if storage {
 			advice = storageAdvice(is.Failure)
@@ -176,7 +172,7 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 		}
 	} else {
 		about = was
-		e.Kind, e.Text = notify.KindDeviceGood, fmt.Sprintf("fence device %s of %s works again", r.Key, r.Host)
+		e.Kind, e.Text = notify.KindDeviceGood, fmt.Sprintf("Fence device %s of %s works again", r.Key, r.Host)
 	}
 	e.ID = notify.NewID(e.Kind, string(r.Host), r.Key, string(about.Failure), about.since.UTC().Format("20060102T1504Z"))
 	pw.d.Notices.Notify(e)

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // OperatorWait is how long an operator's request waits for a fence device.
@@ -66,10 +67,10 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 	if r.Err != nil && (cutShort || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
 		// An operator's timeout, or a fence that took priority, is no evidence about the device. The result goes
 		// only to the caller.
-		w.Failed, w.Detail = string(fencing.FailureOf(r.Err)), r.Err.Error()
+		w.Failed, w.Detail = string(fencing.FailureOf(r.Err)), fencing.Explain(r.Err)
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			w.Detail = fmt.Sprintf("no result within %s; the background test allows %s, and 'haven hosts %s' shows its result",
-				OperatorWait, dev.SessionLimit(), id)
+				plain.Duration(OperatorWait), plain.Duration(dev.SessionLimit()), id)
 		}
 		return
 	}

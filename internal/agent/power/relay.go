@@ -297,12 +297,15 @@ func (r Relayed) Ask(ctx context.Context, delegate haven.HostID, q peer.PowerReq
 	}
 	answer, err := r.Devices.d.Peers.Power.Call(ctx, delegate, q)
 	if err != nil {
-		return answer, fmt.Errorf("%w: through %s: %w", fencing.ErrUnreachable, delegate, err)
+		return answer, fmt.Errorf("%w: %w, through %s", fencing.ErrUnreachable, err, delegate)
 	}
 	if answer.Failed != "" {
-		return answer, fmt.Errorf("through %s: %w", delegate, &relayError{fencing.Failure(answer.Failed).Err(), answer.Detail})
+		err = fmt.Errorf("through %s: %w", delegate, &relayError{fencing.Failure(answer.Failed).Err(), answer.Detail})
+		if r.Dev.Sessions != nil { // Only the drivers of BMCs keep sessions.
+			err = &fencing.BMCError{Address: r.Dev.Address, Err: err}
+		}
 	}
-	return answer, nil
+	return answer, err
 }
 
 // relayError is a driver error that a delegate returned.

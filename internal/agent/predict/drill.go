@@ -211,7 +211,7 @@ func (pl *Planner) drillDevices(ctx context.Context, host haven.HostID, q *probe
 		}
 		switch {
 		case w.Failed != "":
-			err = fmt.Errorf("test failed (%s): %s", w.Failed, plain.DeviceError(w.Detail))
+			err = fmt.Errorf("test failed (%s): %s", w.Failed, w.Detail)
 		case !w.Trusted:
 			err = errors.New("not trusted to confirm a power-off: " + w.Why)
 		}

@@ -185,6 +185,6 @@ func testFence(ctx context.Context, id haven.HostID, dev power.Device, w *client
 	w.Took = client.MillisOf(t.Reading.Finish.Sub(t.Reading.Start))
 	if err != nil {
 		failure := fencing.FailureOf(err)
-		w.Failed, w.Detail, w.Advice = string(failure), err.Error(), strings.ReplaceAll(failure.Advice(), "{host}", string(id))
+		w.Failed, w.Detail, w.Advice = string(failure), fencing.Explain(err), strings.ReplaceAll(failure.Advice(), "{host}", string(id))
 	}
 }

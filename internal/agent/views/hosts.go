@@ -14,7 +14,6 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
-	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -53,7 +52,7 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
 	for i := range devices {
 		d := &devices[i]
-		d.DetailText, d.WhyText = plain.DeviceError(d.Detail), d.Why
+		d.DetailText, d.WhyText = d.Detail, d.Why
 	}
 	return devices
 }

@@ -228,9 +228,9 @@ func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostVie
 	switch {
 	case p.s.WatchdogDeadline == 0:
 	case after < p.s.WatchdogDeadline:
-		v.Watchdog = "its watchdog is armed, and the proof by time is awaited" // the same each time: it stands in holds
+		v.Watchdog = "waiting for its watchdog" // constant, so that the hold is not refreshed
 	default:
-		v.Watchdog = "its armed watchdog must have fired"
+		v.Watchdog = "its watchdog has reset it"
 		v.Fired = &haven.Proof{Kind: haven.ProofWatchdog, Host: p.s.Host, Boot: boot, By: string(p.s.Self), At: now, Detail: v.Watchdog}
 	}
 }

@@ -92,7 +92,7 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 		}
 		l.kept = append(l.kept, record{id, client.Event{
 			ID: id.String(), At: e.At, Kind: e.Kind, Host: e.Host, VM: e.VM, Incident: e.Incident, Text: e.Text,
-			Message: message(e), VMName: e.VMName,
+			Message: e.Text, VMName: e.VMName,
 		}})
 	}
 	if old := len(l.kept) - Keep; old > Keep/4 { // not at each entry

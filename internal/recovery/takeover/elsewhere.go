@@ -39,7 +39,7 @@ func (m *Machine) presentElsewhere(vm haven.VMID, dead haven.HostID) haven.HostI
 }
 
 // lastSeenOn is presentElsewhere with a memory: a host that had the guest counts until it reports
-// that it does not, or is proved dead (P5).
+// that it does not, or is confirmed off (P5).
 func (m *Machine) lastSeenOn(g guest) haven.HostID {
 	if other := m.presentElsewhere(g.VM, g.host.ID); other != "" || m.has(g.tr.seenOn, g.VM) == haven.No {
 		g.tr.seenOn = other

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -147,9 +148,9 @@ func (m *Machine) explain(g guest) {
 	case g.tr.waitsFor != "":
 		m.wait(g.of.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
 	case g.tr.busyWith != "" && (g.tr.stalled || !g.Call.InEffect()) && m.reached(g.tr.since.Add(slowAfter)):
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
+		m.wait(g.of.Incident, haven.HoldPlatform, "guest %s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
 	case m.reached(g.tr.since.Add(stuckAfter)):
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.of.Manager.Title(), g.Name, stuckAfter, suffix(g.tr.busyWith))
+		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.of.Manager.Title(), g.Name, plain.Duration(stuckAfter), suffix(g.tr.busyWith))
 	}
 }
 
@@ -268,7 +269,7 @@ func (m *Machine) follow(g guest) {
 	}
 	switch {
 	case age >= abandonAfter:
-		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s%s", g.of.Manager.Title(), abandonAfter, suffix(cmp.Or(g.tr.waitsFor, g.tr.busyWith))))
+		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s%s", g.of.Manager.Title(), plain.Duration(abandonAfter), suffix(cmp.Or(g.tr.waitsFor, g.tr.busyWith))))
 	case age >= quickFor:
 		m.pause(g.tr, slowPoll)
 	default:
@@ -292,7 +293,7 @@ func (m *Machine) settleIfMoved(g guest, p vmrestart.Progress) bool {
 }
 
 func (m *Machine) leave(g guest) {
-	m.settle(g, staysResult(g.ManagedGuest), "", "its host has booted again, or is no longer proved dead")
+	m.settle(g, staysResult(g.ManagedGuest), "", "its host has booted again, or is no longer confirmed off")
 }
 
 func (m *Machine) abandon(g guest, why string) {

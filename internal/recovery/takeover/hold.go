@@ -5,6 +5,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -17,7 +18,7 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 	h := s.Hosts[s.Incidents[id].Host]
 	switch {
 	case !s.ArmedFor(id):
-		return haven.Hold{Reason: haven.HoldDisarmed, Detail: s.Disarm.By + " disarmed recovery; 'haven arm' ends it"}
+		return haven.Hold{Reason: haven.HoldDisarmed, Detail: "operator " + s.Disarm.By + " disarmed recovery"}
 	case view.Boot != h.Boot || view.Outdated:
 		return haven.Hold{Reason: holdBriefly}
 	case view.Hold.Reason == haven.HoldContradiction:
@@ -26,7 +27,7 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 		return haven.Hold{Reason: holdBriefly}
 	case len(view.Disowned) > 0 || view.Beat.Complete && h.Unregistered(view.Beat.Boot):
 		return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
-			"%s shows signs of life and may run its guests; start havend there, or power it off", h.ID)}
+			"host %s is still active and may be running its guests; start havend there, or power it off", h.ID)}
 	}
 	return haven.Hold{}
 }
@@ -54,8 +55,8 @@ func (m *Machine) recordHold(in *ledger.Incident) {
 	case hold.Reason == in.Hold.Reason:
 		hold.Since = in.Hold.Since
 	case hold.Reason != "":
-		hold.Since, note.Entry = m.in.Now, m.entry("held, %s: %s", hold.Reason, hold.Detail)
-		m.notice(recovery.Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: hold.Reason + ": " + hold.Detail})
+		hold.Since, note.Entry = m.in.Now, m.entry("recovery paused: %s", plain.HoldClause(hold))
+		m.notice(recovery.Notice{Kind: "held", Alarm: true, Host: in.Host, Incident: in.ID, About: hold.Reason, Text: plain.About(in.Host, plain.HoldClause(hold))})
 	}
 	tr.notBefore = m.in.Now.Add(longestPause)
 	m.propose(note)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -62,7 +63,7 @@ func (m *Machine) stepIncidents(s *ledger.State, h *ledger.Host, due []*ledger.I
 }
 
 func (m *Machine) end(in *ledger.Incident, outcome string) {
-	m.propose(ledger.EndTakeover{ID: in.ID, Outcome: outcome, Entry: m.entry("takeover over: %s", outcome)})
+	m.propose(ledger.EndTakeover{ID: in.ID, Outcome: outcome, Entry: m.entry("recovery by the cloud manager ended: %s", outcome)})
 }
 
 // Outcome sums up the results of a takeover.
@@ -74,7 +75,7 @@ func Outcome(t *ledger.Takeover) string {
 	for i := range t.Guests {
 		count[t.Guests[i].Result]++
 	}
-	parts := []string{fmt.Sprintf("%s recovered %d of %d guests", t.Manager.Title(), count[ledger.GuestRecovered], len(t.Guests))}
+	parts := []string{fmt.Sprintf("%s recovered %d of %s", t.Manager.Title(), count[ledger.GuestRecovered], plain.Count(len(t.Guests), "guest"))}
 	for _, r := range []ledger.GuestResult{
 		ledger.GuestFailed, ledger.GuestLeft, ledger.GuestResumed, ledger.GuestExcluded, ledger.GuestDeleted, ledger.GuestAbandoned,
 	} {
@@ -151,7 +152,7 @@ func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
 	if why := m.trouble(tr); why != "" {
 		m.wait(id, haven.HoldPlatform, "%s", why)
 	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) && m.reached(tr.deferredAt.Add(migrationWait+slowAfter)) {
-		m.wait(id, haven.HoldPlatform, "%s does not have the host as down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
+		m.wait(id, haven.HoldPlatform, "%s has not marked the host down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
 	}
 }
 
@@ -194,7 +195,7 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 	}
 	slices.SortStableFunc(added, func(a, b ledger.ManagedGuest) int { return Compare(&a, &b) })
 	if room := ledger.MaxTakeoverGuests - len(t.Guests); len(added) > room {
-		m.propose(ledger.NoteIncident{ID: in.ID, Entry: m.entry("%d guests are beyond the limit; recover them by hand", len(added)-room)})
+		m.propose(ledger.NoteIncident{ID: in.ID, Entry: m.entry("%s beyond the limit must be recovered by hand", plain.Count(len(added)-room, "guest"))})
 		added = added[:room]
 	}
 	for i := range added {
@@ -206,7 +207,7 @@ func (m *Machine) list(s *ledger.State, h *ledger.Host, in *ledger.Incident, nam
 		m.propose(c)
 	}
 	if c.Guests, c.Down = added, down; down {
-		c.Entry = m.entry("%s has %s as down", c.Manager.Title(), name)
+		c.Entry = m.entry("%s has marked %s down", c.Manager.Title(), name)
 	}
 	m.propose(c)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -90,7 +91,7 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 	case count >= maxRestarts:
 		tr.ignored = true
 		n.Kind, n.Do = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
-		n.Text = fmt.Sprintf("%s is down after %d restarts within %s, and is not restarted again", g.Name, count, restartWindow)
+		n.Text = fmt.Sprintf("%s is down after %s within %s, and is not restarted again", g.Name, plain.Count(count, "restart"), plain.Duration(restartWindow))
 	case tr.sendFailed && restartDropped(h, vm): // It was announced with the first try.
 		m.restart(tr, h, key, name, listed)
 		return
@@ -115,7 +116,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case info.State == haven.VMRunning:
 		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
 	case m.reached(g.tr.since.Add(resumeWithin)):
-		m.abandon(g, fmt.Sprintf("it was not started within %s of its host's return", resumeWithin))
+		m.abandon(g, fmt.Sprintf("it was not started within %s of its host's return", plain.Duration(resumeWithin)))
 	case !allowed || !due || inv.Has(g.VM) != haven.No:
 	case g.tr.answer == nil:
 		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest)})
@@ -134,7 +135,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case g.tr.answer.Progress.Next == "": // It failed on another host.
 		m.abandon(g, "it cannot be started on its own host"+suffix(clip(g.tr.answer.Progress.Detail)))
 	case count >= maxRestarts:
-		m.abandon(g, fmt.Sprintf("it does not run after %d restarts", count))
+		m.abandon(g, "it is still down after "+plain.Count(count, "restart"))
 	default:
 		m.reportUnsent(g)
 		m.restart(g.tr, g.host, g.key, g.of.Name, *asListed(g.ManagedGuest))
@@ -150,7 +151,7 @@ func (m *Machine) reportUnsent(g guest) {
 	m.notice(recovery.Notice{
 		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.of.Incident, About: "resume",
 		Text: fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
-		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", resumeWithin),
+		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -208,7 +209,7 @@ func (m *Machine) trouble(tr *track) string {
 	case tr.problem != "":
 		return fmt.Sprintf("%s: %s; Haven retries", manager, tr.problem)
 	case tr.busy && m.reached(tr.began.Add(slowAfter)):
-		return fmt.Sprintf("%s has not answered for more than %s", manager, slowAfter)
+		return fmt.Sprintf("%s has not answered for more than %s", manager, plain.Duration(slowAfter))
 	case !tr.busy && m.in.Now.Before(m.pausedUntil):
 		return manager + " limits the rate of requests; Haven retries"
 	}

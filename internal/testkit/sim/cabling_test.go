@@ -36,7 +36,7 @@ func TestCabling(t *testing.T) {
 			sim.Slow(h.Outlets[1], 60*time.Millisecond, 0, time.Hour)
 			h.Freeze(true)
 			c.Recovered(3*time.Minute, h.N())
-			if why := proofDetail(c, h); !strings.Contains(why, "bmc: off") && !strings.Contains(why, "its BMC reports power off") {
+			if why := proofDetail(c, h); !strings.Contains(why, `the BMC reports "off"`) && !strings.Contains(why, "its BMC reports power off") {
 				c.Broken("proved by %s", why)
 			}
 		}},

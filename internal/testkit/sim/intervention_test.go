@@ -272,7 +272,7 @@ func TestNoStaleReadings(t *testing.T) {
 			c.Broken("devices %+v, attempts %+v, hold %+v", v.Devices, in.Attempts, in.Hold)
 		}
 		for _, e := range in.Timeline {
-			if strings.Contains(e.What, "no longer held") {
+			if strings.Contains(e.What, "hold ended") {
 				c.Broken("a retry is recorded as %q", e.What)
 			}
 		}

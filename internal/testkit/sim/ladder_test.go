@@ -63,7 +63,7 @@ func TestLadder(t *testing.T) {
 			c.Recovered(time.Minute, h.N())
 			commands(c, 2)
 			// The fence's own word and the BMC's readings come within a moment of each other.
-			if why := proofDetail(c, h); !strings.Contains(why, "psu-2: off, together") && !strings.Contains(why, "its BMC reports power off") {
+			if why := proofDetail(c, h); !strings.Contains(why, `psu-2 reports "off" at the same time`) && !strings.Contains(why, "its BMC reports power off") {
 				c.Broken("proved by %s", why)
 			}
 			c.Calm(30 * time.Second)
@@ -119,7 +119,7 @@ func TestLadder(t *testing.T) {
 			c.Recovered(4*time.Minute, h.N())
 			commands(c, 2) // One to the working outlet, and one to the BMC.
 			// The fence's result and the detector's BMC readings arrive together, so either can be the proof.
-			if why := proofDetail(c, h); !strings.Contains(why, "level 2: bmc: off") && !strings.Contains(why, "its BMC reports power off") {
+			if why := proofDetail(c, h); !strings.Contains(why, `level 2: the BMC reports "off"`) && !strings.Contains(why, "its BMC reports power off") {
 				c.Broken("proved by %s", why)
 			}
 			once(c, 2, h.N())
@@ -179,7 +179,7 @@ func TestLadder(t *testing.T) {
 			held(c, h, haven.HoldFenceBlocked, 3*time.Minute)
 			c.Ledger(func(s *ledger.State) {
 				detail := s.Incidents[s.Hosts[h.ID].Incident].Hold.Detail
-				for _, want := range []string{"bmc: not proved off", "device does not answer", "next attempt in", "haven fence confirm " + string(h.ID)} {
+				for _, want := range []string{"the BMC does not answer", "next attempt in"} {
 					if !strings.Contains(detail, want) {
 						c.Broken("the hold does not say %q: %s", want, detail)
 					}

@@ -212,7 +212,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 			watch(3 * time.Minute)
 			ask(c, "/v1/hosts/"+string(h.ID)+"/confirm-dead", client.Act{Force: true})
 			watch(20 * time.Second)
-		}, want: []string{"Fencing failed: the BMC of kvm-", "is still on hold: fencing failed", "Confirmed off by maria", "(reason: " + operatorsReason + ")"}},
+		}, want: []string{"Fencing failed: the BMC does not answer", "is still on hold: fencing failed", "Confirmed off by maria", "(reason: " + operatorsReason + ")"}},
 		"disarmed": {play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) {
 			ask(c, "/v1/disarm", client.Act{})
 			freeze(c, h, watch)

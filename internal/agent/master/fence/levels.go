@@ -65,7 +65,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	case !out.Proved:
 		d.Err = &Unproved{out}
 	case notSilent != nil:
-		d.Err = fmt.Errorf("%s; that is no proof: %w", out.Detail, notSilent)
+		d.Err = fmt.Errorf("%s; not accepted as proof: %w", out.Detail, notSilent)
 	default:
 		kind := proofOf(devices[out.Level])
 		d.Proof = &haven.Proof{Kind: kind, Host: act.Host, Boot: act.Boot, By: string(fc.d.Host), At: time.Now(), Detail: out.Detail}

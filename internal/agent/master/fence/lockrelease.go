@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -244,7 +245,7 @@ func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrele
 	} else {
 		fc.d.Notices.Publish(recovery.Notice{
 			Kind: notify.KindLockReleaseFailed, Alarm: true, Host: report.Host, Incident: report.Incident,
-			About: report.Step + "/" + report.Alarm, Text: report.Text,
+			About: report.Step + "/" + report.Alarm, Text: plain.About(report.Host, report.Text),
 		})
 	}
 	note := ledger.NoteIncident{ID: report.Incident, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}

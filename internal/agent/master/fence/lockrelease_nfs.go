@@ -46,7 +46,7 @@ func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (str
 	case err != nil:
 		return "", err
 	case answer.Ticket == nil:
-		return fmt.Sprintf("the NFS server has no client %q any more", job.Owner), nil
+		return fmt.Sprintf("the NFS server no longer has a client %q", job.Owner), nil
 	}
 	if err := r.lastCheck(ctx, job); err != nil {
 		return "", err
