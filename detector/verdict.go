@@ -78,7 +78,7 @@ func (s *hostView) applyLedgerProof(j *Judgement) bool {
 			withDetail(". Haven waits until it stops or reboots")
 		return false
 	}
-	j.Verdict, j.Why = haven.VerdictDead, "confirmed off; has not rejoined"
+	j.Verdict, j.Why = haven.VerdictDead, "fenced; has not rejoined"
 	j.Hold = Hold{}
 	return true
 }
