@@ -11,54 +11,51 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Margins of a proof by time.
+// Safety margins of a watchdog proof.
 const (
-	// timeMargin comes on top of what a host promised: 2 s, and 2 % for two clocks
-	// of which each may be wrong by one.
-	timeMargin = 2 * time.Second
-	clockShare = 50
-	clockTold  = 40 // for what two other clocks measured of each other: 2.5 %
+	// The wait exceeds the watchdog's bound by 2 s, and by 2 % for two clocks that may each be off by 1 %.
+	timeMargin       = 2 * time.Second
+	clockShare       = 50
+	remoteClockShare = 40 // 2.5 %, for ages that another host's clock measured
 )
 
-// TimeState says how far a proof by time is.
+// TimeState is the progress of a watchdog proof.
 type TimeState string
 
-// The states of a count.
+// The states of a countdown.
 const (
-	TimeUnarmed TimeState = "not-armed" // nothing is promised, or the host says that it disarmed
-	TimeUnknown TimeState = "unknown"   // it cannot be counted now
+	TimeUnarmed TimeState = "not-armed" // no watchdog is registered, or the host's heartbeats contradict it
+	TimeUnknown TimeState = "unknown"   // the countdown cannot be checked now
 	TimeWaiting TimeState = "waiting"   // the time is not over yet
 	TimeProved  TimeState = "proved"    // the watchdog must have fired
 )
 
-// TimeCount is what follows from the watchdog of a host.
+// TimeCount is the countdown of a host's watchdog.
 type TimeCount struct {
 	State TimeState
-	// Left is how long it takes yet at least, while it is waiting.
+	// Left is the minimum remaining time in the state TimeWaiting.
 	Left time.Duration
-	// Why says it to people; the host is "it".
+	// Why is for display, and calls the host "it".
 	Why string
-	// Boot is the one that was counted.
+	// Boot is the boot that the countdown is for.
 	Boot haven.BootID
-	// Bound is what it promised; zero without a promise.
+	// Bound is the watchdog's reset deadline, or zero if it is not armed.
 	Bound time.Duration
 }
 
-// BeatSight is the record of a host's agent on one store, as one reader saw it.
+// BeatSight is an agent's heartbeat on one store, as one reader saw it.
 type BeatSight struct {
 	Reader haven.HostID
 	Store  string // its identity; empty when that is not known
 	Name   string // of the store, for people
-	// Vouched says that the record was read whole, in a read in which the reader
-	// found its own beat as well. Of any other sight only the life that it shows
-	// counts.
+	// Vouched is set if the record was intact, and the same read returned the reader's own heartbeat.
+	// Otherwise the observation counts only as a sign of life.
 	Vouched bool
 	Moving  bool
-	// Changed says that the reader saw the record change: ChangedAt is not just when
-	// it read it for the first time.
+	// Changed is set if the reader saw the record change. Otherwise ChangedAt is its first read.
 	Changed bool
 	Boot    haven.BootID // empty when no record was ever seen
-	// Watchdog is the bound that the record says, 0 when it says that none is armed.
+	// Watchdog is the bound in the record, or 0 if the record has no armed watchdog.
 	Watchdog time.Duration
 	// ReadAt is no later than the start of that read, ChangedAt no earlier than the
 	// start of the read that saw the record's last change; both by the caller's
@@ -69,15 +66,14 @@ type BeatSight struct {
 	ChangeTook time.Duration
 }
 
-// TimeInput is what a count rests on at one moment.
+// TimeInput is the input of one step of a countdown.
 type TimeInput struct {
 	Now  time.Time
-	Boot haven.BootID // that the ledger knows
-	// Promised is what the ledger holds of that boot.
+	Boot haven.BootID // according to the ledger
+	// Promised is the watchdog that this boot registered in the ledger.
 	Promised haven.Watchdog
-	// Acked is no earlier than any report of that boot that was answered by this
-	// master, and than the moment at which it became the master: what earlier
-	// masters answered they answered before.
+	// Acked is no earlier than the last report of that boot that this master answered, or than the start
+	// of its term, which covers the answers of earlier masters.
 	Acked time.Time
 	// ReadTimeout bounds one read of a store.
 	ReadTimeout time.Duration
@@ -86,21 +82,19 @@ type TimeInput struct {
 
 // ByTime counts down the watchdog of one host, for one master in one term.
 //
-// To outlive its promise after a moment, a host needs an answer to a report sent
-// after it, which this master would have given, or the completed write of a beat
-// to a declared store begun after it and completed within the promise; any read
-// of that store that begins later shows that write. So the host is over when
-// every declared store was read after the promise, and its record there was the
-// one of before. What was read is not seen again: a read counts for ever, and
-// later signs of life move the base beyond it.
+// A host can postpone its reset in only two ways. One is an answered report, which this master would know
+// of. The other is a heartbeat write to a declared store that completes before the deadline, which any
+// later read of that store shows. So the host has been reset if every declared store was read after the
+// deadline and its heartbeat was unchanged. Reads never expire; a later sign of life moves the deadline
+// past them instead.
 type ByTime struct {
 	boot  haven.BootID
 	base  time.Time
-	reads map[string]time.Time // the latest start of a read that vouches for a record of this boot, by store
+	reads map[string]time.Time // by store, the start of the latest verified read of this boot's heartbeat
 	names map[string]string
 }
 
-// Step takes in what is known now and counts.
+// Step updates the countdown with the current observations.
 func (b *ByTime) Step(in TimeInput) TimeCount {
 	if b.boot != in.Boot || b.reads == nil {
 		*b = ByTime{boot: in.Boot, reads: map[string]time.Time{}, names: map[string]string{}}
@@ -117,7 +111,7 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 		// Its last write began before the read that saw it ended.
 		b.base = later(b.base, s.ChangedAt.Add(cmp.Or(s.ChangeTook, in.ReadTimeout)))
 		if !s.Vouched {
-			continue // It may be what a reader that lost the store remembers.
+			continue // A reader that lost the store may report an old record.
 		}
 		bound = max(bound, s.Watchdog)
 		if s.Watchdog > 0 && s.Store != "" {
@@ -136,37 +130,36 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 	return c
 }
 
-// contradicts says what a host's records tell that does not go with a promise. What
-// a record says counts only from a reader that vouches for it: one that lost its
-// way to the store remembers what was long ago. Where nothing was declared the
-// record may be of before the arming, unless it was seen to change after all others.
+// contradicts returns how a host's heartbeats contradict its registered watchdog, or "". Only verified
+// records count, because a reader that lost the store reports old ones. On an undeclared store, the record
+// may predate the arming unless it was the last to change.
 func contradicts(in TimeInput) string {
 	var newest BeatSight
 	for _, s := range in.Sights {
 		declared := slices.Contains(in.Promised.Stores, s.Store)
 		switch {
 		case s.Boot == in.Boot && s.Boot != "" && s.Moving:
-			return fmt.Sprintf("its watchdog will not fire, because %s still sees its heartbeat on store %s", s.Reader, s.called())
+			return fmt.Sprintf("its watchdog will not fire, because %s still sees its heartbeat on store %s", s.Reader, s.storeName())
 		case s.Boot == "" || !s.Vouched:
 			continue
 		case s.Boot != in.Boot && declared:
-			return fmt.Sprintf("its watchdog gives no proof, because its heartbeat on store %s is from another boot (read by %s)", s.called(), s.Reader)
+			return fmt.Sprintf("its watchdog gives no proof, because its heartbeat on store %s is from another boot (read by %s)", s.storeName(), s.Reader)
 		case s.Boot != in.Boot:
 			continue
 		case declared && s.Watchdog <= 0:
-			return fmt.Sprintf("its heartbeat on store %s reports the watchdog disarmed (read by %s)", s.called(), s.Reader)
+			return fmt.Sprintf("its heartbeat on store %s reports the watchdog disarmed (read by %s)", s.storeName(), s.Reader)
 		}
 		if (declared || s.Changed) && s.ChangedAt.After(newest.ChangedAt) {
 			newest = s
 		}
 	}
 	if newest.Boot != "" && newest.Watchdog <= 0 {
-		return fmt.Sprintf("its last heartbeat on store %s reports the watchdog disarmed (read by %s)", newest.called(), newest.Reader)
+		return fmt.Sprintf("its last heartbeat on store %s reports the watchdog disarmed (read by %s)", newest.storeName(), newest.Reader)
 	}
 	return ""
 }
 
-// count holds the reads of the declared stores against the promise.
+// count compares the reads of the declared stores with the deadline.
 func (b *ByTime) count(in TimeInput, c *TimeCount) {
 	if b.base.IsZero() {
 		c.State, c.Why = TimeUnknown, "its watchdog gives no proof, because the time of its last heartbeat is not known"
@@ -181,19 +174,19 @@ func (b *ByTime) count(in TimeInput, c *TimeCount) {
 		read, ever := b.reads[store]
 		switch {
 		case ever && !read.Before(over):
-		// A store that is read counts as one that will be read again in time.
+		// A store that was read recently is expected to be read again in time.
 		case ever && c.Left > 0 && in.Now.Sub(read) <= 2*in.ReadTimeout+timeMargin:
 			c.State = TimeWaiting
 		case ever && c.Left == 0 && in.Now.Sub(over) <= 2*in.ReadTimeout+timeMargin:
 			c.State, c.Left = TimeWaiting, time.Second
 		default:
 			c.State, c.Left = TimeUnknown, 0
-			c.Why = "its watchdog gives no proof, because no host can reliably read store " + b.called(store)
+			c.Why = "its watchdog gives no proof, because no host can reliably read store " + b.storeName(store)
 			return
 		}
 	}
 	if c.State == TimeWaiting {
-		// Without the time that is left: this stands in holds for longer.
+		// The remaining time is left out, because holds store this text.
 		c.Why = "waiting for its watchdog, which resets it within " + plain.Duration(c.Bound)
 		return
 	}
@@ -202,27 +195,25 @@ func (b *ByTime) count(in TimeInput, c *TimeCount) {
 		b.list(in.Promised.Stores), plain.Duration(in.Now.Sub(b.base)), plain.Duration(c.Bound))
 }
 
-func (b *ByTime) called(store string) string { return cmp.Or(b.names[store], store) }
+func (b *ByTime) storeName(store string) string { return cmp.Or(b.names[store], store) }
 
 func (b *ByTime) list(stores []string) string {
 	names := make([]string, len(stores))
 	for i, s := range stores {
-		names[i] = b.called(s)
+		names[i] = b.storeName(s)
 	}
 	return strings.Join(names, ", ")
 }
 
-func (s BeatSight) called() string { return cmp.Or(s.Name, s.Store, "?") }
+func (s BeatSight) storeName() string { return cmp.Or(s.Name, s.Store, "?") }
 
-// Told sets when a record was read and changed by what its reader told: how long
-// ago both were, by the reader's clock, when it answered. That was between the
-// two moments, which are of the caller's clock; neither clock is wrong by more
-// than one percent.
+// Told sets ReadAt and ChangedAt from the ages that the reader reported. It measured them on its own
+// clock, between the caller's instants asked and received. Each clock may be off by up to 1 %.
 func (s BeatSight) Told(asked, received time.Time, readAge, changedAge time.Duration) BeatSight {
-	const whole = time.Millisecond // of which ages are told
-	s.ReadAt = asked.Add(-readAge - readAge/clockTold)
-	s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)
-	s.ChangeTook += s.ChangeTook / clockTold
+	const whole = time.Millisecond // the resolution of reported ages
+	s.ReadAt = asked.Add(-readAge - readAge/remoteClockShare)
+	s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockShare + whole)
+	s.ChangeTook += s.ChangeTook / remoteClockShare
 	return s
 }
 

@@ -137,7 +137,7 @@ func (w *timeTwin) proved(in fencing.TimeInput) bool {
 	return true
 }
 
-// nothingSince says whether no sign of life was later than that.
+// nothingSince reports whether no sign of life was later than that.
 func (w *timeTwin) nothingSince(t time.Time) bool {
 	for _, i := range w.all {
 		if i.Acked.After(t) {

@@ -13,22 +13,21 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// ClimbPolicy bounds what is done about one level beyond the runs of its devices.
+// ClimbPolicy limits the joint check of a fencing level, in which all its devices are read at once.
 type ClimbPolicy struct {
-	// Window is the most time that a look at all devices of a level may take,
-	// from the start of the first reading to the end of the last. Only what was
-	// read within it was true together.
+	// Window is the maximum time from the start of a check's first reading to the end of its last. Only
+	// readings within it count as simultaneous.
 	Window time.Duration
-	// Gap is the pause before another look.
+	// Gap is the pause between two checks.
 	Gap time.Duration
-	// Looks is how often all devices of a level are looked at, at most.
+	// Looks is the maximum number of checks per level.
 	Looks int
 	// Returns is how often a device that came back is powered off again, at most.
 	Returns int
 }
 
-// DefaultClimbPolicy gives a level five looks, each within the window of a run,
-// and devices that come back two more runs.
+// DefaultClimbPolicy allows five checks per level, each within the window of a Run, and two more runs for
+// devices that come back on.
 func DefaultClimbPolicy() ClimbPolicy {
 	return ClimbPolicy{Window: DefaultPolicy().Window, Gap: time.Second, Looks: 5, Returns: 2}
 }
@@ -41,18 +40,18 @@ func (p ClimbPolicy) Validate() error {
 	return nil
 }
 
-// ClimbDo names what a climb wants done next.
+// ClimbDo names the next action of an escalation.
 type ClimbDo string
 
-// The effects of a climb.
+// The actions of an escalation.
 const (
 	ClimbFence ClimbDo = "fence" // run each of Devices, all at once; answer with ClimbFenced
 	ClimbLook  ClimbDo = "look"  // read each of Devices once, all at once; answer with ClimbLooked
 	ClimbWait  ClimbDo = "wait"  // do nothing until Until; answer with ClimbTime
-	ClimbStop  ClimbDo = "stop"  // it is over; Outcome says how
+	ClimbStop  ClimbDo = "stop"  // finished; see Outcome
 )
 
-// ClimbEffect is what a climb wants done next, with devices of one level.
+// ClimbEffect is the next action of an escalation, on devices of one level.
 type ClimbEffect struct {
 	Do      ClimbDo
 	Level   int   // from 0
@@ -61,10 +60,10 @@ type ClimbEffect struct {
 	Outcome ClimbOutcome
 }
 
-// ClimbEventKind names what happened to a climb.
+// ClimbEventKind names an input of an escalation.
 type ClimbEventKind string
 
-// The inputs of a climb.
+// The inputs of an escalation.
 const (
 	ClimbStart  ClimbEventKind = "start"
 	ClimbFenced ClimbEventKind = "fenced" // the runs are over: Words
@@ -74,35 +73,34 @@ const (
 	ClimbVoid   ClimbEventKind = "void"   // other evidence contradicts the proof just returned: Err
 )
 
-// Word is what became of one device.
+// Word is the result of one device.
 type Word struct {
-	// Run is the end of a run.
+	// Run is the result of ClimbFence.
 	Run Outcome
-	// Reading and Err are what came of a look.
+	// Reading and Err are the result of ClimbLook.
 	Reading Reading
 	Err     error
-	// Distrust says why the device's off is no proof; empty when it is one.
+	// Distrust is why the device's "off" is not a proof, or empty if it is one.
 	Distrust string
 }
 
-// ClimbEvent is one input of a climb. Words are in the order of the effect's
-// devices.
+// ClimbEvent is one input of an escalation. Words are in the order of the effect's devices.
 type ClimbEvent struct {
 	Kind  ClimbEventKind
 	Words []Word
 	Err   error
 }
 
-// ClimbOutcome is the end of a climb.
+// ClimbOutcome is the result of an escalation.
 type ClimbOutcome struct {
-	// Proved says that all devices of one level said off together.
+	// Proved is set if all devices of one level reported off at the same time.
 	Proved bool
-	// Since is when the first of the last readings of that level began. An on that was asked
-	// for then or later is newer than the proof, although the climb may have lasted longer.
+	// Since is when the level's final readings began. An "on" that was requested then or later is newer
+	// than the proof, even if the escalation was still running.
 	Since time.Time
 	// Level is the one that proved it, or the last that was tried, from 0.
 	Level int
-	// Detail is what each device said, level by level.
+	// Detail lists each device's result, level by level.
 	Detail string
 	// Err is the last error of a device, if nothing is proved.
 	Err error
@@ -110,31 +108,30 @@ type ClimbOutcome struct {
 	Sent int
 }
 
-// Climb takes the ladder of one host once, level by level: a pure machine, fed
-// by Step. A level proves the host off when each of its devices was proved off
-// and, after that, one look found all of them off together: of two power
-// supplies that were off one after the other, one may have come back. A level
-// that fails leads to the next one. It never sends anything but off.
+// Climb escalates once through the fencing levels of one host. It is a pure state machine, driven by Step.
+// A level proves the host off when each of its devices was confirmed off, and a joint check then found all
+// of them off: of two power supplies that were switched off in turn, one may have come back on. If a level
+// fails, the next is tried. It sends no command but "off".
 type Climb struct {
 	policy ClimbPolicy
 	names  [][]string
 
 	level   int
-	said    []string  // of the level's devices
-	guid    []GUID    // of their last off
+	results []string  // of the level's devices
+	guid    []GUID    // from their last "off" reading
 	since   time.Time // when the last of them was proved off
 	pending []int     // devices of the effect that is under way
 	state   ClimbDo   // of that effect
-	looks   int       // taken at this level
+	checks  int       // joint checks at this level
 	returns int       // devices fenced again at this level
-	story   []string  // of the levels that failed
+	history []string  // of the levels that failed
 	sent    int
 	lastErr error
 	outcome *ClimbOutcome
 }
 
-// NewClimb makes a climb of a ladder of at least one level of at least one
-// device, given by the devices' names. The policy must be valid.
+// NewClimb returns an escalation through the named devices. There must be at least one level, each with at
+// least one device, and the policy must be valid.
 func NewClimb(p ClimbPolicy, names [][]string) *Climb {
 	return &Climb{policy: p, names: names}
 }
@@ -145,7 +142,7 @@ func NewClimb(p ClimbPolicy, names [][]string) *Climb {
 func (c *Climb) Step(now time.Time, ev ClimbEvent) ClimbEffect {
 	switch {
 	case c.outcome != nil && c.outcome.Proved && ev.Kind == ClimbVoid:
-		c.outcome, c.story, c.lastErr = nil, c.story[:len(c.story)-1], ev.Err
+		c.outcome, c.history, c.lastErr = nil, c.history[:len(c.history)-1], ev.Err
 		return c.fail(fmt.Sprintf("not accepted as proof: %v", ev.Err))
 	case c.outcome != nil:
 		return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
@@ -157,9 +154,9 @@ func (c *Climb) Step(now time.Time, ev ClimbEvent) ClimbEffect {
 	case ev.Kind == ClimbFenced && c.state == ClimbFence && len(ev.Words) == len(c.pending):
 		return c.fenced(now, ev.Words)
 	case ev.Kind == ClimbLooked && c.state == ClimbLook && len(ev.Words) == len(c.pending):
-		return c.looked(now, ev.Words)
+		return c.checked(now, ev.Words)
 	case ev.Kind == ClimbTime && c.state == ClimbWait:
-		return c.look()
+		return c.check()
 	}
 	return c.stop(fmt.Sprintf("unexpected event %q", ev.Kind))
 }
@@ -170,8 +167,8 @@ func (c *Climb) enter(level int) ClimbEffect {
 		return c.stop("")
 	}
 	n := len(c.names[level])
-	c.level, c.looks, c.returns, c.since = level, 0, 0, time.Time{}
-	c.said, c.guid = make([]string, n), make([]GUID, n)
+	c.level, c.checks, c.returns, c.since = level, 0, 0, time.Time{}
+	c.results, c.guid = make([]string, n), make([]GUID, n)
 	return c.fence(all(n))
 }
 
@@ -188,49 +185,48 @@ func (c *Climb) fence(devices []int) ClimbEffect {
 	return ClimbEffect{Do: ClimbFence, Level: c.level, Devices: devices}
 }
 
-func (c *Climb) look() ClimbEffect {
-	c.looks++
-	c.state, c.pending = ClimbLook, all(len(c.said))
+func (c *Climb) check() ClimbEffect {
+	c.checks++
+	c.state, c.pending = ClimbLook, all(len(c.results))
 	return ClimbEffect{Do: ClimbLook, Level: c.level, Devices: c.pending}
 }
 
-// fenced takes in the ends of runs. The level goes on only if all of them proved
-// their device off.
-func (c *Climb) fenced(now time.Time, words []Word) ClimbEffect {
+// fenced handles the results of the runs. The level fails unless all confirmed their device off.
+func (c *Climb) fenced(now time.Time, results []Word) ClimbEffect {
 	ok := true
 	for k, i := range c.pending {
-		w := words[k]
+		w := results[k]
 		c.sent += w.Run.Sent
-		c.said[i], c.guid[i] = w.Run.String(), w.Run.Last.GUID
+		c.results[i], c.guid[i] = w.Run.String(), w.Run.Last.GUID
 		switch {
 		case errors.Is(w.Run.Err, ErrNotPermitted):
 			c.lastErr = w.Run.Err
-			c.story = append(c.story, c.tell())
+			c.history = append(c.history, c.summary())
 			return c.stop("")
 		case !w.Run.Proved:
 			ok = false
 			c.lastErr = w.Run.Err
 		case w.Distrust != "":
 			ok = false
-			c.said[i] += ", but it is not trusted: " + w.Distrust
+			c.results[i] += ", but it is not trusted: " + w.Distrust
 		}
 	}
 	if !ok {
 		return c.fail("")
 	}
 	c.since = now
-	if len(c.said) == 1 {
-		return c.prove(words[0].Run.Last.Start)
+	if len(c.results) == 1 {
+		return c.prove(results[0].Run.Last.Start)
 	}
-	return c.look()
+	return c.check()
 }
 
-// looked judges a look at all devices of the level.
-func (c *Climb) looked(now time.Time, words []Word) ClimbEffect {
+// checked evaluates a joint check of the level's devices.
+func (c *Climb) checked(now time.Time, results []Word) ClimbEffect {
 	var back []int
 	ok := true
-	first, last := words[0].Reading.Start, words[0].Reading.Finish
-	for i, w := range words {
+	first, last := results[0].Reading.Start, results[0].Reading.Finish
+	for i, w := range results {
 		r := w.Reading
 		if r.Start.Before(first) {
 			first = r.Start
@@ -240,22 +236,22 @@ func (c *Climb) looked(now time.Time, words []Word) ClimbEffect {
 		case w.Err != nil || r.State != haven.PowerOn && r.State != haven.PowerOff:
 			ok = false
 			c.lastErr = w.Err
-			c.said[i] = `reports "off", but could not be read at the same time as the others`
+			c.results[i] = `reports "off", but could not be read at the same time as the others`
 			if w.Err != nil {
-				c.said[i] += ": it " + describe(w.Err)
+				c.results[i] += ": it " + describe(w.Err)
 			}
 		case r.State == haven.PowerOn:
 			back = append(back, i)
-			c.said[i] = `reported "off", then "on" again`
+			c.results[i] = `reported "off", then "on" again`
 		case w.Distrust != "":
-			c.said[i] = `reports "off", but it is not trusted: ` + w.Distrust
+			c.results[i] = `reports "off", but it is not trusted: ` + w.Distrust
 			return c.fail("")
 		case c.guid[i] != "" && r.GUID != "" && c.guid[i] != r.GUID:
-			c.said[i] = `reports "off", but its identity has changed`
+			c.results[i] = `reports "off", but its identity has changed`
 			return c.fail("")
 		default:
 			ok = ok && !r.Start.Before(c.since)
-			c.said[i] = `reports "off" at the same time as the others`
+			c.results[i] = `reports "off" at the same time as the others`
 		}
 	}
 	switch {
@@ -266,22 +262,22 @@ func (c *Climb) looked(now time.Time, words []Word) ClimbEffect {
 		return c.fence(back)
 	case ok && last.Sub(first) <= c.policy.Window:
 		return c.prove(first)
-	case c.looks >= c.policy.Looks:
+	case c.checks >= c.policy.Looks:
 		return c.fail("the devices did not report off at the same time")
 	}
 	c.state = ClimbWait
 	return ClimbEffect{Do: ClimbWait, Level: c.level, Until: now.Add(c.policy.Gap)}
 }
 
-// tell is what the devices of the present level said.
-func (c *Climb) tell() string {
-	var words []string
-	for i, s := range c.said {
+// summary describes the results of the current level's devices.
+func (c *Climb) summary() string {
+	var results []string
+	for i, s := range c.results {
 		if s != "" {
-			words = append(words, plain.Device(c.names[c.level][i])+" "+s)
+			results = append(results, plain.Device(c.names[c.level][i])+" "+s)
 		}
 	}
-	text := strings.Join(words, "; ")
+	text := strings.Join(results, "; ")
 	if len(c.names) > 1 {
 		text = fmt.Sprintf("level %d: %s", c.level+1, text)
 	}
@@ -289,18 +285,18 @@ func (c *Climb) tell() string {
 }
 
 func (c *Climb) prove(since time.Time) ClimbEffect {
-	c.story = append(c.story, c.tell())
-	c.outcome = &ClimbOutcome{Proved: true, Since: since, Level: c.level, Detail: strings.Join(c.story, "; "), Sent: c.sent}
+	c.history = append(c.history, c.summary())
+	c.outcome = &ClimbOutcome{Proved: true, Since: since, Level: c.level, Detail: strings.Join(c.history, "; "), Sent: c.sent}
 	return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 }
 
 // fail ends a level, and goes on to the next one.
 func (c *Climb) fail(why string) ClimbEffect {
-	text := c.tell()
+	text := c.summary()
 	if why != "" {
 		text += "; " + why
 	}
-	c.story = append(c.story, text)
+	c.history = append(c.history, text)
 	if c.level+1 >= len(c.names) {
 		return c.stop("")
 	}
@@ -309,27 +305,27 @@ func (c *Climb) fail(why string) ClimbEffect {
 
 func (c *Climb) stop(why string) ClimbEffect {
 	if why != "" {
-		if text := c.tell(); c.state != "" && text != "" {
-			c.story = append(c.story, text)
+		if text := c.summary(); c.state != "" && text != "" {
+			c.history = append(c.history, text)
 		}
 		if c.lastErr != nil && !errors.Is(c.lastErr, context.Canceled) {
 			why += ": " + plain.Error(c.lastErr)
 		}
-		c.story = append(c.story, why)
+		c.history = append(c.history, why)
 	}
-	c.outcome = &ClimbOutcome{Level: c.level, Detail: strings.Join(c.story, "; "), Err: c.lastErr, Sent: c.sent}
+	c.outcome = &ClimbOutcome{Level: c.level, Detail: strings.Join(c.history, "; "), Err: c.lastErr, Sent: c.sent}
 	return ClimbEffect{Do: ClimbStop, Level: c.level, Outcome: *c.outcome}
 }
 
-// Rung is one device of a ladder.
+// Rung is one device of a fencing level.
 type Rung struct {
 	Name   string
 	Driver Driver // from Gate.Fence
 	Policy Policy
-	// Trusted says whether an off of the device whose first reading was this one
-	// may be a proof, and why not. It must not block.
+	// Trusted reports whether a series of "off" readings that began with first may be a proof, and if not,
+	// why. It must not block.
 	Trusted func(first Reading) (ok bool, why string)
-	// Read is told of each reading that was off in the end. It must not block.
+	// Read receives the readings that confirm a power state. It must not block.
 	Read func(Reading)
 	Log  *slog.Logger
 	// Confirm, if set, is called when the device's level was shown off, with
@@ -342,15 +338,14 @@ type Rung struct {
 	OnAtBoot bool
 }
 
-// ExecuteClimb carries out one climb. The devices of a level are handled at the
-// same time. The permit is asked right before each power command, and its refusal
-// ends the climb.
-func ExecuteClimb(ctx context.Context, p ClimbPolicy, ladder [][]Rung, permit Permit) (ClimbOutcome, error) {
+// ExecuteClimb runs one escalation, with the devices of a level in parallel. It checks the permit right
+// before each power command, and a refusal ends the escalation.
+func ExecuteClimb(ctx context.Context, p ClimbPolicy, levels [][]Rung, permit Permit) (ClimbOutcome, error) {
 	if err := p.Validate(); err != nil {
 		return ClimbOutcome{}, err
 	}
-	names := make([][]string, len(ladder))
-	for l, level := range ladder {
+	names := make([][]string, len(levels))
+	for l, level := range levels {
 		for _, r := range level {
 			if err := r.Policy.Validate(); err != nil {
 				return ClimbOutcome{}, fmt.Errorf("fence policy of %s: %w", r.Name, err)
@@ -370,15 +365,15 @@ func ExecuteClimb(ctx context.Context, p ClimbPolicy, ladder [][]Rung, permit Pe
 		eff := climb.Step(time.Now(), ev)
 		switch eff.Do {
 		case ClimbStop:
-			contrary := confirm(ctx, ladder, eff.Outcome)
+			contrary := confirm(ctx, levels, eff.Outcome)
 			if contrary == nil {
 				return eff.Outcome, nil
 			}
 			ev = ClimbEvent{Kind: ClimbVoid, Err: contrary}
 		case ClimbFence:
-			ev = ClimbEvent{Kind: ClimbFenced, Words: together(eff, ladder, func(r Rung) Word { return r.run(ctx, permit) })}
+			ev = ClimbEvent{Kind: ClimbFenced, Words: inParallel(eff, levels, func(r Rung) Word { return r.run(ctx, permit) })}
 		case ClimbLook:
-			ev = ClimbEvent{Kind: ClimbLooked, Words: together(eff, ladder, func(r Rung) Word { return r.look(ctx) })}
+			ev = ClimbEvent{Kind: ClimbLooked, Words: inParallel(eff, levels, func(r Rung) Word { return r.check(ctx) })}
 		case ClimbWait:
 			waitUntil(ctx, eff.Until)
 			ev = ClimbEvent{Kind: ClimbTime}
@@ -387,11 +382,11 @@ func ExecuteClimb(ctx context.Context, p ClimbPolicy, ladder [][]Rung, permit Pe
 }
 
 // confirm returns what contradicts the outcome, if that is a proof.
-func confirm(ctx context.Context, ladder [][]Rung, out ClimbOutcome) error {
+func confirm(ctx context.Context, levels [][]Rung, out ClimbOutcome) error {
 	if !out.Proved {
 		return nil
 	}
-	for _, r := range ladder[out.Level] {
+	for _, r := range levels[out.Level] {
 		if r.Confirm == nil {
 			continue
 		}
@@ -402,15 +397,15 @@ func confirm(ctx context.Context, ladder [][]Rung, out ClimbOutcome) error {
 	return nil
 }
 
-// together does something with several devices of a level at the same time.
-func together(eff ClimbEffect, ladder [][]Rung, do func(Rung) Word) []Word {
-	words := make([]Word, len(eff.Devices))
+// inParallel calls do for each device of the effect concurrently.
+func inParallel(eff ClimbEffect, levels [][]Rung, do func(Rung) Word) []Word {
+	results := make([]Word, len(eff.Devices))
 	var wg sync.WaitGroup
 	for k, i := range eff.Devices {
-		wg.Go(func() { words[k] = do(ladder[eff.Level][i]) })
+		wg.Go(func() { results[k] = do(levels[eff.Level][i]) })
 	}
 	wg.Wait()
-	return words
+	return results
 }
 
 func (r Rung) run(ctx context.Context, permit Permit) Word {
@@ -429,7 +424,7 @@ func (r Rung) run(ctx context.Context, permit Permit) Word {
 	return Word{Run: out, Distrust: r.distrust(out.First)}
 }
 
-func (r Rung) look(ctx context.Context) Word {
+func (r Rung) check(ctx context.Context) Word {
 	if r.Completion > 0 { // Its off has completed, or the level would have failed.
 		return Word{Reading: offAt(time.Now())}
 	}

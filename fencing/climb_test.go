@@ -130,7 +130,7 @@ func rungOf(name string, f *fake, g *fencing.Gate) fencing.Rung {
 	}
 }
 
-// togetherByHand is the dumb twin of a level: each device alone said off as a run
+// togetherByHand is the reference of a level: each device alone said off as a run
 // wants it, and later than all of that there is one off of each of them, all
 // within the window.
 func togetherByHand(level []*fake, p fencing.Policy, window time.Duration) bool {

@@ -30,5 +30,5 @@ func (r Rung) complete(ctx context.Context, permit Permit) Word {
 	return Word{Run: Outcome{Proved: true, Completed: true, First: off, Last: off, Sent: 1, Sessions: 1}, Distrust: r.distrust(off)}
 }
 
-// offAt stands for a reading of a device whose off command has completed.
+// offAt returns a substitute reading for a device whose off command has completed.
 func offAt(now time.Time) Reading { return Reading{State: haven.PowerOff, Start: now, Finish: now} }

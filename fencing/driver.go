@@ -1,4 +1,4 @@
-// Package fencing makes sure that a host is off, and says how it knows.
+// Package fencing makes sure that a host is off, and reports the evidence.
 //
 // A power command's return code proves nothing (P2): the only proof is a
 // device that is trusted and that says "off" in fresh, repeated readings, and
@@ -10,10 +10,11 @@
 //   - Run decides the steps of one fence: read, send off, wait, read again.
 //     Execute carries them out.
 //   - Trust decides whether what a device says about a host may be a proof.
-//   - Limit is the brake: so many power-downs in so much time, no more.
+//   - Climb escalates through a host's fencing levels.
+//   - Limit bounds the number of power-offs in a time window.
 //   - Gate keeps it to one session per device, fences before readings.
-//   - Tester looks at every device now and then, so that a wrong password is
-//     an alarm today and not a surprise in the outage.
+//   - Tester reads every device periodically, so that a wrong password raises
+//     an alarm before an outage.
 //
 // Nothing here knows who is master or why a host is suspected; callers do.
 package fencing
@@ -30,16 +31,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Errors that drivers give. All of them mean that the power state is unknown.
+// Errors that drivers return. With any of them, the power state is unknown.
 var (
 	// ErrAuth is returned when the device refused the user, the password or
 	// the privilege. It must not be retried quickly: accounts get locked.
 	ErrAuth = errors.New("device refused the credentials")
-	// ErrPrivilege is returned when the device took user and password, or would,
-	// and the account may not do what fencing needs. It is an ErrAuth as well.
+	// ErrPrivilege is returned when the account lacks the privilege that fencing needs. It wraps ErrAuth.
 	ErrPrivilege = fmt.Errorf("%w: the account lacks the required privilege", ErrAuth)
-	// ErrUnfit is returned when a test of the device's own says that it would not
-	// switch power.
+	// ErrUnfit is returned when the device's self-test shows that it would not switch power.
 	ErrUnfit = errors.New("device fails its own test")
 	// ErrUnreachable is returned when the device did not answer within the
 	// bound, or the network said that it cannot be reached.
@@ -47,8 +46,8 @@ var (
 	// ErrBusy is returned when the device has no session to spare or is
 	// starting up, and when a session had to give way to a fence.
 	ErrBusy = errors.New("device is busy")
-	// ErrOursIsAtIt is returned when the device was not asked, or not to the end,
-	// since something else of ours is at it. It says nothing about the device.
+	// ErrOursIsAtIt is returned when a request was skipped or interrupted because another Haven operation
+	// uses the device. It is not a fault of the device.
 	ErrOursIsAtIt = errors.New("another Haven operation is using the device")
 	// ErrUnsupported is returned when the device, or the driver, cannot do
 	// what was asked.
@@ -56,15 +55,13 @@ var (
 	// ErrRejected is returned when the device refused a command in its present
 	// state, as one that is off refuses to be switched off.
 	ErrRejected = errors.New("device rejected the command in its present state")
-	// ErrNoState is returned when the device answered a question for the power
-	// state and said neither on nor off: it is between the two, or cannot tell.
-	// It would take a power command all the same.
+	// ErrNoState is returned when the device reports neither on nor off, because it is in transition or
+	// does not know. It would still accept a power command.
 	ErrNoState = errors.New("device says neither on nor off")
 	// ErrNotPermitted is returned when the caller's permission for a power
 	// command was withdrawn; nothing was sent.
 	ErrNotPermitted = errors.New("power command not permitted")
-	// ErrNotYet is wrapped in a refusal that may be over in a moment. Nothing is
-	// sent then, as with any other; a run goes on reading and asks again for
+	// ErrNotYet marks a refusal as temporary. Nothing is sent, but a Run keeps reading and asks again for
 	// some seconds before it gives up.
 	ErrNotYet = errors.New("temporarily refused")
 )
@@ -73,8 +70,7 @@ var (
 // was sent during the call, even if the driver reuses a session. Calls must return
 // soon after their context ends, and must not be made at the same time: see Gate.
 type Driver interface {
-	// Power reads the chassis power state. On an error the reading still tells
-	// when it was tried, and its state is unknown.
+	// Power reads the chassis power state. On an error the state is unknown, but the times are set.
 	Power(ctx context.Context) (Reading, error)
 	// Set asks for one of ActionOff (at once, never a graceful shutdown),
 	// ActionOn or ActionBlink. Success means that the device accepted the
@@ -87,14 +83,14 @@ type Driver interface {
 	Identity(ctx context.Context) (GUID, error)
 }
 
-// Lamp is a driver that can say for how long the host's identify light blinks.
+// Lamp is a driver that can set how long the host's identify light blinks.
 type Lamp interface {
-	// Light makes it blink for so long, in seconds rounded up, or puts it out when
-	// length is zero. It is ErrUnsupported to ask for longer than the device can.
+	// Light makes it blink for length, rounded up to seconds, or turns it off if length is zero. It
+	// returns ErrUnsupported if the length exceeds the device's maximum.
 	Light(ctx context.Context, length time.Duration, permit Permit) error
 }
 
-// Light asks a driver that is a Lamp, and is ErrUnsupported with any other.
+// Light calls [Lamp.Light], or returns ErrUnsupported if d is not a Lamp.
 func Light(ctx context.Context, d Driver, length time.Duration, permit Permit) error {
 	lamp, ok := d.(Lamp)
 	if !ok {
@@ -134,22 +130,21 @@ type Reading struct {
 	Finish time.Time `json:"finish"`
 	// Via is the host through which the device was reached, if not directly.
 	Via haven.HostID `json:"via,omitempty"`
-	// Restore is what the device does with the host when power returns after it was
-	// lost; empty when it does not tell.
+	// Restore is the device's power restore policy, or empty if it reports none.
 	Restore Restore `json:"restore,omitempty"`
 }
 
 // Restore is what a device does with its host when lost power returns.
 type Restore string
 
-// What devices do.
+// The power restore policies.
 const (
 	RestoreStayOff  Restore = "stay-off"
 	RestorePrevious Restore = "previous" // on, if it was on
 	RestoreOn       Restore = "on"
 )
 
-// String tells the state, how long the reading took, and which device answered.
+// String returns the state, the duration of the reading and the device's GUID.
 func (r Reading) String() string {
 	s := fmt.Sprintf("power %s, read in %s", r.State, r.Finish.Sub(r.Start).Round(time.Millisecond))
 	if r.GUID != "" {
@@ -166,13 +161,11 @@ type GUID string
 // such as all zeros or all ones.
 func NewGUID(b [16]byte) GUID { return GUID(hex.EncodeToString(b[:])).Clean() }
 
-// MatchesUUID compares the GUID with a host's DMI product UUID. Firmware
-// writes a GUID in one of three byte orders, so all three are tried: as is,
-// all reversed (IPMI), and with the first three fields reversed (SMBIOS). It
-// is Unknown when either side is missing or is no UUID. A No is weak: on many
-// boards the two never agree.
+// MatchesUUID compares the GUID with a host's DMI product UUID. Firmware uses one of three byte orders, so
+// all are tried: as is, reversed (IPMI), and with the first three fields reversed (SMBIOS). It returns
+// Unknown if either is missing or malformed. No is weak evidence: on many machines the two never agree.
 func (g GUID) MatchesUUID(uuid string) haven.Tri {
-	want, is := uuidOctets(uuid)
+	want, is := uuidBytes(uuid)
 	orders := g.orders()
 	if !is || orders == nil {
 		return haven.Unknown
@@ -180,8 +173,8 @@ func (g GUID) MatchesUUID(uuid string) haven.Tri {
 	return haven.TriOf(slices.Contains(orders, want))
 }
 
-// uuidOctets are those of a UUID that identifies something.
-func uuidOctets(uuid string) ([16]byte, bool) {
+// uuidBytes parses a UUID. It returns false if that is malformed or a placeholder.
+func uuidBytes(uuid string) ([16]byte, bool) {
 	b, err := hex.DecodeString(strings.ReplaceAll(strings.ToLower(uuid), "-", ""))
 	if err != nil || len(b) != 16 || NewGUID([16]byte(b)) == "" {
 		return [16]byte{}, false
@@ -189,7 +182,7 @@ func uuidOctets(uuid string) ([16]byte, bool) {
 	return [16]byte(b), true
 }
 
-// orders are the UUIDs that a GUID may stand for; nil when it is none.
+// orders returns the GUID in each known byte order, or nil if it is malformed.
 func (g GUID) orders() [][16]byte {
 	b, err := hex.DecodeString(string(g))
 	if err != nil || len(b) != 16 {

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// examined is a board whose account is too weak, or not, and that may not tell.
+// examined is a BMC whose account is too weak, or not, and that may not tell.
 type examined struct {
 	mu           sync.Mutex
 	says         error

@@ -22,7 +22,7 @@ func Execute(ctx context.Context, d Driver, p Policy, permit Permit, log *slog.L
 	ev := Event{Kind: EventStart}
 	for {
 		if err := ctx.Err(); err != nil && ev.Kind != EventReading {
-			// A reading that is already in hand is still judged: it may prove it.
+			// A completed reading is still evaluated, because it may complete the proof.
 			ev = Event{Kind: EventCancel, Err: err}
 		}
 		eff := run.Step(time.Now(), ev)

@@ -21,8 +21,7 @@ const (
 	FailureOther        Failure = "other"
 )
 
-// failures pairs kinds with the errors of drivers. The first that fits names an
-// error: one that wraps another is before it.
+// failures maps driver errors to kinds. The first match wins, so an error comes before those it wraps.
 func failures() []struct {
 	kind Failure
 	is   error
@@ -31,7 +30,7 @@ func failures() []struct {
 		kind Failure
 		is   error
 	}{
-		{FailureNotPermitted, ErrNotPermitted}, // a refusal wraps why; that nothing was sent says more
+		{FailureNotPermitted, ErrNotPermitted}, // it wraps its cause, but that nothing was sent matters more
 		{FailurePrivilege, ErrPrivilege},
 		{FailureAuth, ErrAuth},
 		{FailureUnfit, ErrUnfit},
@@ -43,7 +42,7 @@ func failures() []struct {
 	}
 }
 
-// FailureOf says of which kind a driver's error is.
+// FailureOf returns the kind of a driver's error.
 func FailureOf(err error) Failure {
 	if err == nil {
 		return FailureNone
@@ -56,7 +55,7 @@ func FailureOf(err error) Failure {
 	return FailureOther
 }
 
-// Err is the error that stands for the kind, or nil for one that no driver gives.
+// Err returns the sentinel error of the kind, or nil if drivers have none for it.
 func (f Failure) Err() error {
 	for _, known := range failures() {
 		if known.kind == f {

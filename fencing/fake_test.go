@@ -136,7 +136,7 @@ func (f *fake) Identity(ctx context.Context) (fencing.GUID, error) {
 	return f.guid, f.session(ctx)
 }
 
-// provedByHand is the dumb twin of streak: somewhere in the transcript there
+// provedByHand is the reference of streak: somewhere in the transcript there
 // are two readings of off that nothing speaks against.
 func provedByHand(readings []fencing.Reading, gap, window time.Duration) bool {
 	for i, a := range readings {

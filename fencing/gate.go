@@ -14,19 +14,18 @@ import (
 // readersMax bounds the readings that wait for one device.
 const readersMax = 4
 
-var errGaveWay = fmt.Errorf("%w: %w: the power reading was interrupted for fencing", ErrBusy, ErrOursIsAtIt)
+var errPreempted = fmt.Errorf("%w: %w: the power reading was interrupted for fencing", ErrBusy, ErrOursIsAtIt)
 
-// Gate lets one session at a time through to each device: small boards have
-// four sessions or fewer, and some freeze when they are pressed. A fence goes
-// before readings that wait, and breaks off one that is under way, so it never
-// waits longer than a driver needs to end a session.
+// Gate allows one session at a time to each device: small BMCs have at most four sessions, and some hang
+// under load. Fencing goes before queued readings and cancels one in progress, so it waits only for the
+// driver to end a session.
 type Gate struct {
 	mu    sync.Mutex
 	lanes map[string]*lane
 }
 
 type lane struct {
-	giveWay context.CancelCauseFunc // of the reading that holds it, or nil
+	preempt context.CancelCauseFunc // of the reading that holds it, or nil
 	fences  []chan struct{}
 	reads   []chan struct{}
 }
@@ -38,8 +37,8 @@ func NewGate() *Gate { return &Gate{lanes: map[string]*lane{}} }
 // share one lane; the key is the device's address.
 func (g *Gate) Fence(key string, d Driver) Driver { return &gated{g: g, key: key, d: d, fence: true} }
 
-// Read wraps a device's driver for looking only: its Set always fails with
-// ErrUnsupported. When too many wait it fails with ErrBusy.
+// Read wraps a device's driver for reading only: Set always fails with ErrUnsupported. Readings fail with
+// ErrBusy if the queue is full.
 func (g *Gate) Read(key string, d Driver) Driver { return &gated{g: g, key: key, d: d} }
 
 type gated struct {
@@ -81,7 +80,7 @@ func (d *gated) Identity(ctx context.Context) (GUID, error) {
 	return id, err
 }
 
-// Examine asks the driver, if it has an answer.
+// Examine calls the driver, if that is an Examiner.
 func (d *gated) Examine(ctx context.Context) error {
 	e, ok := d.d.(Examiner)
 	if !ok {
@@ -105,11 +104,11 @@ func (g *Gate) do(ctx context.Context, key string, fence bool, f func(context.Co
 	}
 	defer g.leave(key)
 	if !fence && !g.hold(key, cancel) {
-		return errGaveWay
+		return errPreempted
 	}
 	err = f(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), errGaveWay) {
-		return errGaveWay
+	if err != nil && errors.Is(context.Cause(ctx), errPreempted) {
+		return errPreempted
 	}
 	return err
 }
@@ -123,7 +122,7 @@ func (g *Gate) enter(key string, fence bool, cancel context.CancelCauseFunc) (ch
 	if l == nil {
 		l = &lane{}
 		if !fence {
-			l.giveWay = cancel
+			l.preempt = cancel
 		}
 		g.lanes[key] = l
 		close(turn)
@@ -137,19 +136,19 @@ func (g *Gate) enter(key string, fence bool, cancel context.CancelCauseFunc) (ch
 		return turn, nil
 	}
 	l.fences = append(l.fences, turn)
-	if l.giveWay != nil {
-		l.giveWay(errGaveWay)
+	if l.preempt != nil {
+		l.preempt(errPreempted)
 	}
 	return turn, nil
 }
 
-// hold marks the lane as held by a reading that can be told to give way. It
-// says no when a fence came in between.
+// hold marks the lane as held by a reading that fencing may cancel. It returns false if fencing is already
+// waiting.
 func (g *Gate) hold(key string, cancel context.CancelCauseFunc) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	l := g.lanes[key]
-	l.giveWay = cancel
+	l.preempt = cancel
 	return len(l.fences) == 0
 }
 
@@ -178,7 +177,7 @@ func (g *Gate) leave(key string) {
 
 // next hands the lane on; the mutex is held. Closing a channel does not wait.
 func (g *Gate) next(key string, l *lane) {
-	l.giveWay = nil
+	l.preempt = nil
 	switch {
 	case len(l.fences) > 0:
 		close(l.fences[0])

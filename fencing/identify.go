@@ -10,9 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// CleanUUID brings a system's UUID, as its firmware gives it, into one form: 36
-// characters in lower case. What identifies nothing becomes empty: what is no
-// UUID, all zeros, all ones, and the ones that makers of boards forgot to replace.
+// CleanUUID normalises a system UUID to 36 lower-case characters. It returns "" for a malformed one and
+// for placeholders: all zeros, all ones, and the examples that vendors forgot to replace.
 func CleanUUID(text string) string {
 	digits := strings.ReplaceAll(strings.ToLower(strings.TrimSpace(text)), "-", "")
 	b, err := hex.DecodeString(digits)
@@ -22,24 +21,23 @@ func CleanUUID(text string) string {
 	return strings.Join([]string{digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]}, "-")
 }
 
-// Mistake says why a device seems to be another host's.
+// Mistake explains why a device seems to belong to another host.
 type Mistake struct {
 	Why  string // names both identities
 	Twin string // the key of another host's device that gives the same GUID
 }
 
-// Identify compares what devices say of themselves with what hosts say, and
-// returns, by key, why some of them seem to be another host's:
+// Identify compares the devices' GUIDs with the hosts' UUIDs. It returns, by key, why a device
+// seems to belong to another host:
 //
 //   - its GUID is not the UUID of its host, in any known order of bytes;
 //   - its GUID is the UUID of another host;
 //   - another host's device gives the same GUID, and neither is known to be in
 //     the right place.
 //
-// What is not known speaks against nobody: a device without a GUID, a host without
-// a UUID, and hosts that share one, for then it identifies nothing. A device whose
-// GUID is its host's UUID is the right one, whoever else claims the same; so is one
-// that an operator accepted, and then another host's that gives the same GUID is not.
+// A missing GUID, a missing UUID and a UUID that several hosts share are not evidence. A device
+// is correct if its GUID is its host's UUID or an operator accepted it; another host's device
+// with the same GUID is then the wrong one.
 func Identify(stations []Station) map[string]Mistake {
 	shared := sharedUUIDs(stations)
 	fits := func(guid GUID, uuid string) haven.Tri {
@@ -48,11 +46,11 @@ func Identify(stations []Station) map[string]Mistake {
 		}
 		return guid.MatchesUUID(uuid)
 	}
-	// Only those that share an identity need to be compared. A master does this at every
-	// turn, and on many boards no GUID is its host's UUID.
+	// Compare only stations that share an identity. The master runs this on every pass, and on many
+	// machines no GUID matches its host's UUID.
 	byUUID, byGUID := map[[16]byte][]Station{}, map[GUID][]Station{}
 	for _, s := range stations {
-		if uuid, is := uuidOctets(s.UUID); is {
+		if uuid, is := uuidBytes(s.UUID); is {
 			byUUID[uuid] = append(byUUID[uuid], s)
 		}
 		byGUID[s.GUID] = append(byGUID[s.GUID], s)

@@ -9,20 +9,19 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// FenceRecord is one power-down in the ledger's history. It is written before
-// the command is sent, so it counts whether or not the command worked. It is removed
-// when it is certain that no command was sent.
+// FenceRecord is one power-off in the ledger's history. It is written before the command is sent, so it
+// counts even if the command failed. It is removed only if it is certain that none was sent.
 type FenceRecord struct {
 	Host     haven.HostID     `json:"host"`
 	Incident haven.IncidentID `json:"incident"`
 	At       time.Time        `json:"at"` // wall clock of the master that wrote it
 }
 
-// Limit is the power-down cap of the whole cluster (P6). It stops power
-// commands only; a host that is proved dead without one is none of its business.
+// Limit is the power-off limit (P6). It blocks only power commands, and does not apply to a host that gets
+// a proof without one.
 type Limit struct {
-	// Count is how many power-downs are allowed in a window. 0 means that
-	// nothing is ever powered down; there is no value for "no limit".
+	// Count is how many power-offs are allowed in a window. 0 allows none; there is no value for "no
+	// limit".
 	Count int `json:"count"`
 	// Window is how long each of them counts.
 	Window time.Duration `json:"window"`
@@ -39,7 +38,7 @@ func (l Limit) Validate() error {
 	return nil
 }
 
-// Allowance is what the limit says about one more power-down.
+// Allowance is the limit's decision about one more power-off.
 type Allowance struct {
 	Allowed bool
 	Used    int
@@ -49,13 +48,12 @@ type Allowance struct {
 	Why   string
 }
 
-// Allow judges one more power-down of host in incident at now, by the wall
-// clock. The history is in the order of the ledger.
+// Allow decides about one more power-off of host in incident, at the wall-clock time now. The history is
+// in ledger order.
 //
-// A power-down that is already in the history and still counts is allowed to
-// go on: a new master resumes it, and it is not counted twice. Clocks of
-// masters differ: a record dated in the future counts, and a record counts as
-// no older than one that the ledger holds before it.
+// A power-off that is in the history and still counts may continue, so that a new master can resume it
+// without counting it twice. Masters' clocks differ: a record dated in the future counts, and no record is
+// taken as older than one before it in the ledger.
 func (l Limit) Allow(now time.Time, history []FenceRecord, incident haven.IncidentID, host haven.HostID) Allowance {
 	used, resumed := l.counting(now.Round(0), history, incident, host)
 	a := Allowance{Used: len(used)}

@@ -14,14 +14,13 @@ import (
 type Policy struct {
 	// Confirmations is how many readings of "off" make a proof, at least 2.
 	Confirmations int
-	// Gap is the least time from the end of one of these readings to the
-	// start of the next, at least 300 ms. It is also the shortest poll.
+	// Gap is the minimum time from the end of one such reading to the start of the next, at least 300 ms.
+	// It is also the shortest polling interval.
 	Gap time.Duration
-	// Window is the most time between two of them; older ones do not count.
+	// Window is the maximum time between two of them; older ones do not count.
 	Window time.Duration
-	// Resend is after how long a power command that shows no effect is sent
-	// again. Slow boards need 4 to 10 s from the command to "off". A device that
-	// answers neither on nor off is given as long before the first command.
+	// Resend is the time after which a power command without effect is repeated. Slow BMCs take 4 to 10 s
+	// to report off. A device that reports neither on nor off gets the same time before the first command.
 	Resend time.Duration
 	// Sends is how often the command is sent at most, at least 1.
 	Sends int
@@ -34,8 +33,8 @@ type Policy struct {
 	Session, Total time.Duration
 }
 
-// DefaultPolicy is that of the design: two readings 300 ms apart, a command
-// without effect sent again every 6 s up to four times, a minute in all.
+// DefaultPolicy requires two readings 300 ms apart, sends up to four commands 6 s apart, and allows one
+// minute in all.
 func DefaultPolicy() Policy {
 	return Policy{
 		Confirmations: 2,
@@ -80,7 +79,7 @@ const (
 	DoRead Do = "read" // read the power state; answer with EventReading
 	DoOff  Do = "off"  // send the power command; answer with EventCommand
 	DoWait Do = "wait" // do nothing until Effect.Until; answer with EventTime
-	DoStop Do = "stop" // it is over; Effect.Outcome says how
+	DoStop Do = "stop" // finished; see Effect.Outcome
 )
 
 // Effect is what a run wants done next.
@@ -109,10 +108,10 @@ type Event struct {
 	Err     error
 }
 
-// Outcome is the end of a fence run.
+// Outcome is the result of a fence run.
 type Outcome struct {
-	// Proved says that the device reported "off" as often as the policy wants.
-	// Whether that is a proof of death also depends on Trust.
+	// Proved is set if the device reported off as often as the policy requires. Whether that is a proof
+	// about the host also depends on Trust.
 	Proved bool
 	// First and Last are the first and last of the readings that prove it.
 	First, Last Reading
@@ -120,7 +119,7 @@ type Outcome struct {
 	Completed bool
 	// Reason says why there is no proof. It completes a sentence about the device.
 	Reason string
-	// Err is the last error of a session, if that is what stood in the way.
+	// Err is the last error of a session, if that prevented the proof.
 	Err error
 	// Sent is how many power commands went out, or may have gone out. If it is
 	// not zero the host may still go off after a run that proved nothing.
@@ -145,7 +144,7 @@ func (o Outcome) String() string {
 const (
 	stepsMax   = 64               // lines kept of a run
 	deniedMax  = 2                // refusals of the credentials in a row before a run gives up
-	notYetMax  = 10 * time.Second // for which permission may be put off before a run gives up
+	notYetMax  = 10 * time.Second // how long a run tolerates ErrNotYet
 	pollSlow   = time.Second
 	pollSlowBy = 4 // polls slow down to a quarter of the time since the last command
 )
@@ -159,19 +158,19 @@ type Run struct {
 	start  time.Time
 	offs   streak
 
-	sends    int
-	lastSend time.Time
-	prevSend time.Time // the one before
-	sessions int
-	failures int       // sessions that failed in a row
-	denied   int       // sessions refused for good in a row
-	unclear  time.Time // since when it answers neither on nor off, or zero
-	refused  int       // commands refused for good
-	putOff   time.Time // since when permission has been put off, or zero
-	lastErr  error
-	steps    []string
-	skipped  int
-	outcome  *Outcome
+	sends     int
+	lastSend  time.Time
+	prevSend  time.Time // the one before
+	sessions  int
+	failures  int       // sessions that failed in a row
+	denied    int       // consecutive readings with a permanent error
+	unclear   time.Time // since when it answers neither on nor off, or zero
+	refused   int       // commands with a permanent error
+	postponed time.Time // since when the permit has returned ErrNotYet, or zero
+	lastErr   error
+	steps     []string
+	skipped   int
+	outcome   *Outcome
 }
 
 // NewRun makes a run. The policy must be valid.
@@ -229,7 +228,7 @@ func (r *Run) onReading(now time.Time, ev Event) Effect {
 	case r.over(now):
 		return r.stop(now, "did not report off in time")
 	case ev.Reading.State == haven.PowerOff:
-		// One look is no proof, but it needs no command either.
+		// One "off" is not a proof, but needs no command either.
 		return r.wait(now, ev.Reading.Finish.Add(r.policy.Gap).Sub(now))
 	}
 	if r.sends == 0 {
@@ -238,9 +237,9 @@ func (r *Run) onReading(now time.Time, ev Event) Effect {
 	return r.send(now, now.Sub(r.lastSend))
 }
 
-// onUnclear decides about a device that answers and says neither on nor off. It
-// may be on its way to off, so it is given as long as a command is. It may also
-// stay so for ever, with a host that runs: then it is told, and told again.
+// onUnclear handles a device that reports neither on nor off. It may be powering off, so it gets
+// Policy.Resend to finish. It may also stay like that while the host runs, so commands then follow as
+// usual.
 func (r *Run) onUnclear(now time.Time, err error) Effect {
 	r.failures, r.denied, r.lastErr = 0, 0, err
 	r.note(now, "reading: "+err.Error())
@@ -253,8 +252,8 @@ func (r *Run) onUnclear(now time.Time, err error) Effect {
 	return r.send(now, now.Sub(later(r.unclear, r.lastSend)))
 }
 
-// send decides what to do about a host that is not off, when the last power
-// command, or what else it waits for, is so long ago: send, wait or give up.
+// send decides whether to send a command, wait or give up on a host that is not off. since is the time
+// since the last command or the first unclear reading.
 func (r *Run) send(now time.Time, since time.Duration) Effect {
 	switch {
 	case r.refused >= deniedMax:
@@ -281,9 +280,8 @@ func (r *Run) onCommand(now time.Time, err error) Effect {
 	case errors.Is(err, ErrAuth), errors.Is(err, ErrUnsupported):
 		r.refused++
 	}
-	r.putOff = time.Time{}
-	// Accepted or not, only a look tells what became of it: the command may
-	// have worked and its answer been lost.
+	r.postponed = time.Time{}
+	// Only a reading shows the effect: the command may have worked although its answer was lost.
 	switch {
 	case r.over(now):
 		return r.stop(now, "did not report off in time")
@@ -297,18 +295,18 @@ func (r *Run) onCommand(now time.Time, err error) Effect {
 	return r.wait(now, r.policy.Gap)
 }
 
-// onRefusal decides about a command that was not permitted: nothing left this
-// machine. One that is only put off is asked for again after another look.
+// onRefusal handles a command that was not permitted, and so not sent. After a temporary refusal it is
+// tried again following the next reading.
 func (r *Run) onRefusal(now time.Time, err error) Effect {
 	r.sends--
 	r.lastSend, r.lastErr = r.prevSend, err
 	if !errors.Is(err, ErrNotYet) {
 		return r.stop(now, withdrawn(err))
 	}
-	if r.putOff.IsZero() {
-		r.putOff = now
+	if r.postponed.IsZero() {
+		r.postponed = now
 	}
-	if now.Sub(r.putOff) >= notYetMax || r.over(now) {
+	if now.Sub(r.postponed) >= notYetMax || r.over(now) {
 		return r.stop(now, withdrawn(err))
 	}
 	r.note(now, "power off: "+err.Error())

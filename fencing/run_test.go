@@ -153,7 +153,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-// A board that never says on is given as long as a command needs to show its
+// A BMC that never says on is given as long as a command needs to show its
 // effect, and not longer: nobody knows that it would ever go off by itself.
 func TestUnclearIsWaitedForOnce(t *testing.T) {
 	p := fencing.DefaultPolicy()
@@ -217,7 +217,7 @@ func TestPolicyRelations(t *testing.T) {
 }
 
 // P2 over a device that fails, hangs, lies, lags, ignores, loses and flips: a
-// run proves off only if the transcript of what the device said, judged by a
+// run proves off only if the transcript of what the device said, evaluated by a
 // second and dumber reader, says so; and it always ends in time. Nothing is
 // claimed when nothing was read.
 func TestRunProvesOnlyWhatWasRead(t *testing.T) {

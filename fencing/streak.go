@@ -34,12 +34,12 @@ func (s *streak) push(r Reading) {
 	default:
 		return
 	}
-	stranger := s.guid != "" && r.GUID != "" && s.guid != r.GUID
-	if s.count > 0 && (stranger || r.Start.Sub(s.last.Finish) > s.window) {
+	otherDevice := s.guid != "" && r.GUID != "" && s.guid != r.GUID
+	if s.count > 0 && (otherDevice || r.Start.Sub(s.last.Finish) > s.window) {
 		s.reset()
 	}
 	if s.count > 0 && r.Start.Before(s.last.Finish.Add(s.gap)) {
-		return // too close to the one before to be a second opinion
+		return // too soon to be an independent reading
 	}
 	if s.count == 0 {
 		s.first = r

@@ -13,8 +13,8 @@ import (
 
 // TestPolicy sets the pace of the background tests.
 type TestPolicy struct {
-	// Every is the time between two tests of one device. Boards are fragile:
-	// at least 10 s, by default 60 s.
+	// Every is the time between two tests of one device: at least 10 s, because BMCs are fragile, and 60 s
+	// by default.
 	Every time.Duration
 	// AfterRefusal is the time after a refusal of the credentials, so that a
 	// wrong password does not lock the account. By default 15 min.
@@ -45,9 +45,8 @@ func (p TestPolicy) Validate() error {
 	return nil
 }
 
-// TestPlan says which device is to be tested when: a pure schedule. Each
-// interval is stretched or shortened by up to a tenth, so that devices, and
-// agents, do not fall into step.
+// TestPlan is the schedule of device tests, without I/O. Each interval has up to 10 % of jitter, so that
+// devices and agents do not synchronise.
 type TestPlan struct {
 	policy TestPolicy
 	random func() float64
@@ -60,7 +59,7 @@ func NewTestPlan(p TestPolicy, random func() float64) *TestPlan {
 	return &TestPlan{policy: p, random: random, due: map[string]time.Time{}, busy: map[string]bool{}}
 }
 
-// Set tells which devices there are. Known ones keep their time.
+// Set replaces the list of devices. Known ones keep their due time.
 func (p *TestPlan) Set(now time.Time, keys []string) {
 	for k := range p.due {
 		if !slices.Contains(keys, k) {
@@ -99,7 +98,7 @@ func (p *TestPlan) Take(now time.Time) []string {
 	return keys
 }
 
-// Done tells that a test is over.
+// Done records the end of a test, and schedules the next.
 func (p *TestPlan) Done(now time.Time, key string, err error) {
 	delete(p.busy, key)
 	if _, known := p.due[key]; !known {
@@ -150,24 +149,23 @@ type TestResult struct {
 	Key     string
 	Reading Reading
 	Err     error // of the reading
-	// Weak says what else would keep the device from switching power, as far as
-	// that can be found out without doing it; nil when nothing is known to. Examined
-	// says that this was looked at.
+	// Weak is any other known reason why the device would not switch power. Examined is set if this test
+	// checked for one.
 	Weak     error
 	Examined bool
 }
 
-// Examiner is a driver of a device that answers whoever may only look: that the
-// power was read does not show there that it may be switched.
+// Examiner is a driver whose device also answers read-only accounts, so that a successful reading does not
+// show that power can be switched.
 type Examiner interface {
-	// Examine finds out whether the account may switch power, without switching
-	// anything. It returns an ErrPrivilege or an ErrUnfit when it may not, and nil
-	// also when the device does not tell. Any other error leaves it open.
+	// Examine checks whether the account may switch power, without switching it. It returns ErrPrivilege
+	// or ErrUnfit if not, and nil also if the device does not report that. Any other error is
+	// inconclusive.
 	Examine(ctx context.Context) error
 }
 
-// TestDevice tests one device: it reads the power state and, when asked to and
-// where there is something to be found out, examines what the account may do.
+// TestDevice reads a device's power state. If examine is set and the driver is an Examiner, it also checks
+// the account's privileges.
 func TestDevice(ctx context.Context, d Device, examine bool) TestResult {
 	r := TestResult{Host: d.Host, Key: d.Key}
 	if r.Reading, r.Err = d.Driver.Power(ctx); r.Err != nil {
@@ -184,8 +182,7 @@ func TestDevice(ctx context.Context, d Device, examine bool) TestResult {
 	return r
 }
 
-// Tester reads the power state and the GUID of every device again and again.
-// It never sends a power command.
+// Tester periodically reads the power state and GUID of every device. It never sends a power command.
 type Tester struct {
 	Policy TestPolicy
 	// Devices is asked for the configured devices before each round.
@@ -201,8 +198,8 @@ type Tester struct {
 	Log    *slog.Logger
 }
 
-// testerLook is how often the list of devices is looked at.
-const testerLook = 5 * time.Second
+// relistEvery is the longest time between two readings of the device list.
+const relistEvery = 5 * time.Second
 
 // Run tests until the context ends, and returns when all its tests have ended.
 func (t *Tester) Run(ctx context.Context) error {
@@ -243,7 +240,7 @@ func (t *Tester) Run(ctx context.Context) error {
 			device, latest := devices[k], exams[k] // The maps themselves are this goroutine's.
 			wg.Go(func() { ended <- done{k, t.test(ctx, device, latest)} })
 		}
-		wake := testerLook
+		wake := relistEvery
 		if next, ok := plan.Next(); ok {
 			wake = min(wake, max(0, next.Sub(now)))
 		}
@@ -251,7 +248,7 @@ func (t *Tester) Run(ctx context.Context) error {
 	}
 }
 
-// list tells the plan which devices there are now, and returns them by key.
+// list updates the plan's devices, and returns them by key.
 func (t *Tester) list(now time.Time, plan *TestPlan) map[string]Device {
 	devices := map[string]Device{}
 	var keys []string
@@ -274,7 +271,7 @@ type exam struct {
 func (t *Tester) test(ctx context.Context, d Device, last *exam) error {
 	limited, cancel := context.WithTimeout(ctx, t.Policy.Limit)
 	defer cancel()
-	// What an account may do changes rarely, and is more to ask.
+	// Privileges rarely change, and checking them takes extra requests.
 	due := last.at.IsZero() || time.Since(last.at) >= t.Policy.AfterRefusal || last.weak != nil
 	r := TestDevice(limited, d, due)
 	if ctx.Err() != nil {

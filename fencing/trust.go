@@ -12,34 +12,30 @@ import (
 )
 
 const (
-	// onFresh is for how long an "on" that was read while the host lived
-	// vouches for a device whose GUID cannot be compared (design §4).
+	// onFresh is how long an "on", read while the host was running, verifies a device whose GUID cannot be
+	// compared.
 	onFresh = 10 * time.Minute
-	// livedWithin is how near to a reading a sign of life must be for the host
-	// to have lived while it was read.
-	livedWithin = 10 * time.Second
-	// lifeSigns and lifeMargin keep signs of life that were on their way, or in
-	// a buffer of a reader that stalled, from contradicting an "off" that is
-	// true: a contradiction needs so many signs, the first later than the "off"
-	// by the margin and each later than the one before by as much. What a dead
-	// host left in buffers comes in one burst; a live host goes on and on.
+	// aliveWithin is how close to a reading a sign of life must be to show that the host was running then.
+	aliveWithin = 10 * time.Second
+	// It takes lifeSigns signs of life to contradict an "off", each at least lifeMargin after the "off" or
+	// the previous sign. Messages of a dead host that were in flight, or buffered by a stalled reader,
+	// arrive in one burst; only a live host keeps sending.
 	lifeSigns  = 3
 	lifeMargin = 2 * time.Second
 	// noRebootWithin is too short for a server to lose its power and answer again.
 	noRebootWithin = 5 * time.Second
 )
 
-// Trust decides whether what one device says about one host may be a proof.
-// It is pure: it is told of readings and of signs of life, and judges.
+// Trust decides whether one device's readings of one host may be a proof. It is pure: the caller
+// passes in readings and signs of life.
 //
-// A device is trusted when its GUID is the one recorded for the host, or when
-// it said "on" within ten minutes while the host lived. It is never trusted
-// while any of these stands:
+// A device is trusted if it has the GUID recorded for the host, or reported "on" in the last ten
+// minutes while the host was running. It is never trusted if:
 //
 //   - it shares an address or a GUID with another host's device (CrossCheck);
 //   - it reported "off" between two answers of the host, and not "on" since;
 //   - its GUID is not the one that was recorded;
-//   - it said "off" about a host that went on living on the same boot.
+//   - it reported "off" for a host that kept running in the same boot.
 //
 // The last two stay until an operator clears them.
 type Trust struct {
@@ -47,7 +43,7 @@ type Trust struct {
 	guid      GUID // last one seen
 	anonymous bool // the last reading had none
 
-	on    Reading // last "on" that was read while the host lived
+	on    Reading // the last "on" that was read while the host was running
 	seen  bool    // on is valid
 	early Reading // an "on" that waits for a sign of life close to it
 
@@ -74,7 +70,7 @@ func (t *Trust) Record(g GUID) {
 }
 
 // Learned returns the GUID that is worth recording in the ledger: the one that
-// came with an "on" while the host lived, when none is recorded yet.
+// came with an "on" while the host was running, if none is recorded yet.
 func (t *Trust) Learned() (GUID, bool) {
 	if t.recorded != "" || !t.seen || t.on.GUID == "" || t.conflict != "" || t.distrust != "" {
 		return "", false
@@ -82,7 +78,7 @@ func (t *Trust) Learned() (GUID, bool) {
 	return t.on.GUID, true
 }
 
-// Seen returns the GUID that the device gave last, or nothing.
+// Seen returns the last GUID that the device reported, if any.
 func (t *Trust) Seen() GUID { return t.guid }
 
 // Expected returns the GUID for [ExpectDevice]. It is empty if the device's last reading had none.
@@ -96,8 +92,8 @@ func (t *Trust) Expected() GUID {
 // Conflict sets what CrossCheck found, or clears it when why is empty.
 func (t *Trust) Conflict(why string) { t.conflict = why }
 
-// Clear forgets a sticky distrust, because an operator said so by name. The
-// GUID seen last becomes the recorded one, and is returned for the ledger.
+// Clear ends a lasting distrust at an operator's request. The last seen GUID becomes the recorded one, and
+// is returned for the ledger.
 func (t *Trust) Clear() GUID {
 	t.distrust, t.falseOff = "", false
 	t.offBoot = ""
@@ -107,12 +103,11 @@ func (t *Trust) Clear() GUID {
 	return t.recorded
 }
 
-// Distrusted tells why an operator is needed, or is empty.
+// Distrusted returns why an operator must check the device, or "".
 func (t *Trust) Distrusted() string { return t.distrust }
 
-// Alive tells that the host showed life, on this boot, in something that
-// arrived at this moment of the reader's clock. Only what the host itself sent
-// or wrote counts, not what others remember of it.
+// Alive records a sign of life of this boot, which arrived at the given time of the reader's clock. Only
+// what the host itself sent or wrote counts, not what others remember of it.
 func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 	if boot != t.boot {
 		t.falseOff, t.offRead = false, time.Time{}
@@ -131,7 +126,7 @@ func (t *Trust) Alive(boot haven.BootID, at time.Time) {
 	t.boot, t.aliveAt = boot, at
 	// Its first sign of life often comes a moment after the first reading.
 	if t.early.State == haven.PowerOn {
-		t.vouch(t.early)
+		t.recordOn(t.early)
 	}
 }
 
@@ -146,15 +141,15 @@ func (t *Trust) Answered(asked, answered time.Time) {
 	t.asked = asked
 }
 
-// vouch takes an "on" for one about a live host, if the host lived near to it.
-func (t *Trust) vouch(on Reading) {
+// recordOn accepts an "on" as verification if the host gave a sign of life close to it.
+func (t *Trust) recordOn(on Reading) {
 	t.early = on
-	if t.boot != "" && on.Start.Sub(t.aliveAt).Abs() <= livedWithin {
+	if t.boot != "" && on.Start.Sub(t.aliveAt).Abs() <= aliveWithin {
 		t.on, t.seen, t.early = on, true, Reading{}
 	}
 }
 
-// Meet tells which device answered.
+// Meet records the GUID of the device that answered.
 func (t *Trust) Meet(g GUID) {
 	if g = g.Clean(); g != "" {
 		t.guid = g
@@ -162,7 +157,7 @@ func (t *Trust) Meet(g GUID) {
 	}
 }
 
-// Read tells of a reading that succeeded.
+// Read records a successful reading.
 func (t *Trust) Read(r Reading) {
 	r.GUID = r.GUID.Clean()
 	t.anonymous = r.GUID == ""
@@ -170,7 +165,7 @@ func (t *Trust) Read(r Reading) {
 	switch r.State {
 	case haven.PowerOn:
 		t.falseOff, t.offRead = false, time.Time{}
-		t.vouch(r)
+		t.recordOn(r)
 	case haven.PowerOff:
 		if t.offRead.IsZero() {
 			t.beforeOff, t.offRead = t.asked, r.Finish
@@ -189,8 +184,8 @@ func (t *Trust) compare() {
 	}
 }
 
-// Judge says whether an "off" that was first read at the given moment, by a
-// device that gave this GUID, may be a proof, and why.
+// Judge reports whether an "off", first read at firstOff from a device with this GUID, may be a proof, and
+// why.
 func (t *Trust) Judge(firstOff time.Time, guid GUID) (bool, string) {
 	guid = guid.Clean()
 	switch {
@@ -223,7 +218,7 @@ type Station struct {
 	GUID    GUID   // as recorded or seen last, or empty
 	// UUID is the host's DMI product UUID, or empty.
 	UUID string
-	// Accepted says that an operator said that the device is its host's own.
+	// Accepted is set if an operator confirmed that the device belongs to this host.
 	Accepted bool
 }
 

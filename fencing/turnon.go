@@ -12,8 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Pauses of TurnOn: a board is read again after a moment, and asked again when a
-// command has shown no effect for as long as a slow one needs.
+// How often TurnOn reads a device, and when it repeats a command: late enough for a slow BMC.
 const (
 	onPoll   = time.Second
 	onResend = 10 * time.Second
@@ -23,48 +22,46 @@ const (
 // fenced host may switch on. fence_scsi, for one, would register the key for the caller.
 var ErrOnAtBoot = fmt.Errorf("%w: the host restores its own storage access when it boots; reboot it", ErrUnsupported)
 
-// TurnOn switches a host on: every device of its ladder that says off is asked
-// for on, until none says off and at least one says on. It reads before it sends,
-// so that a repetition changes nothing. It ends with the context, which the caller
-// bounds. A device that does not answer is tried until then: the board behind a
-// power strip starts only when the strip is on. The detail is what each device
-// said last.
-func TurnOn(ctx context.Context, ladder [][]Rung, permit Permit) (detail string, err error) {
-	var rungs []*turning
-	for _, level := range ladder {
+// TurnOn powers a host on. It sends "on" to every device that reports off, until none reports off and at
+// least one reports on. It reads before it sends, so it is idempotent. The caller bounds it with ctx. A
+// device that does not answer is retried until then, because a BMC behind a PDU starts only when the
+// outlet is on. detail has each device's last result.
+func TurnOn(ctx context.Context, levels [][]Rung, permit Permit) (detail string, err error) {
+	var devices []*powerOn
+	for _, level := range levels {
 		for _, r := range level {
 			if !r.OnAtBoot {
-				rungs = append(rungs, &turning{Rung: r, said: "was not read"})
+				devices = append(devices, &powerOn{Rung: r, result: "was not read"})
 			}
 		}
 	}
-	if len(rungs) == 0 {
+	if len(devices) == 0 {
 		return "", ErrOnAtBoot
 	}
 	for {
 		var wg sync.WaitGroup
-		for _, r := range rungs {
-			wg.Go(func() { r.turn(ctx, permit) })
+		for _, r := range devices {
+			wg.Go(func() { r.poll(ctx, permit) })
 		}
 		wg.Wait()
 		on, done := 0, true
-		var words []string
-		for _, r := range rungs {
-			words = append(words, plain.Device(r.Name)+" "+r.said)
+		var results []string
+		for _, r := range devices {
+			results = append(results, plain.Device(r.Name)+" "+r.result)
 			switch {
 			case errors.Is(r.err, ErrNotPermitted):
-				return strings.Join(words, "; "), r.err
+				return strings.Join(results, "; "), r.err
 			case r.state == haven.PowerOn:
 				on++
 			default:
 				done = false
 			}
 		}
-		detail = strings.Join(words, "; ")
+		detail = strings.Join(results, "; ")
 		switch {
 		case done && on > 0:
 			return detail, nil
-		case ctx.Err() != nil && on > 0 && !anyOff(rungs):
+		case ctx.Err() != nil && on > 0 && !anyOff(devices):
 			return detail, nil // What never answered may be behind what is on.
 		case ctx.Err() != nil:
 			return detail, fmt.Errorf("not all devices reported on in time: %s", detail)
@@ -73,8 +70,8 @@ func TurnOn(ctx context.Context, ladder [][]Rung, permit Permit) (detail string,
 	}
 }
 
-func anyOff(rungs []*turning) bool {
-	for _, r := range rungs {
+func anyOff(devices []*powerOn) bool {
+	for _, r := range devices {
 		if r.state == haven.PowerOff {
 			return true
 		}
@@ -82,27 +79,27 @@ func anyOff(rungs []*turning) bool {
 	return false
 }
 
-// turning is one device that is switched on.
-type turning struct {
+// powerOn is the progress of one device in TurnOn.
+type powerOn struct {
 	Rung
-	state haven.PowerState // as it said last; unknown while it does not answer
-	sent  time.Time
-	said  string
-	err   error
+	state  haven.PowerState // last reported; unknown while it does not answer
+	sent   time.Time
+	result string
+	err    error
 }
 
-// turn reads a device, and asks it for on when it says off.
-func (t *turning) turn(ctx context.Context, permit Permit) {
+// poll reads a device, and sends "on" if it reports off.
+func (t *powerOn) poll(ctx context.Context, permit Permit) {
 	if ctx.Err() != nil {
-		return // What it said before still stands.
+		return // Keep its previous result.
 	}
 	ev := readPower(ctx, t.Driver, t.Policy.Session)
 	if ctx.Err() != nil && ev.Err != nil {
 		return
 	}
-	t.state, t.err, t.said = ev.Reading.State, ev.Err, fmt.Sprintf("reports %q", ev.Reading.State)
+	t.state, t.err, t.result = ev.Reading.State, ev.Err, fmt.Sprintf("reports %q", ev.Reading.State)
 	if ev.Err != nil {
-		t.said = describe(ev.Err)
+		t.result = describe(ev.Err)
 		return
 	}
 	t.Read(ev.Reading)
@@ -114,16 +111,16 @@ func (t *turning) turn(ctx context.Context, permit Permit) {
 	err := t.Driver.Set(limited, haven.ActionOn, permit)
 	logCommand(ctx, t.Log, haven.ActionOn, err)
 	t.sent, t.err = time.Now(), err
-	t.said = "accepted the power-on, but has not reported on"
+	t.result = "accepted the power-on, but has not reported on"
 	if err != nil {
-		t.said = `reports "off", and ` + describe(err)
+		t.result = `reports "off", and ` + describe(err)
 	}
 }
 
-// Blink makes the identify light of a host blink, by every device of its ladder
-// that can: for length, or, when that is nil, for BlinkFor or as long as a device
-// that cannot be told does by itself. Zero puts it out. It fails only if none could.
-func Blink(ctx context.Context, ladder [][]Rung, length *time.Duration, permit Permit) (detail string, err error) {
+// Blink makes a host's identify light blink for length, through every device that can. Zero turns the
+// light off. Nil means BlinkFor, or the device's own default if it cannot set a duration. It fails only if
+// all devices do.
+func Blink(ctx context.Context, levels [][]Rung, length *time.Duration, permit Permit) (detail string, err error) {
 	does := "set the light to blink"
 	switch {
 	case length == nil:
@@ -132,32 +129,32 @@ func Blink(ctx context.Context, ladder [][]Rung, length *time.Duration, permit P
 	default:
 		does += " for " + plain.Duration(*length)
 	}
-	var words []string
+	var results []string
 	var errs []error
 	ok := false
-	for _, level := range ladder {
+	for _, level := range levels {
 		for _, r := range level {
 			limited, cancel := context.WithTimeout(ctx, r.Policy.Session)
 			e := blink(limited, r.Driver, length, permit)
 			cancel()
-			word := does
+			result := does
 			if e != nil {
-				word = describe(e)
+				result = describe(e)
 				errs = append(errs, e)
 			}
 			ok = ok || e == nil
-			words = append(words, plain.Device(r.Name)+" "+word)
+			results = append(results, plain.Device(r.Name)+" "+result)
 		}
 	}
-	detail = strings.Join(words, "; ")
+	detail = strings.Join(results, "; ")
 	if !ok {
 		return detail, &blinkError{detail, errors.Join(errs...)}
 	}
 	return detail, nil
 }
 
-// BlinkFor is for how long a light is made to blink where nobody says and the device
-// can be told: the most that IPMI has. Without being told a board stops after 15 s.
+// BlinkFor is the default duration of Blink, and IPMI's maximum. Without a duration, a BMC stops after 15
+// s.
 const BlinkFor = 255 * time.Second
 
 func blink(ctx context.Context, d Driver, length *time.Duration, permit Permit) error {
@@ -170,7 +167,7 @@ func blink(ctx context.Context, d Driver, length *time.Duration, permit Permit) 
 	return d.Set(ctx, haven.ActionBlink, permit)
 }
 
-// blinkError is what every device said that could not blink.
+// blinkError has the errors of all devices.
 type blinkError struct {
 	detail string
 	is     error

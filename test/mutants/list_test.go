@@ -171,7 +171,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "the proof by time trusts another host's clock", promise: "P2", file: "fencing/bytime.go",
-			old: "s.ChangedAt = received.Add(-changedAge + changedAge/clockTold + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/detect",
+			old: "s.ChangedAt = received.Add(-changedAge + changedAge/remoteClockShare + whole)", new: "s.ChangedAt = asked.Add(-changedAge)", tests: "fencing internal/agent/detect",
 		},
 		{
 			name: "the short watchdog deadline is declared although the holder refused", promise: "P2", file: "fencing/watchdog/holding.go",

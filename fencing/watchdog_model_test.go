@@ -304,7 +304,7 @@ func (w *dogWorld) dog() {
 
 func (w *dogWorld) alive(at time.Duration) bool { return w.firedAt == 0 && at >= w.stalledTo }
 
-// write lets the host write beats: a write is seen some time before it is
+// write lets the host write heartbeats: a write is seen some time before it is
 // confirmed, may be lost on the way back, and may land when nobody waits for it.
 func (w *dogWorld) write() {
 	for _, s := range w.stores {

@@ -248,7 +248,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// P6: whatever clocks do, no window of the true time holds more power-downs
+// P6: whatever clocks do, no window of the true time holds more power-offs
 // than the cap when every master's clock is right; and "until" is kept.
 func TestLimitHolds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
