@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -217,51 +215,6 @@ func (d *draft) unset(args []string) error {
 	next, err := d.next.Unset(keys...)
 	d.next = next
 	return err
-}
-
-func (a *app) configApply() *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "apply -f FILE", Short: "Replace all settings with those of a file", Args: cobra.NoArgs,
-		Long: `Replace all settings with those of a file, and show the differences. Keys that
-the file lacks are removed; local keys in it are ignored. A file from 'haven
-config show --yaml' is refused if the settings have changed since.`,
-		Example: "  haven config apply -f settings.yaml --dry-run\n  haven config apply -f settings.yaml --reason \"new mail server\"",
-	}
-	f := a.changeFlags(cmd)
-	path, secrets := cmd.Flags().StringP("file", "f", "", "the `file`, or - for standard input (required)"), secretFlag(cmd)
-	must(cmd.MarkFlagRequired("file"))
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		doc, err := a.readDocument(*path)
-		if err != nil {
-			return err
-		}
-		return f.change(cmd.Context(), "", func(d *draft) error {
-			if doc.Base != 0 && doc.Base != d.base.Version && len(d.next.Diff(doc.Settings)) > 0 {
-				return exitError{ExitRefused, fmt.Errorf("%s was made from version %d, but the settings are version %d; see 'haven config diff %[2]d', bring those changes into the file, and set its base_version to %[3]d",
-					*path, doc.Base, d.base.Version)}
-			}
-			d.next = doc.Settings
-			return a.readSecrets(cmd.Context(), d, *secrets)
-		})
-	}
-	return cmd
-}
-
-func (a *app) readDocument(path string) (config.Document, error) {
-	from := a.Stdin
-	if path != "-" {
-		file, err := os.Open(path)
-		if err != nil {
-			return config.Document{}, fmt.Errorf("cannot read the settings: %w", err)
-		}
-		defer func() { _ = file.Close() }() // opened for reading
-		from = file
-	}
-	data, err := io.ReadAll(io.LimitReader(from, client.MaxSettingsBytes))
-	if err != nil {
-		return config.Document{}, fmt.Errorf("cannot read the settings: %w", err)
-	}
-	return config.ParseDocument(path, data)
 }
 
 func (a *app) configAdopt() *cobra.Command {

@@ -30,6 +30,11 @@ func ParseSettings(name string, data []byte) (Settings, error) {
 
 // ParseDocument is ParseSettings for a file that may name its base version.
 func ParseDocument(name string, data []byte) (Document, error) {
+	return parseDocument(name, data, nil)
+}
+
+// parseDocument reads whole settings or, if into is not nil, a fragment for those.
+func parseDocument(name string, data []byte, into Settings) (Document, error) {
 	src, root, err := readYAML(name, data)
 	if err != nil {
 		return Document{}, err
@@ -44,7 +49,7 @@ func ParseDocument(name string, data []byte) (Document, error) {
 			break
 		}
 	}
-	flattener{decoder: d, out: doc.Settings}.flatten(tree, "", root)
+	flattener{decoder: d, out: doc.Settings, into: into, refuse: into != nil}.flatten(tree, "", root)
 	if err := d.err(); err != nil {
 		return Document{}, err
 	}
@@ -72,6 +77,7 @@ type flattener struct {
 	out    Settings
 	inline map[string]Secret // if not nil, takes the secrets that options have in clear
 	refuse bool              // local keys, which are otherwise dropped
+	into   Settings          // if not nil, the settings that out will be merged into
 }
 
 func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
@@ -104,6 +110,10 @@ func (f flattener) flatten(n *keyNode, key string, v *yaml.Node) {
 			f.flatten(n.entry, subKey(key, k.Value), v)
 		})
 	case shapeList:
+		if f.into != nil {
+			f.mergeEntries(n, key, v)
+			break
+		}
 		for i, item := range oneOrList(v).Content {
 			f.flatten(n.entry, subKey(key, strconv.Itoa(i)), item)
 		}
