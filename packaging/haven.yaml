@@ -96,7 +96,7 @@ restart:
   # host_failures: 1                  # warn if VMs would not fit after this many failures
 
 # On NFS 4.1 and 4.2, Haven releases a dead host's locks by itself. With NFSv3 or
-# Kerberos, a step like this one does it after the host is proved dead.
+# Kerberos, a step like this one does it after the host is confirmed off.
 # docs/nfs-server.md shows how to set up the server. If hosts
 # reach the storage from other addresses than those below, give each host its
 # storage_addresses. An example, not a default:

@@ -24,7 +24,7 @@ func (c *Config) keys() []field {
 		section("helper", "haven-helper, a separate process that lists the host's VMs and writes its own heartbeat, so that a crashed agent is not mistaken for a dead host.", c.Helper.keys()),
 		section("heartbeat", "Heartbeats on shared storage, which show that a host is alive when the network does not.", c.Heartbeat.keys()),
 		section("detection", "How failed hosts are detected.", c.Detection.keys()),
-		section("fencing", "How a failed host is powered off and proved dead.", c.Fencing.keys()),
+		section("fencing", "How a failed host is powered off, and how that is confirmed.", c.Fencing.keys()),
 		boolean("fence_without_store", &c.FenceWithoutStore, "If no store is configured, fence a host whose agent and helper are unreachable, even though nothing shows that its VMs stopped writing. When false, such a host is fenced only after its VMs' disks are seen to be idle."),
 		section("restart", "How VMs are restarted.", c.Restart.keys()),
 		c.lockReleaseKey(),

@@ -10,10 +10,10 @@ func (f *Fencing) keys() []field {
 	return []field{
 		actionKey(&f.Action, "What to do to a failed host. none: only report it. off: power it off and verify that. reboot: as off, then power it on once its VMs are placed elsewhere; a host that was found off stays off. blink: only blink its identify light. With none and blink, its VMs wait for another proof."),
 		releaseKey(&f.Release, "When a fenced host may get VMs again. auto: after it has booted and reported its VMs. manual: after that and \"haven fence release\"."),
-		section("limit", "Limit on power-offs in the whole cluster. At the limit Haven powers off no more hosts and raises an alarm.", []field{
+		section("limit", "The power-off limit of the whole cluster. At the limit Haven powers off no more hosts and raises an alarm.", []field{
 			integer("count", &f.Limit.Count, 1, 100, "Number of power-offs allowed within the window."),
 			duration("window", &f.Limit.Window, time.Minute, 7*24*time.Hour, "Length of the sliding window."),
-			section("per_host", "Limit on power-offs of any one host. At the limit, fencing of that host is held, and action reboot does not power it on again.", []field{
+			section("per_host", "The power-off limit of any one host. At the limit, fencing of that host is held, and action reboot does not power it on again.", []field{
 				integer("count", &f.Limit.PerHost.Count, 0, 100, "Number of power-offs allowed within the window; 0 means no per-host limit."),
 				duration("window", &f.Limit.PerHost.Window, time.Minute, 7*24*time.Hour, "Length of the sliding window."),
 			}),
@@ -24,7 +24,7 @@ func (f *Fencing) keys() []field {
 		duration("verify_timeout", &f.VerifyTimeout, 40*time.Second, 10*time.Minute, "How long to wait for a device to report \"off\", including repeated power commands, before trying the next level. Slow BMCs need 10 s to switch and report it 20 s later."),
 		poisonPill(&f.PoisonPill, "Let a host reset itself when it finds a reset request from the master (a poison pill) on a store. If the host can reach a master, it asks for confirmation first. A pill is not a proof: VMs wait for the watchdog deadline or the host's next boot. Needs a store and fencing.watchdog."),
 		deviceTable(f.Devices, nil, "Fence devices by name, with the settings that all hosts have in common."),
-		section("watchdog", "The host's watchdog device. It proves a host dead when no fence device answers. It is off by default and needs a store. Read docs/watchdog.md before you enable it.", f.Watchdog.keys()),
+		section("watchdog", "The host's watchdog device. It confirms a host off when no fence device answers. It is off by default and needs a store. Read docs/watchdog.md before you enable it.", f.Watchdog.keys()),
 		section("kdump", "Hosts that write a crash dump; see docs/kdump.md. It is off by default.", f.Kdump.keys()),
 	}
 }

@@ -75,7 +75,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"serve": serve, "code": code, "fits": fits, "gossipkeys": gossipKeys, "hang": hang, "hangstore": hangStore, "mode": mode, "backup": saved,
 			"cluster": wholeCluster, "explain": explain, "recording": recording, "damage": damage,
-			"fault": fault, "blockedby": blockedBy,
+			"fault": fault, "blockedby": blockedBy, "manual": manual,
 		},
 	})
 }

@@ -31,7 +31,7 @@ import (
 // "cluster unplug" cuts the power of kvm-03 and its BMC, and waits for the call for an operator.
 // "cluster recovered" waits until the incident is closed, and "cluster settings" until the ledger can
 // hold settings. "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
-// the agents log in to them as the configuration says.
+// the agents log in to them as the configuration says, and a further "manual" adds the manual's local keys.
 // "cluster ca DIR" saves the files of its CA.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 	switch args[0] {
@@ -40,7 +40,11 @@ func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 		if len(args) > 1 {
 			secrets = &minicluster.Secrets{BMC: "first-password", Gossip: []byte("0123456789abcdef0123456789abcdef")}
 		}
-		ts.Check(startCluster(ts, secrets))
+		local := ""
+		if len(args) > 2 {
+			local = localKeys(ts)
+		}
+		ts.Check(startCluster(ts, secrets, local))
 	case "ca":
 		ca := ts.Value(clusterKey{}).(*slot).running.CA()
 		ts.Check(pki.SavePair(ca.Pair(), ts.MkAbs(args[1]+"/ca.pem"), ts.MkAbs(args[1]+"/ca.key"), false))
@@ -83,10 +87,11 @@ type running struct {
 	api *client.Client
 }
 
-func startCluster(ts *testscript.TestScript, secrets *minicluster.Secrets) error {
+func startCluster(ts *testscript.TestScript, secrets *minicluster.Secrets, local string) error {
 	c, err := minicluster.New(minicluster.Options{
 		Hosts: 3, Dir: ts.MkAbs("."), Files: true, Secrets: secrets, StoreChild: []string{"/proc/self/exe", storeChild}, MemoryMiB: 8192,
 		Net:     [2]byte{byte(os.Getpid()>>8) + byte(crc32.ChecksumIEEE([]byte(ts.Name()))), byte(os.Getpid())}, // Scripts run in parallel.
+		Config:  func(yaml string) string { return yaml + local },
 		OnEvent: func(world.Event) {},
 		Log:     func(haven.HostID) *slog.Logger { return slog.New(slog.DiscardHandler) },
 	})

@@ -220,7 +220,7 @@ func TestEventKinds(t *testing.T) {
 // TestInstallConfiguration reads the configuration that docs/install.md tells people to
 // begin with. "make installtest" does the rest of that page.
 func TestInstallConfiguration(t *testing.T) {
-	found := regexp.MustCompile("(?ms)^```yaml\n(.*?)^```$").FindAllStringSubmatch(read(t, "docs/install.md"), -1)
+	found := regexp.MustCompile("(?ms)^```yaml haven.yaml\n(.*?)^```$").FindAllStringSubmatch(read(t, "docs/install.md"), -1)
 	if len(found) != 1 {
 		t.Fatalf("docs/install.md has %d configurations", len(found))
 	}

@@ -114,7 +114,7 @@ func bySize(t *testing.T, all []profile) string {
 	number("Configured hosts", func(c *config.Config) int { return len(c.Hosts) })
 	number("Hypervisors", func(c *config.Config) int { return len(c.Hypervisors()) })
 	number("Hosts that an observer must reach, including itself", (*config.Config).Majority)
-	number("The same, with one host proved dead", func(c *config.Config) int { return (len(c.Hosts)-1)/2 + 1 })
+	number("The same, with one host confirmed off", func(c *config.Config) int { return (len(c.Hosts)-1)/2 + 1 })
 	number("Voters", func(c *config.Config) int { return voters(t, c) })
 	number("Voters needed for a quorum", func(c *config.Config) int { return voters(t, c)/2 + 1 })
 	asked := func(c *config.Config) int { return min(c.Detection.ProbeCount, len(c.Hosts)-2) }
