@@ -25,7 +25,7 @@ const (
 // holds it back.
 type Hold struct {
 	Reason string    `json:"reason,omitempty"` // one of the Hold… words
-	Detail string    `json:"detail,omitempty"` // for people: what, and what can be done
+	Detail string    `json:"detail,omitempty"` // the cause, for people
 	Since  time.Time `json:"since,omitzero"`
 	// Watchdog is the part of Detail that says what the host's watchdog may still prove.
 	Watchdog string `json:"watchdog,omitempty" level:"3"`

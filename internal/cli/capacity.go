@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) capacity() *cobra.Command {
@@ -48,13 +48,13 @@ func (a *app) showFailoverProblems(c client.Capacity) {
 			if p.Remedy != "" {
 				notes = append(notes, "→ "+p.Remedy)
 			}
-			t.row([]string{p.Name, effect, orDash(hostList(p.Hosts))}, notes...)
+			t.row([]string{p.Name, effect, orDash(plain.Join(p.Hosts))}, notes...)
 		}
 		a.show(t.byName())
 	}
 	if c.Unchecked > 0 {
 		a.printf("\n")
-		a.wrapped("", fmt.Sprintf("The check of %s on the other hosts is not finished.", count(c.Unchecked, "VM")))
+		a.wrapped("", fmt.Sprintf("The check of %s on the other hosts is not finished.", plain.Count(c.Unchecked, "VM")))
 	}
 }
 
@@ -63,14 +63,14 @@ func (a *app) showSurvival(c client.Capacity) {
 		return
 	}
 	a.printf("\n")
-	a.field("Tolerates", fmt.Sprintf("%s at once (target: %d)", count(c.Survived, "failed host"), c.Failures))
-	tried := fmt.Sprintf("%d of %s", c.Tried, count(c.Cases, "failure case"))
+	a.field("Tolerates", fmt.Sprintf("%s at once (target: %d)", plain.Count(c.Survived, "failed host"), c.Failures))
+	tried := fmt.Sprintf("%d of %s", c.Tried, plain.Count(c.Cases, "failure case"))
 	if c.Lost > 0 {
 		tried += fmt.Sprintf("; in %d, VMs would stay down", c.Lost)
 	}
 	a.field("Checked", tried)
 	if c.Waits > 0 {
-		a.field("Waiting", count(c.Waits, "VM")+" already without a host; see 'haven vms'")
+		a.field("Waiting", plain.Count(c.Waits, "VM")+" already without a host; see 'haven vms'")
 	}
 	a.field("Updated", age(c.Age)+" ago")
 	if len(c.Worst) == 0 {
@@ -84,20 +84,12 @@ func (a *app) showSurvival(c client.Capacity) {
 			notes = append(notes, fmt.Sprintf("%s, %s: %s", vm.Name, memory(vm.MemoryMiB), vm.Why))
 		}
 		if more := l.Count - len(l.VMs); more > 0 {
-			notes = append(notes, fmt.Sprintf("and %d more; for all, run: haven plan --fail %s", more, strings.ReplaceAll(hostList(l.Hosts), " ", "")))
+			notes = append(notes, fmt.Sprintf("and %d more; for all, run: haven plan --fail %s", more, strings.ReplaceAll(plain.Join(l.Hosts), " ", "")))
 		}
 		if l.Proof == "plan" {
 			notes = append(notes, "they would all fit in another arrangement, but Haven's planner does not find it")
 		}
-		t.row([]string{hostList(l.Hosts), fmt.Sprint(l.Count), memory(l.MissingMiB)}, notes...)
+		t.row([]string{plain.Join(l.Hosts), fmt.Sprint(l.Count), memory(l.MissingMiB)}, notes...)
 	}
 	a.show(t)
-}
-
-func hostList(ids []haven.HostID) string {
-	words := make([]string, len(ids))
-	for i, id := range ids {
-		words[i] = string(id)
-	}
-	return strings.Join(words, ", ")
 }

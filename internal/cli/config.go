@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) config() *cobra.Command {
@@ -128,7 +129,7 @@ func (a *app) printReportJSON(report config.Report) error {
 		return err
 	}
 	if len(report.Problems) > 0 {
-		return exitError{ExitFailed, fmt.Errorf("%s: %s", report.File, count(len(report.Problems), "error"))}
+		return exitError{ExitFailed, fmt.Errorf("%s: %s", report.File, plain.Count(len(report.Problems), "error"))}
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) configSetPassword() *cobra.Command {
@@ -41,7 +42,7 @@ and cannot be read back.`,
 				return err
 			}
 			if own := d.overriding(key); len(own) > 0 {
-				a.warnf("%s with a password of its own, such as %s, will keep it; change that with --host", count(len(own), "host"), own[0])
+				a.warnf("%s with a password of its own, such as %s, will keep it; change that with --host", plain.Count(len(own), "host"), own[0])
 			}
 			return nil
 		})

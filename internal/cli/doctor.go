@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) doctor() *cobra.Command {
@@ -135,7 +136,7 @@ func (a *app) showReport(r doctor.Report) {
 	if counts[doctor.OK] > 0 {
 		a.printf("\n")
 	}
-	a.wrapped("", fmt.Sprintf("%s checked: %s, %s.", count(len(r.Hosts), "host"), count(counts[doctor.Fail], "failure"), count(counts[doctor.Warn], "warning")))
+	a.wrapped("", fmt.Sprintf("%s checked: %s, %s.", plain.Count(len(r.Hosts), "host"), plain.Count(counts[doctor.Fail], "failure"), plain.Count(counts[doctor.Warn], "warning")))
 }
 
 // found says on which hosts it is so, and what.
@@ -143,7 +144,7 @@ func found(f doctor.Finding) string {
 	if len(f.Hosts) == 0 {
 		return f.Found
 	}
-	return hostList(f.Hosts) + ": " + f.Found
+	return plain.Join(f.Hosts) + ": " + f.Found
 }
 
 // advice is hanging for a text with commands that change settings. Each quoted argument gets

@@ -128,7 +128,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	}
 	say("network %s; storage %s; helper %s; power %s", pathText(h.Network), pathText(h.Storage), pathText(h.Helper), pathText(h.Power))
 	if h.VMs > 0 {
-		say("If you continue, Haven immediately starts its %s on other hosts. If %s is still running, each VM will run twice and corrupt its disks.", count(h.VMs, "protected VM"), h.Host)
+		say("If you continue, Haven immediately starts its %s on other hosts. If %s is still running, each VM will run twice and corrupt its disks.", plain.Count(h.VMs, "protected VM"), h.Host)
 	} else {
 		say("It has no protected VMs. If you continue, it counts as dead until it boots again.")
 	}

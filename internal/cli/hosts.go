@@ -287,7 +287,7 @@ func (a *app) maintenanceText(m client.Maintenance) string {
 	case m.Empty:
 		text += "; no VM is on it: it can be rebooted or powered off"
 	case m.VMs != "" && len(m.Left) > 0:
-		text += fmt.Sprintf("; %s to leave: %s", count(len(m.Left), "VM"), leftNames(&m))
+		text += fmt.Sprintf("; %s to leave: %s", plain.Count(len(m.Left), "VM"), leftNames(&m))
 	}
 	return text
 }

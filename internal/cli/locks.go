@@ -5,12 +5,13 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // showLocks states the wait for the failed hosts' locks, for each mount.
 func (a *app) showLocks(waits []client.LockWait) {
 	for _, w := range waits {
-		a.field("Locks", fmt.Sprintf("%s of %s on %s.", count(len(w.VMs), "VM"), w.Host, w.Sentence))
+		a.field("Locks", fmt.Sprintf("%s of %s on %s.", plain.Count(len(w.VMs), "VM"), w.Host, w.Sentence))
 		if w.Advice != "" {
 			a.field("", "→ "+w.Advice)
 		}

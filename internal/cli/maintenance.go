@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) maintenance() *cobra.Command {
@@ -136,7 +137,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 			stuck = stuck && ends
 		}
 		if stuck {
-			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, count(len(m.Left), "VM"))
+			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))
 		}
 		select {
 		case <-ctx.Done():

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) notify() *cobra.Command {
@@ -52,7 +53,7 @@ acknowledged. Exits with 1 if a delivery fails.`,
 			a.showTested(tested)
 		}
 		if failed > 0 {
-			return fmt.Errorf("%d of %s could not be notified", failed, count(len(tested.Targets), "target"))
+			return fmt.Errorf("%d of %s could not be notified", failed, plain.Count(len(tested.Targets), "target"))
 		}
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/summary"
 )
 
@@ -48,7 +49,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 	a.printf("\n")
 	took := "a guess; no start was measured yet"
 	if p.Measured > 0 {
-		took = "the median of " + count(p.Measured, "start")
+		took = "the median of " + plain.Count(p.Measured, "start")
 	}
 	switch {
 	case p.Problem != nil:
@@ -59,7 +60,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 		a.field("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", roughly(p.Proved), p.Proof))
 	}
 	if len(p.Unproved) > 0 && p.Cause == "" {
-		a.field("Warning", hostList(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
+		a.field("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
 	}
 	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
 	a.showLocks(p.Locks)
@@ -88,7 +89,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 }
 
 func planSentence(p client.FailurePlan) string {
-	hosts := hostList(p.Hosts)
+	hosts := plain.Join(p.Hosts)
 	if len(p.VMs) == 0 {
 		return fmt.Sprintf("No protected VM runs on %s.", hosts)
 	}
@@ -113,7 +114,7 @@ func planSentence(p client.FailurePlan) string {
 			restart++
 		}
 	}
-	say := fmt.Sprintf("%s, %d of %s would restart", condition, restart, count(len(p.VMs), "VM"))
+	say := fmt.Sprintf("%s, %d of %s would restart", condition, restart, plain.Count(len(p.VMs), "VM"))
 	if restart > 0 {
 		say += fmt.Sprintf(", the last about %s after the host is confirmed off%s", roughly(p.All), plusUnknownWait(p.Locks))
 	}

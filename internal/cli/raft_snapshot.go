@@ -14,6 +14,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger/backup"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 func (a *app) raftSnapshot() *cobra.Command {
@@ -113,7 +114,7 @@ func (a *app) showBackup(path string, h backup.Header) error {
 	a.field("Cluster", h.Cluster)
 	a.field("Made", fmt.Sprintf("%s by %s", h.TakenAt.UTC().Format(time.RFC3339), h.TakenBy))
 	a.field("Up to", fmt.Sprintf("log entry %d of term %d, generation %d", h.Index, h.Term, h.Generation))
-	a.field("Holds", fmt.Sprintf("%s, %s", count(h.Hosts, "host"), count(h.VMs, "protected VM")))
+	a.field("Holds", fmt.Sprintf("%s, %s", plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")))
 	a.field("Checksum", "matches")
 	return nil
 }
@@ -155,7 +156,7 @@ docs/disaster-recovery.md.`,
 // the error output, which stays on the terminal.
 func (a *app) askToRestore(h backup.Header) error {
 	writeWrapped(a.Stderr, "", fmt.Sprintf("The ledger of cluster %s will be as it was %s ago, with %s and %s. What was recorded since is lost.",
-		h.Cluster, ago(a.Now().Sub(h.TakenAt)), count(h.Hosts, "host"), count(h.VMs, "protected VM")), lineWidth)
+		h.Cluster, ago(a.Now().Sub(h.TakenAt)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
 	return a.askFor("cluster", h.Cluster)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // recoveryText says whether recovery would work. An older master says only whether it is armed.
@@ -51,7 +52,7 @@ func (a *app) showReadiness(r *client.Readiness) {
 	for _, p := range r.Problems {
 		text := p.Text()
 		if len(p.Hosts) > 0 { // Text names only the first hosts.
-			text = hostList(p.Hosts) + ": " + p.Detail
+			text = plain.Join(p.Hosts) + ": " + p.Detail
 		}
 		a.field(labels[p.Level], text)
 		if p.Fix != "" {

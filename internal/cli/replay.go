@@ -395,10 +395,10 @@ func (v *replayView) conclude(sum flight.Summary) {
 		if sum.Checked {
 			same = "detail"
 		}
-		a.wrapped("", fmt.Sprintf("%s in %s, the same as recorded in every %s.", count(int(sum.Steps), "step"), count(sum.Blocks, "block"), same))
+		a.wrapped("", fmt.Sprintf("%s in %s, the same as recorded in every %s.", plain.Count(int(sum.Steps), "step"), plain.Count(sum.Blocks, "block"), same))
 	}
 	for _, g := range sum.Gaps {
-		a.wrapped("", fmt.Sprintf("Missing before line %d: %s (%s).", g.Line, count(int(g.Steps), "step"), g.Why))
+		a.wrapped("", fmt.Sprintf("Missing before line %d: %s (%s).", g.Line, plain.Count(int(g.Steps), "step"), g.Why))
 	}
 	if sum.End != "" {
 		a.wrapped("", "The recording ended: "+sum.End+".")

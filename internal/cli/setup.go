@@ -16,6 +16,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/setup"
 )
 
@@ -128,7 +129,7 @@ func (a *app) setupFailed(err error) error {
 		for line := range strings.SplitSeq(strings.TrimSpace(err.Error()), "\n") {
 			fmt.Fprintln(a.Stderr, clean(line))
 		}
-		return fmt.Errorf("the settings have %s", count(len(invalid.Problems), "error"))
+		return fmt.Errorf("the settings have %s", plain.Count(len(invalid.Problems), "error"))
 	}
 	return err
 }

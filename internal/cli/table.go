@@ -251,13 +251,6 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // labelled puts a label before a text, and says nothing without one.
 func labelled(label, text string) string {
 	if text == "" {

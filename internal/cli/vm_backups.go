@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // backupNotes returns what an operator must know about a VM's backups.
@@ -19,7 +20,7 @@ func backupNotes(b client.Backups) (notes []string) {
 
 func (a *app) showBackups(b client.Backups) {
 	if b.Snapshots+b.Checkpoints > 0 {
-		a.field("Metadata", fmt.Sprintf("%s and %s replicated", count(b.Snapshots, "snapshot"), count(b.Checkpoints, "checkpoint")))
+		a.field("Metadata", fmt.Sprintf("%s and %s replicated", plain.Count(b.Snapshots, "snapshot"), plain.Count(b.Checkpoints, "checkpoint")))
 	}
 	for _, note := range backupNotes(b) {
 		a.field("Backup", note)

@@ -164,7 +164,7 @@ func (a *app) showVMFields(v client.VM) {
 		a.field("Phase", phase(v))
 		a.field("Epoch", fmt.Sprint(v.Epoch))
 	}
-	a.field("Size", fmt.Sprintf("%s, %s", memory(v.MemoryMiB), count(v.VCPUs, "vCPU")))
+	a.field("Size", fmt.Sprintf("%s, %s", memory(v.MemoryMiB), plain.Count(v.VCPUs, "vCPU")))
 	if v.Why != "" {
 		a.field("Why", v.Why)
 	}

@@ -80,7 +80,7 @@ type Audit struct {
 	// Outcome is done, refused, failed, or begun when no end is known; Detail says why.
 	Outcome string `json:"outcome,omitempty"`
 	Detail  string `json:"detail,omitempty"`
-	// Sentence says who did what, and DetailText is Detail in plain words. An older agent omits both.
+	// Sentence says who did what, and DetailText repeats Detail. An older agent omits both.
 	Sentence   string `json:"sentence,omitempty"`
 	DetailText string `json:"detail_text,omitempty"`
 }

@@ -52,7 +52,7 @@ type DrillStep struct {
 	After Millis `json:"after_ms"`
 	Took  Millis `json:"took_ms"` // since the step before
 	What  string `json:"what"`
-	Text  string `json:"text,omitempty"` // What in plain words
+	Text  string `json:"text,omitempty"` // repeats What
 }
 
 // DrillVM is what would become of one VM.

@@ -23,7 +23,7 @@ type FenceAnswer struct {
 	Status  string       `json:"status"`
 	Detail  string       `json:"detail,omitempty"`
 	Devices []DeviceWord `json:"devices,omitempty"` // of status and test
-	// DetailText is Detail in plain words.
+	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 }
 
@@ -77,7 +77,7 @@ type DeviceWord struct {
 	// Trusted says that an off of this device would be a proof now; Why why.
 	Trusted bool   `json:"trusted"`
 	Why     string `json:"why,omitempty"`
-	// DetailText and WhyText are Detail and Why in plain words.
+	// DetailText and WhyText repeat Detail and Why.
 	DetailText string `json:"detail_text,omitempty"`
 	WhyText    string `json:"why_text,omitempty"`
 }

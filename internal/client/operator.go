@@ -62,7 +62,7 @@ type Migration struct {
 	Tries   int    `json:"tries,omitempty"`
 	// WaitsFor names the job of the VM that must end first, such as "backup job".
 	WaitsFor string `json:"waits_for,omitempty"`
-	// DetailText is Detail in plain words.
+	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 }
 
@@ -92,5 +92,5 @@ type Decision struct {
 	Why      string           `json:"why,omitempty"`
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
 	LeftOut  int              `json:"left_out,omitempty"`
-	WhyText  string           `json:"why_text,omitempty"` // Why in plain words
+	WhyText  string           `json:"why_text,omitempty"` // repeats Why
 }

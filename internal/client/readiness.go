@@ -1,11 +1,10 @@
 package client
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Readiness says whether VMs would be restarted if a host failed now.
@@ -69,15 +68,7 @@ func (p ReadinessProblem) Text() string {
 	if len(p.Hosts) == 0 {
 		return p.Detail
 	}
-	var names []string
-	for _, id := range p.Hosts[:min(len(p.Hosts), namedHosts)] {
-		names = append(names, string(id))
-	}
-	list := strings.Join(names, ", ")
-	if more := len(p.Hosts) - namedHosts; more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
-	return list + ": " + p.Detail
+	return plain.JoinSome(p.Hosts, namedHosts) + ": " + p.Detail
 }
 
 // ProblemLevel says how serious a problem is.

@@ -111,7 +111,7 @@ type Host struct {
 	Summary         Summary `json:"summary,omitzero"`
 	ExplanationText string  `json:"explanation_text,omitempty"`
 	HoldText        string  `json:"hold_text,omitempty"`
-	// QuarantineText and WrongDeviceText are Quarantine and WrongDevice in plain words.
+	// QuarantineText and WrongDeviceText repeat Quarantine and WrongDevice.
 	QuarantineText  string `json:"quarantine_text,omitempty"`
 	WrongDeviceText string `json:"wrong_device_text,omitempty"`
 }
@@ -129,7 +129,7 @@ type HostWatchdog struct {
 	Why   string `json:"why,omitempty"`
 	// Left is how long it takes at least until it is proved, while it is waiting.
 	Left Millis `json:"left_ms,omitempty"`
-	// WhyText is Why in plain words.
+	// WhyText repeats Why.
 	WhyText string `json:"why_text,omitempty"`
 }
 
@@ -207,7 +207,7 @@ type Treatment struct {
 	For    string       `json:"for"`    // the hold that it was to end
 	Result string       `json:"result"` // done, failed or under way
 	Detail string       `json:"detail,omitempty"`
-	// DetailText is Detail in plain words.
+	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 }
 
@@ -272,7 +272,7 @@ type FenceAttempt struct {
 	Detail  string            `json:"detail,omitempty"`
 	// NothingSent is set if the attempt has ended and certainly sent no power command.
 	NothingSent bool `json:"nothing_sent,omitempty"`
-	// DetailText is Detail in plain words.
+	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 }
 
@@ -301,7 +301,7 @@ type IncidentVM struct {
 	// StateText says what became of it in this incident. HoldText is Hold in plain words.
 	StateText string `json:"state_text,omitempty"`
 	HoldText  string `json:"hold_text,omitempty"`
-	// ExplanationText is Explanation in plain words.
+	// ExplanationText repeats Explanation.
 	ExplanationText string `json:"explanation_text,omitempty"`
 }
 
@@ -312,7 +312,7 @@ type TimelineEntry struct {
 	By       haven.HostID     `json:"by"`
 	Step     haven.Step       `json:"step"`
 	What     string           `json:"what"`
-	WhatText string           `json:"what_text,omitempty"` // What in plain words
+	WhatText string           `json:"what_text,omitempty"` // repeats What
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
 }
 

@@ -2,7 +2,8 @@ package config
 
 import (
 	"fmt"
-	"strings"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // managed is the origin of a Config that was built from Settings.
@@ -107,10 +108,7 @@ func (k *checker) ignoredKeys() {
 	if len(keys) == 0 {
 		return
 	}
-	list := strings.Join(keys[:min(len(keys), shown)], ", ")
-	if len(keys) > shown {
-		list += fmt.Sprintf(" and %d more", len(keys)-shown)
-	}
+	list := plain.JoinSome(keys, shown)
 	advice := "change settings with 'haven config set', and keep only local keys in the file"
 	if first := k.c.BeforeTrimmingFile(); first != "" {
 		advice = "change settings with 'haven config set'; " + first

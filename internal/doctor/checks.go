@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // check is one thing that is looked at.
@@ -98,13 +99,6 @@ func (s *Seen) own() *Facts {
 
 func number(n int) string { return strconv.Itoa(n) }
 
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return number(n) + " " + noun + "s"
-}
-
 func checkAgents(b *book, s *Seen) {
 	for _, h := range s.Silent {
 		b.fail(h.Host, "its agent did not respond: "+h.Why,
@@ -136,7 +130,7 @@ func checkConfig(b *book, f *Facts) {
 			"Correct hosts."+string(f.Host)+".address in the configuration of all hosts, or the host's network.")
 	}
 	if keys := f.Config.Waiting; len(keys) > 0 {
-		b.warn(f.Host, "the file was changed after the agent started: "+list(keys, 5),
+		b.warn(f.Host, "the file was changed after the agent started: "+plain.JoinSome(keys, 5),
 			"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 	}
 	if len(f.Config.Problems) == 0 && f.Config.Foreign == "" {
@@ -278,7 +272,7 @@ func checkCertificates(b *book, s *Seen) {
 			case left <= 0:
 				b.fail(f.Host, what+" expired on "+until, why, do)
 			case left < certLast:
-				b.fail(f.Host, fmt.Sprintf("%s expires in %s", what, plural(int(left/(24*time.Hour)), "day")), why, do)
+				b.fail(f.Host, fmt.Sprintf("%s expires in %s", what, plain.Count(int(left/(24*time.Hour)), "day")), why, do)
 			case left < certSoon:
 				b.warn(f.Host, fmt.Sprintf("%s expires in %d days", what, left/(24*time.Hour)), why, do)
 			default:
@@ -361,7 +355,7 @@ func versions(s *Seen, of func(*Facts) string) (same, differ string) {
 	var parts []string
 	for _, v := range slices.Sorted(maps.Keys(by)) {
 		same = v
-		parts = append(parts, v+" on "+list(by[v], 4))
+		parts = append(parts, v+" on "+plain.JoinSome(by[v], 4))
 	}
 	switch {
 	case len(by) > 1:

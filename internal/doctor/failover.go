@@ -1,6 +1,10 @@
 package doctor
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/haven-ha/haven/internal/plain"
+)
 
 // checkFailover reports what VMs need and other hosts lack, as the master found it.
 func checkFailover(b *book, s *Seen) {
@@ -22,7 +26,7 @@ func checkFailover(b *book, s *Seen) {
 		}
 	}
 	if c.Unchecked > 0 {
-		b.warn("", "the check of "+plural(c.Unchecked, "VM")+" on the other hosts is not finished",
+		b.warn("", "the check of "+plain.Count(c.Unchecked, "VM")+" on the other hosts is not finished",
 			"Whether they can fail over is not known yet.", "Run 'haven doctor' again in a minute. If this lasts, look for a host or storage that does not answer.")
 	}
 	if len(c.Problems) == 0 && c.Unchecked == 0 {

@@ -3,7 +3,6 @@ package doctor
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
 )
@@ -133,17 +132,4 @@ func merge(all []Finding) []Finding {
 			slices.Compare(a.Hosts, b.Hosts), cmp.Compare(a.Found, b.Found))
 	})
 	return out
-}
-
-// list joins words, and says how many are left out of a long list.
-func list[T ~string](words []T, most int) string {
-	var parts []string
-	for _, w := range words[:min(len(words), most)] {
-		parts = append(parts, string(w))
-	}
-	text := strings.Join(parts, ", ")
-	if more := len(words) - most; more > 0 {
-		text += " and " + number(more) + " more"
-	}
-	return text
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -65,7 +66,7 @@ func option(m Mount, names ...string) (string, bool) {
 // checkDisks looks at how the file systems are mounted that VMs have their disks on.
 func checkDisks(b *book, f *Facts) {
 	for _, d := range f.Disks {
-		where := fmt.Sprintf("%s, with disks of %s,", d.Mount.Point, list(d.VMs, 3))
+		where := fmt.Sprintf("%s, with disks of %s,", d.Mount.Point, plain.JoinSome(d.VMs, 3))
 		good := true
 		warn := func(found, why, do string) {
 			good = false
@@ -110,13 +111,13 @@ func checkVMManager(b *book, f *Facts) {
 		b.ok(f.Host, "libvirt answers")
 	}
 	if len(v.Autostart) > 0 {
-		b.fail(f.Host, "libvirt would start protected VMs by itself: "+list(v.Autostart, 5),
+		b.fail(f.Host, "libvirt would start protected VMs by itself: "+plain.JoinSome(v.Autostart, 5),
 			"After a reboot they could run twice, if they were restarted elsewhere meanwhile.",
 			"The agent normally turns autostart off within seconds. If not, see its log, and run 'virsh autostart --disable VM'.")
 	}
 	switch {
 	case v.Locks == "" && len(v.Devices) > 0:
-		b.warn(f.Host, "nothing locks the disks of VMs on block devices: "+list(v.Devices, 3),
+		b.warn(f.Host, "nothing locks the disks of VMs on block devices: "+plain.JoinSome(v.Devices, 3),
 			"QEMU's own locks work across hosts only for files. Starting such a VM twice by hand would corrupt its disk.",
 			"Set lock_manager in /etc/libvirt/qemu.conf (lockd or sanlock), with its leases on shared storage, on all hosts.")
 	case v.Locks == "":
@@ -169,7 +170,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	case d.Failed != "":
 		b.fail(host, fmt.Sprintf("%s fails its test (%s): %s", name, d.Failed, d.Detail),
 			"If the host fails, this device cannot confirm that it is off, and its VMs may stay down.",
-			strings.TrimSuffix(upper(orElse(d.Advice, "check its settings and its firmware")), ".")+"."+again)
+			strings.TrimSuffix(upper(cmp.Or(d.Advice, "check its settings and its firmware")), ".")+"."+again)
 	case d.Tested.IsZero():
 		b.warn(host, name+" was not tested yet", "It is not known whether it works.", "Run 'haven fence test "+string(host)+"'.")
 	case s.Cluster.Master == "":
@@ -191,20 +192,13 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	}
 }
 
-func orElse(text, other string) string {
-	if text == "" {
-		return other
-	}
-	return text
-}
-
 func upper(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 func checkWatchdog(b *book, f *Facts) {
 	w := f.Watchdog
 	users := ""
 	if len(w.Users) > 0 {
-		users = "; it is open in " + list(w.Users, 3)
+		users = "; it is open in " + plain.JoinSome(w.Users, 3)
 	}
 	why := "If this host and its BMC lose power together, nothing confirms that it is off, and its VMs wait for an operator."
 	switch {
@@ -216,7 +210,7 @@ func checkWatchdog(b *book, f *Facts) {
 	case w.Configured == "auto" && w.Unusable != "" && (w.View == nil || w.View.State == "off"):
 		b.fail(f.Host, w.Unusable, why, "docs/watchdog.md says what to do. Then restart the agent.")
 	case len(w.Users) > 0:
-		b.fail(f.Host, "another program uses the watchdog: "+list(w.Users, 3), why+" Only one program can use a watchdog.",
+		b.fail(f.Host, "another program uses the watchdog: "+plain.JoinSome(w.Users, 3), why+" Only one program can use a watchdog.",
 			"Disable it in that program, or configure another device; see docs/watchdog.md.")
 	case w.Configured != "auto" && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver, or correct fencing.watchdog.device.")

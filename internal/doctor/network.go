@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -54,7 +55,7 @@ func checkShape(b *book, hosts []Member) {
 			"If one fails, the other has no majority, and restarts nothing.",
 			"Add a witness: any small machine that runs havend with role witness, ideally at a third site.")
 	default:
-		b.ok("", fmt.Sprintf("%s and %s are configured", plural(hypervisors, "hypervisor"), plain.Count(len(hosts)-hypervisors, "witness")))
+		b.ok("", fmt.Sprintf("%s and %s are configured", plain.Count(hypervisors, "hypervisor"), plain.Count(len(hosts)-hypervisors, "witness")))
 	}
 }
 
@@ -64,7 +65,7 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 		return
 	}
 	if n%2 == 0 && n > 2 {
-		b.warn("", fmt.Sprintf("%d hosts vote: %s", n, list(voters, 5)),
+		b.warn("", fmt.Sprintf("%d hosts vote: %s", n, plain.JoinSome(voters, 5)),
 			fmt.Sprintf("An even number adds no fault tolerance: %d may fail, the same as with %d voters.", (n-1)/2, n-1),
 			"Bring back the missing voter, or add a host. 'haven raft' lists the voters.")
 	}
@@ -80,9 +81,9 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 	}
 	for _, zone := range slices.Sorted(maps.Keys(in)) {
 		if len(zones) > 1 && n > 1 && 2*len(in[zone]) > n {
-			found := fmt.Sprintf("%d of %d voters are in zone %s: %s", len(in[zone]), n, zone, list(in[zone], 5))
+			found := fmt.Sprintf("%d of %d voters are in zone %s: %s", len(in[zone]), n, zone, plain.JoinSome(in[zone], 5))
 			if len(in[zone]) == n {
-				found = fmt.Sprintf("all %d voters are in zone %s: %s", n, zone, list(in[zone], 5))
+				found = fmt.Sprintf("all %d voters are in zone %s: %s", n, zone, plain.JoinSome(in[zone], 5))
 			}
 			b.warn("", found, "If that zone fails, the quorum is lost and no VM is restarted.",
 				"Put a witness into a zone of its own, or spread the hosts. 'haven raft' lists the voters.")
@@ -90,7 +91,7 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 		}
 	}
 	if n%2 == 1 {
-		b.ok("", fmt.Sprintf("%s: %s", plural(n, "voter"), list(voters, 5)))
+		b.ok("", fmt.Sprintf("%s: %s", plain.Count(n, "voter"), plain.JoinSome(voters, 5)))
 	}
 }
 
@@ -133,11 +134,11 @@ func checkHelpers(b *book, f *Facts, away map[haven.HostID]bool) {
 		case r.Helper == AnswerOpen:
 			answers++
 		default:
-			bad[orElse(r.HelperWhy, string(r.Helper))] = append(bad[orElse(r.HelperWhy, string(r.Helper))], r.To)
+			bad[cmp.Or(r.HelperWhy, string(r.Helper))] = append(bad[cmp.Or(r.HelperWhy, string(r.Helper))], r.To)
 		}
 	}
 	for _, why := range slices.Sorted(maps.Keys(bad)) {
-		b.warn(f.Host, fmt.Sprintf("cannot reach the helper of %s: %s", list(bad[why], 5), why),
+		b.warn(f.Host, fmt.Sprintf("cannot reach the helper of %s: %s", plain.JoinSome(bad[why], 5), why),
 			"The helper shows that a host is alive when only its agent is down. Without it, Haven has less evidence.",
 			"On that host, check 'systemctl status haven-helper', the firewall (helper.port), the helper password, and the address in its certificate ('haven pki show').")
 	}
@@ -192,12 +193,12 @@ func (p *ports) look(r Reach, lives bool) {
 
 func (p *ports) tell() {
 	for _, what := range slices.Sorted(maps.Keys(p.bad)) {
-		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", list(p.bad[what], 5), what),
+		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", plain.JoinSome(p.bad[what], 5), what),
 			"Hosts need both ports in both directions, and gossip needs TCP and UDP. Otherwise a healthy host can look dead.",
 			"Check that the other host is up, and the firewalls on and between both hosts. docs/security.md lists the ports.")
 	}
 	if len(p.away) > 0 {
-		p.b.warn(p.from, "no agent is listening on "+list(p.away, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")
+		p.b.warn(p.from, "no agent is listening on "+plain.JoinSome(p.away, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")
 	}
 	if p.tried > 0 && len(p.all) == p.tried {
 		p.b.ok(p.from, "reaches all other hosts over TCP and UDP")

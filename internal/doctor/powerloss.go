@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // StorageKind says how a host could be cut off from a place that its VMs write to.
@@ -80,14 +81,12 @@ func (p proof) command() string {
 	if p.program != "" {
 		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, then run: ", p.program)
 	}
-	text += "haven config set " + shellWord("fencing={"+p.setting+"}")
+	text += "haven config set " + plain.ShellWord("fencing={"+p.setting+"}")
 	if p.perHost != "" {
-		text += ", with one more argument for each host, with a different number N and the LUNs that hold these disks: " + shellWord("hosts.HOST.fencing={"+p.perHost+"}")
+		text += ", with one more argument for each host, with a different number N and the LUNs that hold these disks: " + plain.ShellWord("hosts.HOST.fencing={"+p.perHost+"}")
 	}
 	return text
 }
-
-func shellWord(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // managed reports whether the cluster's settings are in the ledger.
 func (s *Seen) managed() bool {
@@ -227,7 +226,7 @@ func checkPowerLoss(b *book, s *Seen) {
 	for _, kind := range []StorageKind{StorageRBD, StorageNFS, StorageDevice, StorageOther} {
 		adviseWaiting(b, s, kind, waiting[kind])
 		if e := slow[kind]; len(e.hosts) > 0 {
-			found := "after a power loss, VMs on " + list(e.names, 3) + " restart without an operator"
+			found := "after a power loss, VMs on " + plain.JoinSome(e.names, 3) + " restart without an operator"
 			if kind != StorageOther {
 				found += "; a faster way: " + storageProof(kind, e.names).advice(s.managed())
 			}
@@ -245,7 +244,7 @@ func adviseWaiting(b *book, s *Seen, kind StorageKind, e exposure) {
 	if kind != StorageOther {
 		do = storageProof(kind, e.names).advice(s.managed()) + " Otherwise: " + do
 	}
-	b.note(Warn, e.hosts, "VMs on "+list(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
+	b.note(Warn, e.hosts, "VMs on "+plain.JoinSome(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
 		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)
 }
 
@@ -266,10 +265,10 @@ func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
 	}
 	advice := watchdogProof().advice(s.managed())
 	if len(noDevice) > 0 {
-		advice += " First load the driver of a hardware watchdog on " + list(noDevice, 5) + "."
+		advice += " First load the driver of a hardware watchdog on " + plain.JoinSome(noDevice, 5) + "."
 	}
 	if len(inUse) > 0 {
-		advice += " First stop the other program that uses the watchdog on " + list(inUse, 5) + "."
+		advice += " First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5) + "."
 	}
 	if !hasStore {
 		advice += " It also needs a store (heartbeat.stores)."

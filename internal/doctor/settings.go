@@ -1,6 +1,10 @@
 package doctor
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/plain"
+)
 
 // Settings describes the version of the cluster's settings that a host runs.
 type Settings struct {
@@ -39,7 +43,7 @@ func checkSettings(b *book, s *Seen) (managed, differs bool) {
 				"It acts on old settings.", "Check that it reaches the master: 'haven hosts "+string(f.Host)+"'.")
 		}
 		if len(own.Restart) > 0 {
-			b.warn(f.Host, "changed settings wait for a restart of its agent: "+list(own.Restart, 5),
+			b.warn(f.Host, "changed settings wait for a restart of its agent: "+plain.JoinSome(own.Restart, 5),
 				"The agent runs with the old values.", "Restart the agents one at a time: 'systemctl restart havend'.")
 		}
 	}

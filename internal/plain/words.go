@@ -62,18 +62,10 @@ func plural(noun string) string {
 
 // List joins items as in "a, b and c".
 func List[S ~string](items []S) string {
-	var b strings.Builder
-	for i, item := range items {
-		switch {
-		case i == 0:
-		case i == len(items)-1:
-			b.WriteString(" and ")
-		default:
-			b.WriteString(", ")
-		}
-		b.WriteString(string(item))
+	if last := len(items) - 1; last > 0 {
+		return Join(items[:last]) + " and " + string(items[last])
 	}
-	return b.String()
+	return Join(items)
 }
 
 // Some lists at most so many items, and counts the rest: "a, b and 3 more".
@@ -82,6 +74,23 @@ func Some[S ~string](items []S, most int) string {
 		items = append(items[:most:most], S(strconv.Itoa(more)+" more"))
 	}
 	return List(items)
+}
+
+// Join joins items with commas.
+func Join[S ~string](items []S) string {
+	words := make([]string, len(items))
+	for i, item := range items {
+		words[i] = string(item)
+	}
+	return strings.Join(words, ", ")
+}
+
+// JoinSome is Join for at most so many items, and Some for more.
+func JoinSome[S ~string](items []S, most int) string {
+	if len(items) > most {
+		return Some(items, most)
+	}
+	return Join(items)
 }
 
 // Sentence gives s a capital and a full stop. A first word that looks like a name keeps its case.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -65,7 +66,7 @@ func (a Admission) Shortage(failures int) string {
 		for _, left := range loss.Left {
 			if left.Hold == haven.HoldCapacity {
 				vm := a.after.VMs[slices.IndexFunc(a.after.VMs, func(vm vmrestart.PlanVM) bool { return vm.ID == left.VM })]
-				return fmt.Sprintf("there would be no room for %s if %s failed (restart.host_failures is %d)", vm.Name, joined(loss.Hosts), failures)
+				return fmt.Sprintf("there would be no room for %s if %s failed (restart.host_failures is %d)", vm.Name, plain.Join(loss.Hosts), failures)
 			}
 		}
 	}

@@ -37,7 +37,7 @@ func (al *alerter) watchFirmware(s *ledger.State) {
 func FirmwareWarning(vm *ledger.VM, e ledger.EarlierFirmware) (what, do string) {
 	what = fmt.Sprintf("The UEFI and TPM state of %s was replaced. State %d is the one from %s", vm.Name, e.N, FirmwareOrigin(e))
 	do = fmt.Sprintf("If the guest needs nothing from it, 'haven vm firmware discard' ends this warning. "+
-		"To go back to it, shut the VM down and run: haven vm firmware restore %s %d", shellWord(vm.Name), e.N)
+		"To go back to it, shut the VM down and run: haven vm firmware restore %s %d", vmArgument(vm.Name), e.N)
 	return what, do
 }
 

@@ -143,7 +143,7 @@ func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID
 // removeCopy tells an operator how to remove a copy. An NFS client may still send the writes of a
 // process that was killed.
 func removeCopy(h *ledger.Host, vm *ledger.VM) string {
-	return fmt.Sprintf("reboot %s, or, if no disk is on NFS, run there: virsh destroy %s", h.ID, shellWord(vm.Name))
+	return fmt.Sprintf("reboot %s, or, if no disk is on NFS, run there: virsh destroy %s", h.ID, vmArgument(vm.Name))
 }
 
 // readmitDone handles the result of a readmission.

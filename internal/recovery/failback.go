@@ -145,14 +145,14 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 	if len(hosts) == 0 || vm.Moving() != nil {
 		return ""
 	}
-	to := joined(hosts)
+	to := plain.Join(hosts)
 	if len(hosts) > 1 {
 		to = "one of " + to
 	}
 	givenUp, notBefore := failbackHistory(vm)
 	switch last := vm.Migration; {
 	case givenUp:
-		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, shellWord(vm.Name), hosts[0])
+		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, vmArgument(vm.Name), hosts[0])
 	case now.Before(notBefore):
 		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
 	case last != nil && last.Errand.Cause == ledger.MoveFailback && last.Errand.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:

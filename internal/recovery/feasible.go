@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -133,7 +134,7 @@ func movesAllowed(s *ledger.State) error {
 		return errDisarmed(s)
 	}
 	if awaited := s.AwaitedHosts(); len(awaited) > 0 {
-		return fmt.Errorf("%s must report first, after the restore of the ledger", joined(awaited))
+		return fmt.Errorf("%s must report first, after the restore of the ledger", plain.Join(awaited))
 	}
 	return nil
 }

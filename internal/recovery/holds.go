@@ -105,20 +105,12 @@ func disarmed(s *ledger.State) haven.Hold {
 func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 	var parts []string
 	if len(incidents) > 0 {
-		parts = append(parts, fmt.Sprintf("incident %s is being finished", joined(incidents)))
+		parts = append(parts, fmt.Sprintf("incident %s is being finished", plain.Join(incidents)))
 	}
 	if len(orders) > 0 {
 		parts = append(parts, fmt.Sprintf("%d %s being started", len(orders), plain.Pick(len(orders), "VM is", "VMs are")))
 	}
 	return strings.Join(parts, ", ")
-}
-
-func joined[T ~string](ids []T) string {
-	words := make([]string, len(ids))
-	for i, id := range ids {
-		words[i] = string(id)
-	}
-	return strings.Join(words, ", ")
 }
 
 // generation is the hold after a restore of the ledger.

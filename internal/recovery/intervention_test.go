@@ -15,8 +15,8 @@ func TestShellWord(t *testing.T) {
 		"it's":          `'it'\''s'`,
 		"--all":         "-- --all",
 	} {
-		if got := shellWord(name); got != want {
-			t.Errorf("shellWord(%q) = %s, want %s", name, got, want)
+		if got := vmArgument(name); got != want {
+			t.Errorf("vmArgument(%q) = %s, want %s", name, got, want)
 		}
 	}
 }

@@ -117,7 +117,7 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 		iv.Advice = plain.HoldAdvice(haven.HoldGuestHung, vm.Owner, vm.Name)
 		iv.Why = "Its guest hangs."
 		if info, _ := al.in.Hosts[vm.Owner].Inventory.Find(vm.ID); info.State == haven.VMPaused {
-			iv.Advice.Command += " && virsh resume " + shellWord(vm.Name)
+			iv.Advice.Command += " && virsh resume " + vmArgument(vm.Name)
 		}
 		return iv, untreated
 	case haven.HoldRest:
@@ -165,17 +165,10 @@ func inspect(host haven.HostID, why string) Intervention {
 	return Intervention{Host: host, Why: why, Advice: holds.RepairHost().For(host, "")}
 }
 
-// shellWord quotes a VM's name for a command that an operator pastes into a shell.
-func shellWord(name string) string {
-	special := func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("._-", r)
-	}
-	word := name
-	if name == "" || strings.ContainsFunc(name, special) {
-		word = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	}
+// vmArgument quotes a VM's name for a command, so that it is not read as a flag either.
+func vmArgument(name string) string {
 	if strings.HasPrefix(name, "-") {
-		return "-- " + word
+		return "-- " + plain.ShellWord(name)
 	}
-	return word
+	return plain.ShellWord(name)
 }

@@ -49,7 +49,7 @@ func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hol
 	case at != "" || vl.hasStaleCopy(vm):
 		return staleCopyHold(vm, at)
 	}
-	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume " + shellWord(vm.Name)}
+	return haven.Hold{Reason: haven.HoldPaused, Detail: "its migration was interrupted and left it paused. If no other host has a copy, run: virsh resume " + vmArgument(vm.Name)}
 }
 
 // trackRunElsewhere looks for a migrating VM whose owner cannot report its state. If the VM runs

@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // permitted returns what would prevent a power-off or a storage cut, whatever the devices do. check
@@ -168,10 +168,4 @@ func (f *failure) byCut(p *Prediction) Route {
 }
 
 // SomeNames lists the first few names, and counts the rest.
-func SomeNames(names []string) string {
-	const few = 3
-	if len(names) > few {
-		return fmt.Sprintf("%s and %d more", joined(names[:few]), len(names)-few)
-	}
-	return joined(names)
-}
+func SomeNames(names []string) string { return plain.JoinSome(names, 3) }

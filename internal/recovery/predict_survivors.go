@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // survivors has the counts for the whole cluster from which each prediction subtracts its hosts.
@@ -129,11 +130,11 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	case 2*len(left) <= len(f.Voters):
 		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
 		if len(behind) > 0 {
-			why += fmt.Sprintf("; the ledger is not being stored on %s, so check the data disk there", joined(behind))
+			why += fmt.Sprintf("; the ledger is not being stored on %s, so check the data disk there", plain.Join(behind))
 		}
 		return why
 	case !slices.ContainsFunc(left, leads):
-		return fmt.Sprintf("the remaining voters (%s) cannot reach each other", joined(left))
+		return fmt.Sprintf("the remaining voters (%s) cannot reach each other", plain.Join(left))
 	}
 	return ""
 }

@@ -52,7 +52,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	switch why := whyOrderUnknown(h, o, view, s.Generation); {
 	case vm.Revision.Blocks() && view.Connected && late:
 		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf(
-			"it ran on %s and changed its disks before its start was reported; check its disks there, and run 'virsh start %s'", o.Target, shellWord(vm.Name))})
+			"it ran on %s and changed its disks before its start was reported; check its disks there, and run 'virsh start %s'", o.Target, vmArgument(vm.Name))})
 	case why != "" && (late || h.State != o.TargetState):
 		rs.holdVM(vm, haven.Hold{Reason: haven.HoldOrderUnknown, Detail: fmt.Sprintf("its start was ordered on %s, %s", o.Target, why)})
 	case why == "" && vm.Hold.Reason == haven.HoldOrderUnknown:

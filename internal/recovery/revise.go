@@ -199,7 +199,7 @@ func (rv *reviser) current(vm *ledger.VM) bool {
 	if vm.Facts.Source.DiskSum == 0 || rv.changing[vm.ID] {
 		return !rv.changing[vm.ID]
 	}
-	r, name := &vm.Revision, shellWord(vm.Name)
+	r, name := &vm.Revision, vmArgument(vm.Name)
 	q, awaited := rv.question(vm)
 	last, answered := rv.resultOf(q)
 	orAccept := fmt.Sprintf("To start from the recorded disks, and lose what was written to others, run 'haven vm retry %s --accept-old-disks'", name)

@@ -253,7 +253,7 @@ func Headline(st client.Status) (sentence string, healthy bool) {
 	case st.Readiness != nil && st.Readiness.State != client.ReadinessReady:
 		return st.Readiness.Summary, false
 	}
-	hosts = number(st.Hosts, "The only host is healthy", fmt.Sprintf("All %d hosts are healthy", st.Hosts))
+	hosts = plain.Pick(st.Hosts, "The only host is healthy", fmt.Sprintf("All %d hosts are healthy", st.Hosts))
 	if st.VMs == 0 {
 		return hosts + ". No VMs are protected yet.", true
 	}

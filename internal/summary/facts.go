@@ -77,14 +77,7 @@ func some[S ~string](names []S, total int) string {
 
 // counted returns "2 VMs (a and b) " and the predicate that fits the number.
 func counted(names []string, total int, one, many string) string {
-	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), some(names, total), number(total, one, many))
-}
-
-func number(n int, one, many string) string {
-	if n == 1 {
-		return one
-	}
-	return many
+	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), some(names, total), plain.Pick(total, one, many))
 }
 
 // freshEvidence is how long an observation counts as a sign of life.

@@ -108,7 +108,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
 		s.Affected = counted(names, len(names), t.one, t.many) + "."
 	} else if h.VMs > 0 {
-		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), number(h.VMs, t.one, t.many))
+		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), plain.Pick(h.VMs, t.one, t.many))
 	}
 	a := f.adviceFor(h, h.Verdict, h.Hold)
 	s.Title, s.Happened = fmt.Sprintf(t.title, h.Host), t.happened(h.Host, ago)

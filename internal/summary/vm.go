@@ -111,7 +111,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 		one, many = "is down", "are down"
 	}
 	s := client.Summary{
-		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + number(a.Count, one, many),
+		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + plain.Pick(a.Count, one, many),
 		Happened: plain.Sentence(cmp.Or(a.Why, a.Summary)), Affected: counted(names, a.Count, one, many) + ".",
 	}
 	if a.Count == 1 && len(names) == 1 {
@@ -123,7 +123,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 // ofHeldVMs summarises VMs that are held for one reason.
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).into(client.Summary{
-		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + number(h.Count, " is waiting", " are waiting"),
+		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.Pick(h.Count, " is waiting", " are waiting"),
 		Happened: plain.Sentence(plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
 	})
 }

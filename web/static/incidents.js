@@ -10,7 +10,7 @@ import { timeline } from "./timeline.js";
 import { plural, when } from "./words.js";
 
 /**
- * Fields that end in _text are the plain form of stored text. An older master does not send them.
+ * Fields that end in _text are ready to show. An older master does not send them.
  * @typedef {object} Incident
  * @property {string} id
  * @property {string} host

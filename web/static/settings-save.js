@@ -27,6 +27,9 @@ const changeLine = (change) => el("span", { class: "change" }, el("code", null, 
 /** @type {(draft: Draft) => boolean} */
 const isOutdated = (draft) => latest(draft).version > draft.base.version;
 
+/** @param {string} key */
+const isDeviceKey = (key) => /fencing\.(devices|levels|storage)/.test(key);
+
 /**
  * @param {Draft} draft
  * @param {Error & {status?: number}} error
@@ -42,7 +45,7 @@ function explain(draft, error) {
   if (error.status === 403) return `${cause} Undo that edit, or use a token from “haven token create NAME --role admin”.`;
   if (error.status !== 409) return `${cause} If the version above the form does not change, save again.`;
   if (cause.includes("allowed_programs")) return `${cause} That file is on each host, and cannot be edited here. Then save again.`;
-  if (cause.includes("tested from")) return `${cause} The saved device settings stay in use. Check address, user and password, or skip the test.`;
+  if (Object.keys(requestOf(draft).set).some(isDeviceKey)) return `${cause} The saved device settings stay in use. If a test failed, check address, user and password, or skip the test.`;
   return cause;
 }
 
@@ -85,7 +88,7 @@ async function review(draft) {
     redraw();
     return;
   }
-  const tested = [...changes.map((change) => change.key), ...secretKeys].some((key) => /fencing\.(devices|levels|storage)/.test(key));
+  const tested = [...changes.map((change) => change.key), ...secretKeys].some(isDeviceKey);
   ask({
     title: "Save these changes?", submit: "Save",
     says: [

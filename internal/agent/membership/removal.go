@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -13,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -58,9 +58,9 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	case !h.Over() && (f.report == nil || !s.Knows(h.ID, f.report.Boot, f.report.State)):
 		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
 	case len(running) > 0:
-		return then(wait, "VMs are still on it: %s", someOf(running))
+		return then(wait, "VMs are still on it: %s", plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
 	case len(stopped) > 0 && !h.Removal.Stopped:
-		return then(wait, "protected VMs are shut off on it: %s; start them, or repeat the command with --forget", someOf(stopped))
+		return then(wait, "protected VMs are shut off on it: %s; start them, or repeat the command with --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case s.CheckEmpty(h, h.Removal.Stopped) != nil:
 		return then(wait, "an incident or a migration of it is still open")
 	case h.Over():
@@ -116,16 +116,6 @@ func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
 		}
 	}
 	return running, stopped
-}
-
-// someOf lists the first few names.
-func someOf(names []string) string {
-	const most = 5
-	slices.Sort(names)
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return strings.Join(names, ", ")
 }
 
 func (k *Keeper) freshReport(host haven.HostID) *evidence.HostReport {

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Routes returns the routes that remove a host.
@@ -112,12 +113,12 @@ func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *ap
 	switch {
 	case len(stopped) > 0 && !q.Stopped && !again.Stopped:
 		return api.Refused("protected VMs are shut off on %s: %s. Start them, so that --drain moves them, or add --forget to leave them there unprotected. Nothing was changed",
-			id, someOf(stopped))
+			id, plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case again.By != "" && (!q.Drain || !alive):
 	case q.Drain:
 		err = k.d.Commands.CheckDrain(id)
 	case len(running) > 0:
-		err = api.Refused("protected VMs run on %s: %s. Add --drain to migrate them first. Nothing was changed", id, someOf(running))
+		err = api.Refused("protected VMs run on %s: %s. Add --drain to migrate them first. Nothing was changed", id, plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
 	}
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // adopt commits the master's file and secret files as version 1, if all hosts have the same.
@@ -56,7 +57,7 @@ func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, e
 // warnOfAdoption names what leaves the protection of the file, and what still depends on the file.
 func (p *Proposal) warnOfAdoption() {
 	if keys := maskedKeys(p.Cache.Settings); len(keys) > 0 {
-		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+some(keys))
+		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+plain.JoinSome(keys, maxNamed))
 	}
 	if len(p.New.AllowedByFileOnly()) > 0 {
 		p.Warnings = append(p.Warnings, p.New.BeforeTrimmingFile())
@@ -80,7 +81,7 @@ func (st *Store) checkLevel(cfg *config.Config) error {
 	if len(old) == 0 {
 		return fmt.Errorf("the ledger is about to reach level %d, which settings need: %w", ledger.SettingsLevel, haven.ErrUnavailable)
 	}
-	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, some(old))
+	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, plain.JoinSome(old, maxNamed))
 }
 
 // secretFiles holds the content of secret files by path. One that cannot be read has the zero value.
@@ -145,9 +146,9 @@ func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files sec
 		case f.Problem != "":
 			return clip(f.Problem, maxProblem)
 		case len(sections) > 0:
-			return "its file differs in " + some(sections)
+			return "its file differs in " + plain.JoinSome(sections, maxNamed)
 		case f.Secrets != nil:
-			return "these files differ there or cannot be read: " + some(differing(digests, f.Secrets))
+			return "these files differ there or cannot be read: " + plain.JoinSome(differing(digests, f.Secrets), maxNamed)
 		}
 		return ""
 	})

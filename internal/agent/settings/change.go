@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Request asks for a change of the settings. Its parts apply in the order Replace, Changes, Unset, Set.
@@ -167,5 +168,5 @@ func (q Request) summary() string {
 	case q.Replace:
 		return "all settings"
 	}
-	return some(keys)
+	return plain.JoinSome(keys, maxNamed)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // This file works without a running agent.
@@ -72,7 +73,7 @@ func DropHosts(cfg *config.Config, c config.Cache, self haven.HostID, hosts []ha
 		case id == self:
 			return c, fmt.Errorf("%s is this host", id)
 		case !slices.Contains(c.Settings.Hosts(), id):
-			return c, fmt.Errorf("%s is not in the host list, which has %s", id, some(c.Settings.Hosts()))
+			return c, fmt.Errorf("%s is not in the host list, which has %s", id, plain.JoinSome(c.Settings.Hosts(), maxNamed))
 		}
 		keys = append(keys, config.HostKey(id, ""))
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // lagAfter is how long a host may run another version than the ledger's before that is a problem.
@@ -137,7 +138,7 @@ type findings map[string][]haven.HostID
 func (f findings) String() string {
 	var lines []string
 	for text, hosts := range f {
-		lines = append(lines, some(hosts)+": "+text)
+		lines = append(lines, plain.JoinSome(hosts, maxNamed)+": "+text)
 	}
 	slices.Sort(lines)
 	if len(lines) > maxNamed {

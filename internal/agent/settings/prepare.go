@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // prepare turns a request into a proposal that has passed all checks. The caller holds st.changing.
@@ -146,7 +147,7 @@ func (q Request) authorize(changes []client.SettingChange) error {
 		return nil
 	}
 	return &client.Error{Problem: client.Problem{
-		Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("changing %s needs the admin role", some(guarded)),
+		Title: "not allowed", Status: http.StatusForbidden, Detail: fmt.Sprintf("changing %s needs the admin role", plain.JoinSome(guarded, maxNamed)),
 	}}
 }
 
@@ -159,7 +160,7 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 		return api.Refused("%s", brief(err))
 	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
-		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+some(keys))
+		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinSome(keys, maxNamed))
 	}
 	for _, s := range p.New.Heartbeat.Stores {
 		if !slices.Contains(p.Old.Heartbeat.Stores, s) {

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // unanswered is the finding for a host that could not be asked.
@@ -37,7 +38,7 @@ func (st *Store) askHosts(ctx context.Context, p *Proposal) error {
 		return clip(v.Refusal, maxProblem)
 	})
 	if silent := found[unanswered]; len(silent) > 0 {
-		p.Warnings = append(p.Warnings, "these hosts could not check the change: "+some(silent))
+		p.Warnings = append(p.Warnings, "these hosts could not check the change: "+plain.JoinSome(silent, maxNamed))
 		delete(found, unanswered)
 	}
 	if len(found) > 0 {
@@ -88,7 +89,7 @@ func (st *Store) objection(ctx context.Context, base *document, changes []client
 		return brief(err)
 	}
 	if refused := newPrograms(old.Refused(), next.Refused()); len(refused) > 0 {
-		return fmt.Sprintf("its haven.yaml does not allow %s: add that to allowed_programs there", some(refused))
+		return fmt.Sprintf("its haven.yaml does not allow %s: add that to allowed_programs there", plain.JoinSome(refused, maxNamed))
 	}
 	return ""
 }

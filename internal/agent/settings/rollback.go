@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // rolledBack returns the values of the version that the proposal returns to. The host list and the
@@ -39,7 +40,7 @@ func (p *Proposal) rolledBack() (config.Settings, error) {
 	}
 	kept := slices.DeleteFunc(then.SecretNames(), func(name string) bool { return now.Secrets[name].Version <= p.rollback })
 	if len(kept) > 0 {
-		p.Warnings = append(p.Warnings, "these secrets were set since then, and keep their present values: "+some(kept))
+		p.Warnings = append(p.Warnings, "these secrets were set since then, and keep their present values: "+plain.JoinSome(kept, maxNamed))
 	}
 	return then, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // resealWait bounds the wait for all hosts to save resealed secrets.
@@ -50,7 +51,7 @@ func (st *Store) proposeSecrets(p *Proposal, old map[string][]byte) (err error) 
 		p.ChangedSecrets = append(p.ChangedSecrets, config.SecretPrefix+name)
 	}
 	if missing := slices.DeleteFunc(used, func(name string) bool { return sealed[name] != nil }); len(missing) > 0 {
-		return api.BadRequest(fmt.Errorf("these secrets are named, but not set: %s; set them in the same change", some(missing)))
+		return api.BadRequest(fmt.Errorf("these secrets are named, but not set: %s; set them in the same change", plain.JoinSome(missing, maxNamed)))
 	}
 	values, unreadable := config.OpenSecrets(keys, sealed)
 	if unreadable != nil {
@@ -126,7 +127,7 @@ func (st *Store) Reseal(ctx context.Context, keyID string) error {
 	for _, h := range pending {
 		hosts = append(hosts, h.Host)
 	}
-	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven status --verbose' shows why it has not saved the latest settings", some(hosts), keyID)
+	return api.Refused("%s may still need key %s for the secrets in its cache: 'haven status --verbose' shows why it has not saved the latest settings", plain.JoinSome(hosts, maxNamed), keyID)
 }
 
 func resealed(keys [][]byte, sealed map[string][]byte, keyID string) (all []ledger.NewSecret, _ error) {

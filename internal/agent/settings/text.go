@@ -11,19 +11,6 @@ import (
 // maxNamed bounds the hosts, keys or problems that one message names.
 const maxNamed = 10
 
-// some joins the first names of a list, and counts the rest.
-func some[T ~string](names []T) string {
-	var first []string
-	for _, n := range names[:min(len(names), maxNamed)] {
-		first = append(first, string(n))
-	}
-	text := strings.Join(first, ", ")
-	if more := len(names) - maxNamed; more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return text
-}
-
 // brief puts the problems of a configuration on one line.
 func brief(err error) string {
 	e, ok := errors.AsType[*config.Error](err)

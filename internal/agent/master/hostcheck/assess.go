@@ -247,7 +247,7 @@ func Restrict(o *recovery.Outlook, s *ledger.State, all map[haven.VMID]Assessmen
 func (a Assessment) notes() (notes []string) {
 	for _, p := range a.Problems {
 		if p.Optional {
-			notes = append(notes, fmt.Sprintf("on %s it starts with an empty drive: %s", joinHosts(p.Hosts), haven.NeedCheck{Problem: p.Problem, Remedy: p.Remedy}))
+			notes = append(notes, fmt.Sprintf("on %s it starts with an empty drive: %s", plain.Join(p.Hosts), haven.NeedCheck{Problem: p.Problem, Remedy: p.Remedy}))
 		}
 	}
 	return notes
@@ -256,12 +256,4 @@ func (a Assessment) notes() (notes []string) {
 // WithoutUnchecked returns the VMs of which it is known whether they can fail over.
 func WithoutUnchecked(vms []vmrestart.PlanVM, all map[haven.VMID]Assessment) []vmrestart.PlanVM {
 	return slices.DeleteFunc(slices.Clone(vms), func(vm vmrestart.PlanVM) bool { return all[vm.ID].State == client.FailoverUnchecked })
-}
-
-func joinHosts(hosts []haven.HostID) string {
-	names := make([]string, len(hosts))
-	for i, id := range hosts {
-		names[i] = string(id)
-	}
-	return strings.Join(names, ", ")
 }

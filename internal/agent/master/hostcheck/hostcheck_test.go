@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -82,7 +83,7 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 			answer(&sv, time.Unix(1, 0), s, map[haven.HostID]haven.Tri{"b": tt.b, "c": tt.c})
 			a, where := sv.Assess(s, nil)["1"], ""
 			for _, p := range a.Problems {
-				if where = joinHosts(p.Hosts); p.Stuck != (tt.state == client.FailoverBlocked) || p.Remedy != "add it" {
+				if where = plain.Join(p.Hosts); p.Stuck != (tt.state == client.FailoverBlocked) || p.Remedy != "add it" {
 					t.Errorf("problem %+v", p)
 				}
 			}
@@ -135,7 +136,7 @@ func TestWhenHostsAreAskedAgain(t *testing.T) {
 	expect := func(what string, after time.Duration, want string, urgent ...haven.HostID) {
 		t.Helper()
 		now = now.Add(after)
-		if got := joinHosts(answer(&sv, now, s, says, urgent...)); got != want {
+		if got := plain.Join(answer(&sv, now, s, says, urgent...)); got != want {
 			t.Errorf("%s: asked %q, want %q", what, got, want)
 		}
 	}
