@@ -21,7 +21,7 @@ type PlanGroup struct {
 }
 
 // Offer is what a host said that it has, of one kind. The zero value is a host
-// that said nothing, on which nothing is judged.
+// that reported nothing, which rules out no VM.
 type Offer struct {
 	Known bool
 	Names []string
@@ -75,7 +75,7 @@ type PlanHost struct {
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
 	// CPUs is the number of the host's hardware threads; 0: not known, and the
-	// ratio is not judged. VCPUs is the number of those of the VMs that run
+	// ratio is not checked. VCPUs is the number of those of the VMs that run
 	// there or are under orders.
 	CPUs, VCPUs int
 	// LoadPercent is how busy the CPUs are; 0: idle or not known. It only sorts.
@@ -107,7 +107,7 @@ type PlanLimits struct {
 type Placement struct {
 	VM   haven.VMID
 	Host haven.HostID // empty: none now
-	// Hold is why there is none: a Hold… word, or empty when the VM only waits
+	// Hold is why there is none: a Hold… constant, or empty when the VM only waits
 	// for starts in flight to end.
 	Hold string
 	// Why explains the choice, or for each host why it was not chosen (P9). It
@@ -240,7 +240,7 @@ func (a score) better(b score) bool {
 	return a.running < b.running
 }
 
-// score judges a host with room for a VM.
+// score rates a host with room for a VM.
 func (p *planner) score(v, h int) score {
 	vm, host := &p.vms[v], &p.hosts[h]
 	s := score{

@@ -409,7 +409,7 @@ func (p *planner) settle(v, h int, note string) {
 const (
 	// reasonsGiven is how many hosts an answer speaks of.
 	reasonsGiven = 8
-	// reasonLength is how much of one reason is told, in octets.
+	// reasonLength is how much of one reason is shown, in bytes.
 	reasonLength = 200
 	// remedyLength is the same for an entry of PlanVM.Lacks, which ends with its remedy.
 	remedyLength = 600

@@ -76,7 +76,7 @@ type Turn struct {
 // is over, which counts from when the other VM itself had nothing left to wait
 // for, whether or not it was then started. So a VM waits at most for the sum of
 // the timeouts along its longest chain, after the last VM of that was queued. A
-// VM that nothing will start, that is missing or that stands in a circle is not
+// VM that nothing will start, that is missing or that is part of a cycle is not
 // waited for at all. A time in the future counts as now.
 func Waves(now time.Time, vms []WaveVM) []Turn {
 	g := newStartGraph(vms)
@@ -201,7 +201,7 @@ type StartProblem struct {
 	Why    string
 }
 
-// CheckStartAfter finds circles and names that lead nowhere. Of VMs that stand in
+// CheckStartAfter finds circles and names that lead nowhere. Of VMs that are in
 // several circles with each other one circle is named, a shortest through the VM
 // with the lowest id. The answer is in the order of ids.
 func CheckStartAfter(vms []WaveVM) []StartProblem {

@@ -15,11 +15,11 @@ const (
 	MaxRefusedActs = 256
 )
 
-// Acts that are no power commands.
+// Audited actions that are not power commands.
 const (
 	// ActCapReset lets the power-downs so far count no more.
 	ActCapReset haven.FenceAction = "cap-reset"
-	// ActConfirm is an operator's word that a host is off.
+	// ActConfirm is an operator's confirmation that a host is off.
 	ActConfirm haven.FenceAction = "confirm"
 	// ActRelease lets a host that was fenced be given VMs again.
 	ActRelease haven.FenceAction = "release"
@@ -27,18 +27,18 @@ const (
 	ActTrust haven.FenceAction = "trust-bmc"
 )
 
-// Outcome is what became of an act.
+// Outcome is the result of an audited action.
 type Outcome string
 
 // The outcomes.
 const (
-	OutcomeBegun   Outcome = "begun" // and nobody told yet how it ended
+	OutcomeBegun   Outcome = "begun" // and its result is not recorded yet
 	OutcomeDone    Outcome = "done"
 	OutcomeRefused Outcome = "refused" // by a rule of the cluster: nothing was done
 	OutcomeFailed  Outcome = "failed"
 )
 
-// Act is what an operator did, or tried. Its time and its name together are like no
+// Act is an audit entry: what an operator did, or tried. Its time and its name together are like no
 // other's.
 type Act struct {
 	// Action is set for what is about the power of a host, or about the limit.
@@ -66,7 +66,7 @@ type Act struct {
 // history of power-downs that the limit counts ends with ActCapReset.
 type RecordAct struct{ Act }
 
-// EndAct records what became of an act that had begun.
+// EndAct records the result of an audited action that had begun.
 type EndAct struct {
 	By      string    `json:"by"`
 	At      time.Time `json:"at"` // of the act
@@ -96,13 +96,13 @@ func (c RecordAct) apply(s *State, _ Position) error {
 	if c.By == "" || c.At.IsZero() {
 		return reworded(oldAnonymousAction, "the audit entry has no operator or time")
 	}
-	if old := s.acted(c.Act); old != nil { // a command may be in the log twice
+	if old := s.findAudit(c.Act); old != nil { // a command may be in the log twice
 		if old.Outcome == OutcomeBegun && c.Outcome != "" {
 			old.Outcome, old.Detail = c.Outcome, c.Detail
 		}
 		return nil
 	}
-	s.act(c.Act)
+	s.addAudit(c.Act)
 	if c.Action == ActCapReset {
 		s.Fences = nil
 	}
@@ -113,14 +113,14 @@ func (c EndAct) apply(s *State, _ Position) error {
 	if c.Outcome == "" {
 		return reject("an end without an outcome")
 	}
-	if a := s.acted(Act{By: c.By, At: c.At}); a != nil {
+	if a := s.findAudit(Act{By: c.By, At: c.At}); a != nil {
 		a.Outcome, a.Detail = c.Outcome, c.Detail
 	}
 	return nil
 }
 
-// acted finds an act in the record.
-func (s *State) acted(a Act) *Act {
+// findAudit finds an entry in the audit log.
+func (s *State) findAudit(a Act) *Act {
 	i := slices.IndexFunc(s.Acts, func(o Act) bool { return o.At.Equal(a.At) && o.By == a.By })
 	if i < 0 {
 		return nil
@@ -128,10 +128,10 @@ func (s *State) acted(a Act) *Act {
 	return &s.Acts[i]
 }
 
-// act puts an act into the record, once. A command that knows more of an act than the
+// addAudit adds an entry to the audit log, once. A command that knows more of the action than the
 // record of who asked for it adds that.
-func (s *State) act(a Act) {
-	known := s.acted(a)
+func (s *State) addAudit(a Act) {
+	known := s.findAudit(a)
 	switch {
 	case known == nil:
 		s.Acts = trimActs(append(s.Acts, a))
@@ -140,7 +140,7 @@ func (s *State) act(a Act) {
 	}
 }
 
-// settle gives the acts of one log entry their outcome: what became of the commands
+// settle gives the audit entries of one log entry their outcome: what became of the commands
 // beside them.
 func (s *State) settle(cmds []Command, errs []error) {
 	outcome, detail := OutcomeDone, ""
@@ -151,14 +151,14 @@ func (s *State) settle(cmds []Command, errs []error) {
 	}
 	for _, c := range cmds {
 		if r, ok := c.(RecordAct); ok && r.Outcome == "" {
-			if a := s.acted(r.Act); a != nil && a.Outcome == "" {
+			if a := s.findAudit(r.Act); a != nil && a.Outcome == "" {
 				a.Outcome, a.Detail = outcome, detail
 			}
 		}
 	}
 }
 
-// trimActs drops the oldest act of each sort that has too many.
+// trimActs drops the oldest audit entry of each kind that has too many.
 func trimActs(acts []Act) []Act {
 	room := map[string]int{
 		"power": MaxPowerActs, "refused": MaxRefusedActs, "": MaxOtherActs,

@@ -46,14 +46,14 @@ func (c Found) apply(s *State, _ Position) error {
 	first := FirstEpoch(c.Generation)
 	s.Forgotten = max(s.Forgotten, first)
 	for _, vm := range s.VMs {
-		vm.Epoch = max(vm.Epoch, first) // an order that is out stands no more
+		vm.Epoch = max(vm.Epoch, first) // an open order is no longer valid
 	}
 	return nil
 }
 
 // doubt drops a proof of an earlier generation. A ledger that was restored from
 // an old copy does not know of the boots that came after it: such a host must
-// report, or be proved dead again (P1).
+// report, or be confirmed off again (P1).
 func (s *State) doubt(h *Host) {
 	h.Off = nil
 	h.doubtCut()
@@ -159,7 +159,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	s.note(in, Entry{At: c.At, By: h.ID, What: s.text(textRebooted)})
 }
 
-// freeOwned frees the VMs that a host ran, or was told to run, in one boot.
+// freeOwned frees the VMs that a host ran, or was ordered to run, in one boot.
 func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incident haven.IncidentID) []haven.VMID {
 	s.recordStopped(host, boot, why.At, incident)
 	var ids []haven.VMID
@@ -218,10 +218,10 @@ func (c LearnPower) apply(s *State, _ Position) error {
 		case h.Power.Cleared:
 			return nil
 		case h.Power.Cleared + 1:
-			// The board may have been replaced: what it is gets learnt anew.
+			// The BMC may have been replaced, so its identity is learnt again.
 			h.Power = h.Power.accept(c.GUID)
 			if !c.At.IsZero() {
-				s.act(Act{Action: ActTrust, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
+				s.addAudit(Act{Action: ActTrust, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
 			}
 			return nil
 		}
@@ -235,7 +235,7 @@ func (c LearnPower) apply(s *State, _ Position) error {
 }
 
 // present checks that a host speaks in the boot that the ledger knows, and that
-// this boot is not proved dead or off.
+// this boot is not confirmed off or off.
 func (s *State) present(host haven.HostID, boot haven.BootID) error {
 	h := s.Hosts[host]
 	switch {

@@ -45,7 +45,7 @@ var stepOrder = []haven.Step{
 }
 
 // stepMayFollow says whether an incident may go from one step to another. It
-// goes forward; a host that shows life before anything was done to it goes back
+// goes forward; a host that is active before anything was done to it goes back
 // from confirmed to suspected; and VMs that lose their new host as well bring
 // restarting back to placing.
 func stepMayFollow(from, to haven.Step) bool {
@@ -72,7 +72,7 @@ func (s *State) open(id haven.IncidentID) (*Incident, error) {
 }
 
 // note adds a line to an incident's time line. When the line would be one too
-// many, the middle is dropped: how it began and how it stands matter most.
+// many, the middle is dropped: its beginning and its present state matter most.
 func (s *State) note(in *Incident, e Entry) {
 	if e.What == "" {
 		return
@@ -249,7 +249,7 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	in.Manual = in.Manual || c.Manual
 	h.fenced(in, p)
 	if p.Kind == haven.ProofOperator {
-		s.act(Act{Action: ActConfirm, Host: h.ID, By: p.By, Reason: p.Detail, Force: c.Force, At: p.At})
+		s.addAudit(Act{Action: ActConfirm, Host: h.ID, By: p.By, Reason: p.Detail, Force: c.Force, At: p.At})
 	}
 	s.setHold(in, haven.Hold{}, c.Entry)
 	in.Step = haven.StepProved

@@ -246,7 +246,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	return nil
 }
 
-// orderFits checks all of an order but the word of the other hosts.
+// orderFits checks all of an order but the confirmation of the other hosts.
 func (s *State) orderFits(vm *VM, o haven.Order, at Position) error {
 	h := s.Hosts[o.Target]
 	if err := s.takesVMs(o.Target, o.TargetBoot); err != nil {

@@ -63,7 +63,7 @@ type GiveUpVM struct {
 	Restored bool `json:"restored,omitempty"`
 }
 
-// RetryVM is an operator's word that a VM which waits for a start is to be started
+// RetryVM is an operator's request that a VM which waits for a start is to be started
 // now, as if nothing had failed.
 type RetryVM struct {
 	VM    haven.VMID  `json:"vm"`
@@ -79,7 +79,7 @@ type RetryVM struct {
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty" level:"4"`
 }
 
-// StartVM is an operator's word that a VM which its user stopped is to run again, though
+// StartVM is an operator's request that a VM which its user stopped is to run again, though
 // the host where it was is gone.
 type StartVM struct {
 	VM    haven.VMID  `json:"vm"`
@@ -228,7 +228,7 @@ func (vm *VM) MayBeOutside() bool {
 	return vm.Unclaimed() && vm.Phase == PhaseFreed && vm.Moving() == nil
 }
 
-// Claimable says whether the word of the host that runs a VM is enough to protect it again
+// Claimable says whether the confirmation of the host that runs a VM is enough to protect it again
 // after a restore.
 func (s *State) Claimable(vm *VM) bool {
 	if !vm.Unclaimed() {
@@ -238,7 +238,7 @@ func (s *State) Claimable(vm *VM) bool {
 	return h == nil || h.Generation == s.Generation
 }
 
-// joined has all VMs that wait for a start tried anew, because a host may take VMs
+// joined has all VMs that wait for a start tried again, because a host may take VMs
 // that could not before. What failed there until then says nothing of how it is now.
 func (s *State) joined(host haven.HostID) {
 	if h := s.Hosts[host]; h == nil || h.Role == haven.RoleWitness {
@@ -249,7 +249,7 @@ func (s *State) joined(host haven.HostID) {
 			continue
 		}
 		vm.Attempts = slices.DeleteFunc(slices.Clone(vm.Attempts), func(a Attempt) bool { return a.Host == host })
-		// Of one that was on the move when its host died nobody knows yet that it did not
+		// Of one that was migrating when its host died nobody knows yet that it did not
 		// leave the cluster; see GaveUp.Restored.
 		if !vm.Unclaimed() && (!vm.Migrating || vm.GaveUp != nil) {
 			vm.forgive()

@@ -18,7 +18,7 @@ type Command interface {
 	apply(s *State, at Position) error
 }
 
-// Position is where in the replicated log a command stands.
+// Position is the place of a command in the replicated log.
 type Position struct {
 	Index uint64
 	Term  uint64 // Raft term of the log entry
@@ -91,9 +91,9 @@ type ProtectVM struct {
 	MemoryMiB  uint64       `json:"memory_mib"`
 	VCPUs      int          `json:"vcpus"`
 	Definition Definition   `json:"definition"`
-	// Facts are what the definition tells.
+	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
-	// Autostart says that its host's VM manager was to start it, before Haven took
+	// Autostart says that libvirt was to start it, before Haven took
 	// that over.
 	Autostart bool `json:"autostart,omitempty"`
 	// Passenger is [VM.Passenger]. It never ends the protection of a VM that has it.
@@ -126,7 +126,7 @@ type MoveVM struct {
 	Epoch haven.Epoch  `json:"epoch"` // the present one; the move makes the next
 	Host  haven.HostID `json:"host"`
 	Boot  haven.BootID `json:"boot"`
-	// Absent is the word of every other host that may have the VM. For a VM that
+	// Absent is the confirmation of every other host that may have the VM. For a VM that
 	// arrives where its migration was to bring it, that of the source is enough.
 	Absent []Absence `json:"absent"`
 	At     time.Time `json:"at,omitzero"`
@@ -160,7 +160,7 @@ type HoldVM struct {
 type CommitOrder struct {
 	Order  haven.Order `json:"order"`
 	Absent []Absence   `json:"absent"`
-	// Roll stands for the word of all hosts that Absent does not name; see [State.Fold].
+	// Roll stands for the confirmation of all hosts that Absent does not name; see [State.Fold].
 	Roll Roll      `json:"roll,omitzero" level:"2"`
 	At   time.Time `json:"at"`
 	// Dark lists the hosts that were not waited for.
@@ -226,7 +226,7 @@ type ProveDead struct {
 	Entry Entry            `json:"entry"`
 	// Manual says that the host waits for an operator's release.
 	Manual bool `json:"manual,omitempty"`
-	// Force says that an operator gave the proof although something showed life, or
+	// Force says that an operator gave the proof although something showed activity, or
 	// may have: nobody looked.
 	Force bool `json:"force,omitempty"`
 }
@@ -268,7 +268,7 @@ type envelope struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// Encode writes commands as the data of one log entry, in the words of the newest
+// Encode writes commands as the data of one log entry, in the format of the newest
 // level. They are applied in order; one that is rejected does not stop the others.
 func Encode(cmds ...Command) ([]byte, error) { return EncodeAt(Newest, cmds...) }
 

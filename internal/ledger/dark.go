@@ -11,7 +11,7 @@ import (
 // dark host.
 const DarkLevel = 3
 
-// DarkHost is a host that shows no sign of life, and that the master did not wait for. The master
+// DarkHost is a host that shows no activity, and that the master did not wait for. The master
 // checks the silence and the host's last VM lists. The ledger checks [State.MustAnswer].
 type DarkHost struct {
 	Host haven.HostID `json:"host"`

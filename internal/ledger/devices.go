@@ -59,7 +59,7 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 }
 
 // Blocked says why no power command may be sent to a host's devices: one of them
-// seems to be another host's, or is distrusted. Its word would be no proof then,
+// seems to be another host's, or is distrusted. Its reading would be no proof then,
 // and the command may meet a host that is well: mostly two addresses were
 // exchanged. It is empty when nothing speaks against a command.
 func (p PowerTrust) Blocked() string {
@@ -81,7 +81,7 @@ func (p PowerTrust) Doubted() string {
 	return p.Blocked()
 }
 
-// accept makes the trust that an operator's word leaves: what was doubted is the
+// accept makes the trust that an operator's confirmation leaves: what was doubted is the
 // host's own.
 func (p PowerTrust) accept(guid string) PowerTrust {
 	accepted := slices.Clone(p.Accepted)

@@ -57,7 +57,7 @@ func (c EndFence) events(s *State) []Event {
 }
 
 func (c RecordAct) events(s *State) []Event {
-	if s.acted(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The commands beside it have the events.
+	if s.findAudit(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The commands beside it have the events.
 		return nil
 	}
 	return s.auditEvent(c.Act)
@@ -79,7 +79,7 @@ func (s *State) AuditSentence(a Act) string {
 }
 
 func (c EndAct) events(s *State) []Event {
-	a := s.acted(Act{By: c.By, At: c.At})
+	a := s.findAudit(Act{By: c.By, At: c.At})
 	if a == nil || a.Outcome == c.Outcome {
 		return nil
 	}

@@ -6,10 +6,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxFactsBytes bounds what is kept beside a definition: the sum of its words.
+// MaxFactsBytes bounds what is kept beside a definition: the total length of its strings.
 const MaxFactsBytes = 64 << 10
 
-// CheckFacts says why the ledger would not keep what a definition tells.
+// CheckFacts says why the ledger would not keep the facts of a definition.
 func CheckFacts(f haven.VMFacts) error {
 	n := len(f.PolicyError) + len(f.Needs.MachineType) + len(f.Needs.CPUModel)
 	for _, list := range [][]string{f.Needs.Networks, f.Needs.Disks} {

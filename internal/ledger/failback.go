@@ -37,7 +37,7 @@ func (s *State) restartedOn(vm *VM, host haven.HostID) {
 // No operator's request is there to explain it.
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveFailback {
-		s.act(Act{
+		s.addAudit(Act{
 			By: "failback of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
 			What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
 		})

@@ -69,7 +69,7 @@ func (s *State) Contests(h *Host, boot haven.BootID) bool {
 }
 
 // fromAnotherMachine reports whether a registration would end the boot of a different machine (P2).
-// A witness runs no VMs and is never proved dead, so any machine may replace it.
+// A witness runs no VMs and is never confirmed off, so any machine may replace it.
 func (s *State) fromAnotherMachine(h *Host, c RegisterHost) bool {
 	switch {
 	case s.Level < ImpostorLevel || !s.Contests(h, c.Boot) || h.Role == haven.RoleWitness:

@@ -16,7 +16,7 @@ import (
 // for a ledger of a level that this program does not understand.
 var ErrLevel = errors.New("not the level of the ledger")
 
-// firstLevel is that of a new ledger, and of an agent that tells none.
+// firstLevel is that of a new ledger, and of an agent that reports none.
 const firstLevel = 1
 
 // levelTag names the level with which a field came, such as `level:"2"`. Fields
@@ -138,7 +138,7 @@ func fieldLevel(f reflect.StructField) int {
 	}
 	n, err := strconv.Atoi(tag)
 	if err != nil {
-		return math.MaxInt // it is never written; TestSchema tells
+		return math.MaxInt // it is never written; TestSchema checks that
 	}
 	return n
 }

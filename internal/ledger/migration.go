@@ -20,7 +20,7 @@ const (
 	MoveFailback MoveCause = "failback-after-failure"
 )
 
-// Errand is what a migration is for. Attempts of one errand are counted together.
+// Errand is the cause of a migration. Attempts with one cause are counted together.
 type Errand struct {
 	Cause  MoveCause `json:"cause"`
 	Since  time.Time `json:"since"` // when it was asked for
@@ -28,7 +28,7 @@ type Errand struct {
 	Reason string    `json:"reason,omitempty"`
 }
 
-// Same says whether two errands are one.
+// Same reports whether two causes are the same.
 func (e Errand) Same(o Errand) bool { return e.Cause == o.Cause && e.Since.Equal(o.Since) }
 
 // MoveResult is what became of a migration.
@@ -44,8 +44,8 @@ const (
 )
 
 // Migration is a live migration that Haven decided. It is in the ledger before it
-// begins (P7). While it is under way, only the words of both its ends tell who has
-// the VM: nobody else's, and no beat.
+// begins (P7). While it is under way, only the reports of both its ends show who has
+// the VM: nobody else's, and no heartbeat.
 type Migration struct {
 	N        int          `json:"n"` // counts those of the VM, from 1
 	From     haven.HostID `json:"from"`
@@ -56,7 +56,7 @@ type Migration struct {
 	Errand   Errand       `json:"errand"`
 	// Returns says that the VM goes back when its host is free again.
 	Returns bool `json:"returns,omitempty"`
-	// Tries counts the migrations of this errand.
+	// Tries counts the migrations with this cause.
 	Tries   int        `json:"tries,omitempty"`
 	BegunAt time.Time  `json:"begun_at"`
 	EndedAt time.Time  `json:"ended_at,omitzero"`
@@ -66,7 +66,7 @@ type Migration struct {
 	Waits string `json:"waits,omitempty" level:"3"`
 }
 
-// MoveWish is an operator's wish to have a VM on another host.
+// MoveWish is an operator's request to have a VM on another host.
 type MoveWish struct {
 	To     haven.HostID `json:"to,omitempty"` // empty: any that suits it
 	By     string       `json:"by"`
@@ -120,7 +120,7 @@ type DeferMigration struct {
 	Waits string `json:"waits,omitempty" level:"3"`
 }
 
-// AskMove records an operator's wish to have a VM elsewhere, or takes it back.
+// AskMove records an operator's request to have a VM elsewhere, or takes it back.
 type AskMove struct {
 	VM     haven.VMID `json:"vm"`
 	Cancel bool       `json:"cancel,omitempty"`
@@ -220,7 +220,7 @@ func (c EndMigration) apply(s *State, _ Position) error {
 }
 
 // notAtTarget checks that the target of a migration that is under way said itself
-// that it does not have the VM. What a beat says may be older than the VM's arrival.
+// that it does not have the VM. What a heartbeat says may be older than the VM's arrival.
 func (s *State) notAtTarget(vm *VM, absent []Absence) error {
 	m := vm.Moving()
 	if m == nil || s.present(m.To, m.ToBoot) != nil {
@@ -241,7 +241,7 @@ func (vm *VM) endMove(result MoveResult, detail string, at time.Time) {
 	}
 }
 
-// settled refuses to take a VM's owner's word for what became of it while the VM
+// settled refuses to trust the owner's report of what became of it while the VM
 // may be at the other end of a migration.
 func (vm *VM) settled() error {
 	if m := vm.Moving(); m != nil {
@@ -251,7 +251,7 @@ func (vm *VM) settled() error {
 }
 
 // arrives says whether a VM is found where its migration was to bring it. Then the
-// word of the source is enough: nobody else had it before.
+// confirmation of the source is enough: nobody else had it before.
 func (vm *VM) arrives(c MoveVM) bool {
 	m := vm.Moving()
 	return m != nil && m.To == c.Host && m.ToBoot == c.Boot
@@ -328,7 +328,7 @@ func (c AskMove) apply(s *State, _ Position) error {
 	return nil
 }
 
-// carriedOut says whether a VM's last migration was for this wish.
+// carriedOut says whether a VM's last migration was for this request.
 func (c AskMove) carriedOut(vm *VM) bool {
 	return vm.Migration != nil && vm.Migration.Errand.Same(Errand{Cause: MoveOperator, Since: c.Wish.At})
 }

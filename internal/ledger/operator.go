@@ -15,7 +15,7 @@ type Disarm struct {
 	// Now says that nothing was to be finished first.
 	Now bool `json:"now,omitempty"`
 	// Finishing are the incidents that were under way when recovery was disarmed:
-	// a power-off was decided, or the host proved dead. They go on to their end,
+	// a power-off was decided, or the host confirmed off. They go on to their end,
 	// and nothing new begins beside them.
 	Finishing []haven.IncidentID `json:"finishing,omitempty"`
 }
@@ -35,10 +35,10 @@ type Maintenance struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
-	// Keeps is the boot that was proved dead during the maintenance, not by an
-	// operator's word and not after a power-off by Haven: somebody powered the
+	// Keeps is the boot that was confirmed off during the maintenance, not by an
+	// operator's confirmation and not after a power-off by Haven: somebody powered the
 	// host off on purpose. The VMs of that boot are not started elsewhere until an
-	// operator says so, or until the host boots anew.
+	// operator says so, or until the host reboots.
 	Keeps haven.BootID `json:"keeps,omitempty"`
 	// VMs is what becomes of the host's VMs.
 	VMs MaintenanceVMs `json:"vms,omitempty"`
@@ -132,7 +132,7 @@ func (c SetArmed) apply(s *State, _ Position) error {
 }
 
 // underWay lists the incidents that an operator's disarm does not stop: those in
-// which a power-off is at work, or the host is proved dead and its VMs are on
+// which a power-off is at work, or the host is confirmed off and its VMs are on
 // their way.
 func (s *State) underWay() (ids []haven.IncidentID) {
 	for _, in := range s.OpenIncidents() {
@@ -186,7 +186,7 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 		return reworded(oldMaintenanceAction, "%q is not a valid action for the VMs of a host in maintenance", c.VMs)
 	case c.LetGo:
 		if h.Maintenance != nil && h.Maintenance.Keeps != "" {
-			s.act(Act{Action: ActConfirm, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
+			s.addAudit(Act{Action: ActConfirm, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
 		}
 		h.letGo()
 		if m := h.Maintenance; m != nil && m.VMs == MaintenanceShutdown {

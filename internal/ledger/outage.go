@@ -39,7 +39,7 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	vm.Outages = keepLast(append(slices.Clone(vm.Outages), o), MaxOutages)
 }
 
-// FailedAt returns when the host of an incident stopped showing signs of life. It is zero unless
+// FailedAt returns when the host of an incident stopped showing activity. It is zero unless
 // the host has failed, and the incident began earlier with a lesser problem.
 func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 	if !in.Verdict.Actionable() || !in.Open() && in.Proof == nil {
@@ -58,7 +58,7 @@ func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 	return time.Time{}
 }
 
-// silentSince returns when a host whose VMs are being freed stopped showing signs of life. An
+// silentSince returns when a host whose VMs are being freed stopped showing activity. An
 // incident may be much older than that: VMs go on running on a host that only lost its agent.
 func silentSince(decisions []Decision, why Freed, in *Incident) time.Time {
 	since := why.At

@@ -10,7 +10,7 @@ const passengerLevel = 2
 func (s *State) TakesPassengers() bool { return s.Level >= passengerLevel }
 
 // NeverOrdered says whether no order will end the migration of a VM that has lost its owner, so
-// that the target's word may. Versions without passengers refuse that.
+// that the target's confirmation may. Versions without passengers refuse that.
 func (s *State) NeverOrdered(vm *VM) bool {
 	return vm.Phase == PhaseFreed && s.TakesPassengers() && (vm.Passenger || s.OptedOut(vm.ID))
 }
@@ -37,7 +37,7 @@ func (vm *VM) Underway() bool {
 	return vm.OnTheMove() && !vm.MayBeOutside()
 }
 
-// ofPassenger leaves of a policy where the VM may run: nothing starts, stops or treats it (P4).
+// ofPassenger leaves of a policy where the VM may run: nothing starts, stops or remediates it (P4).
 func ofPassenger(p haven.Policy) haven.Policy {
 	p.Priority, p.Isolation = haven.PriorityOff, haven.IsolationLeave
 	p.IOError, p.Heartbeat = haven.IOErrorReport, haven.HeartbeatOff

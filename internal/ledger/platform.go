@@ -152,7 +152,7 @@ func (t *Takeover) Pending() bool {
 }
 
 // doubt gives up the guests of an earlier generation that have no call in effect. Their owners may
-// have stopped them since. If the host is proved dead again, they are listed again.
+// have stopped them since. If the host is confirmed off again, they are listed again.
 func (t *Takeover) doubt() {
 	for i := 0; t != nil && i < len(t.Guests); i++ {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() || g.Result == GuestPending && !g.Call.InEffect() {

@@ -18,7 +18,7 @@ type PowerOn struct {
 }
 
 // BeginOn records that a host that Haven powered off is switched on, before the
-// command is sent. Only a host whose boot is proved dead by its own devices is.
+// command is sent. Only a host whose boot is confirmed off by its own devices is.
 type BeginOn struct {
 	ID haven.IncidentID `json:"id"`
 	On PowerOn          `json:"on"`

@@ -37,14 +37,14 @@ func (c ReleaseFenced) apply(s *State, _ Position) error {
 	}
 	act := Act{Action: ActRelease, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At}
 	if h.Fenced == nil || h.Fenced.Incident != c.Incident {
-		if known := s.acted(act); known != nil && known.Action == ActRelease {
+		if known := s.findAudit(act); known != nil && known.Action == ActRelease {
 			return nil
 		}
 		return reworded(oldNoRelease, "%[1]s is not waiting for a release", c.Host, c.Incident)
 	}
 	h.Fenced = nil
 	s.joined(c.Host)
-	s.act(act)
+	s.addAudit(act)
 	return nil
 }
 

@@ -16,10 +16,10 @@ type Treatment string
 const (
 	TreatResume Treatment = "resume" // its storage is back
 	TreatReset  Treatment = "reset"  // its guest hung
-	TreatStop   Treatment = "stop"   // to be started anew once it is proved gone
+	TreatStop   Treatment = "stop"   // to be started again once it is confirmed stopped
 )
 
-// Remedy is one treatment of a VM. It is in the ledger before it begins (P7).
+// Remedy is one remediation of a VM. It is in the ledger before it begins (P7).
 type Remedy struct {
 	N     int          `json:"n"` // counts those of the VM, from 1
 	Epoch haven.Epoch  `json:"epoch"`
@@ -34,14 +34,14 @@ type Remedy struct {
 	Detail  string     `json:"detail,omitempty"`
 }
 
-// BeginRemedy records a treatment before it begins.
+// BeginRemedy records a remediation before it begins.
 type BeginRemedy struct {
 	VM     haven.VMID   `json:"vm"`
 	Boot   haven.BootID `json:"boot"` // of the owner
 	Remedy Remedy       `json:"remedy"`
 }
 
-// EndRemedy records what became of a treatment.
+// EndRemedy records what became of a remediation.
 type EndRemedy struct {
 	VM     haven.VMID `json:"vm"`
 	N      int        `json:"n"`

@@ -22,7 +22,7 @@ type Removed struct {
 }
 
 // RemoveHost has the ledger forget a host that is gone for good. Nobody waits for its
-// word any more.
+// confirmation any more.
 type RemoveHost struct {
 	Host haven.HostID `json:"host"`
 	// Boot is the one that the ledger knows: a host that came back is not removed.
@@ -56,7 +56,7 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		return reworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
 	case alive && h.Watchdog.Armed():
 		return reject("the watchdog of host %s is still armed", c.Host)
-	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // of one that never took part, the name is the word
+	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // of one that never took part, the operator's name is enough
 		return reworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
 	}
 	if err := s.CheckEmpty(h, c.Stopped); err != nil {
@@ -76,7 +76,7 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 	if listed && h.Slot != 0 {
 		s.FreeSlots = keepLast(append(s.FreeSlots, FreeSlot{Host: c.Host, Slot: h.Slot}), MaxHosts)
 	}
-	if !alive { // A boot that lives may join again.
+	if !alive { // A boot that is still running may join again.
 		s.Removed = keepLast(append(s.Removed, Removed{Host: c.Host, Boot: c.Boot, By: c.By, At: c.At}), MaxRemoved)
 	}
 	return nil
@@ -122,6 +122,6 @@ func (s *State) removed(host haven.HostID, boot haven.BootID) bool {
 	return slices.ContainsFunc(s.Removed, func(r Removed) bool { return r.Host == host && r.Boot == boot })
 }
 
-// released says whether, after a restore, an operator gave his word for a host that has
-// not spoken since.
+// released says whether, after a restore, an operator released a host that has
+// not reported since.
 func (s *State) released(h *Host) bool { return h.Released != "" && h.Generation != s.Generation }

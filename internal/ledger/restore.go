@@ -38,10 +38,10 @@ type Renewal struct {
 
 // Renew makes a snapshot into one of the next generation. What was true when it was
 // taken may be true no more: hosts booted, joined and died, and VMs moved. So nothing is
-// started in the new generation before every host that there may be has spoken, is
-// proved dead in it, or was released by name; no order, proof, fence or incident of
+// started in the new generation before every host that there may be has reported, is
+// confirmed off in it, or was released by name; no order, proof, fence or incident of
 // before goes on; what the present ledger knows of hosts and VMs is kept; and a VM that
-// only the copy knows is not started without a new word.
+// only the copy knows is not started without an operator's request.
 func Renew(snapshot []byte, r Renewal) ([]byte, *State, error) {
 	s, at, err := ReadSnapshot(snapshot)
 	if err != nil {
@@ -58,7 +58,7 @@ func Renew(snapshot []byte, r Renewal) ([]byte, *State, error) {
 	return data, s, err
 }
 
-// Renew makes a copy of the ledger the next generation, as the function Renew tells.
+// Renew makes a copy of the ledger the next generation, as the function Renew describes.
 func (s *State) Renew(r Renewal) error {
 	if r.By == "" {
 		return errors.New("renew ledger: no operator is named")
@@ -78,7 +78,7 @@ func (s *State) Renew(r Renewal) error {
 		newer := s.newerHosts(p)
 		s.learnVMs(p, newer, r.At)
 		s.learnHosts(p, newer, r.At)
-		s.learnBrakes(p)
+		s.learnSafetyLimits(p)
 		s.Claims = p.Claims
 		s.learnSigner(p)
 		s.learnSettings(p, generation+1)
@@ -94,7 +94,7 @@ func (s *State) Renew(r Renewal) error {
 }
 
 // learnLevel keeps the level from falling: what the present ledger knows of the hosts may
-// be in its words. A copy of a higher level than hosts of today understand is refused,
+// be in its format. A copy of a higher level than hosts of today understand is refused,
 // for their agents would end.
 func (s *State) learnLevel(p *State) error {
 	for _, id := range p.HostIDs() {
@@ -147,7 +147,7 @@ func (s *State) newerHosts(p *State) map[haven.HostID]bool {
 
 // learnVMs takes over what the present ledger knows of VMs: where they are, what they are
 // and whether they are to run. One that it does not protect was taken from Haven after the
-// copy was made, or lost; the copy cannot tell. It may be back in the hands of a VM manager
+// copy was made, or lost; the copy cannot tell. It may be back in the hands of a libvirt
 // that starts it when its host boots, so that Haven must not (P1).
 func (s *State) learnVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 	for id, vm := range s.VMs {
@@ -209,7 +209,7 @@ func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) 
 		if p.Hosts[id] == h || h.Slot == 0 {
 			continue
 		}
-		if taken[h.Slot] { // by a host of a ledger that was begun anew
+		if taken[h.Slot] { // by a host of a ledger that was begun again
 			s.LastSlot++
 			h.Slot = s.LastSlot
 		}
@@ -219,7 +219,7 @@ func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) 
 }
 
 // knowsNewer says whether the boot of a host in this ledger came after the one in a copy.
-// When that cannot be told the copy's stays: the host's next word, or a proof, decides.
+// When that is not known the copy's stays: the host's next report, or a proof, decides.
 func (s *State) knowsNewer(now, was *Host) bool {
 	switch {
 	case was.Boot == "" || slices.Contains(now.PastBoots, was.Boot):
@@ -227,7 +227,7 @@ func (s *State) knowsNewer(now, was *Host) bool {
 	case now.Boot == "" || slices.Contains(was.PastBoots, now.Boot):
 		return false
 	}
-	return now.Generation == s.Generation // it spoke in the ledger that lives
+	return now.Generation == s.Generation // it has reported in the present ledger
 }
 
 // union adds to the past boots of an old record those of a newer one.
@@ -236,8 +236,8 @@ func union(old, newer []haven.BootID) []haven.BootID {
 	return keepLast(append(all, newer...), MaxPastBoots)
 }
 
-// learnBrakes takes over what holds Haven back now, and what was done since the copy.
-func (s *State) learnBrakes(p *State) {
+// learnSafetyLimits takes over what holds Haven back now, and what was done since the copy.
+func (s *State) learnSafetyLimits(p *State) {
 	if p.Disarm != nil {
 		d := *p.Disarm
 		d.Finishing = nil

@@ -10,13 +10,13 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Roll is the word of many hosts that their inventories do not have a VM, in the room of one.
-// By name, the words of a thousand hosts take 80 KiB, in the log and in the state, for each
+// Roll is the confirmation of many hosts that their inventories do not have a VM, in the room of one.
+// By name, the confirmations of a thousand hosts take 80 KiB, in the log and in the state, for each
 // VM that was ever started.
 type Roll struct {
 	Hosts int `json:"hosts"`
 	// Sum is the exclusive or of the SHA-256 of each host's name and boot, so that their order
-	// does not matter. It guards against a word that is missing or of another boot, not
+	// does not matter. It guards against a confirmation that is missing or of another boot, not
 	// against a master that lies: that could list what it likes as well.
 	Sum string `json:"sum"`
 }
@@ -41,9 +41,9 @@ func rollOf(words []Absence) Roll {
 	return Roll{Hosts: len(words), Sum: hex.EncodeToString(sum[:])}
 }
 
-// Fold makes the words for an order of a VM short, where they are many and the level in force
-// allows it. What is out of the ordinary stays listed: a word by a beat, and that of the host
-// to which the VM was migrating. The words must be those of [State.MayHave] that are not dark, each once.
+// Fold makes the confirmations for an order of a VM short, where they are many and the level in force
+// allows it. What is out of the ordinary stays listed: a confirmation by a heartbeat, and that of the host
+// to which the VM was migrating. The confirmations must be those of [State.MayHave] that are not dark, each once.
 func (s *State) Fold(vm *VM, words []Absence) (listed []Absence, roll Roll) {
 	if s.Level < rollLevel || len(words) <= maxListed {
 		return words, Roll{}
@@ -60,7 +60,7 @@ func (s *State) Fold(vm *VM, words []Absence) (listed []Absence, roll Roll) {
 }
 
 // covered checks that every host that may have a VM said that it does not, in its present
-// boot, by name or in the roll (P1); except is a host whose word is not needed.
+// boot, by name or in the roll (P1); except is a host whose confirmation is not needed.
 func (s *State) covered(listed []Absence, roll Roll, except haven.HostID) error {
 	said := make(map[Absence]bool, len(listed))
 	for _, w := range listed {

@@ -8,11 +8,11 @@ import (
 
 // ProveOff records that a host which had said that it shuts down is off. That is no
 // trouble: its VMs stay with it, and wait for its next boot. But nobody has to wait for
-// its word about the VMs of others.
+// its confirmation about the VMs of others.
 type ProveOff struct {
 	Proof haven.Proof `json:"proof"`
 	// Unregistered says that it is about a boot that never registered, of a host whose
-	// registered one is over. An operator's word will do for that.
+	// registered one is over. An operator's confirmation will do for that.
 	Unregistered bool `json:"unregistered,omitempty" level:"2"`
 }
 
@@ -22,7 +22,7 @@ const OffBootsLevel = 2
 func (ProveOff) kind() string { return "prove-off" }
 
 // Over says whether nothing of the boot that the ledger knows can run a VM any more: it
-// is proved dead, or it shut down and is proved off.
+// is confirmed off, or it shut down and is confirmed off.
 func (h *Host) Over() bool { return h.ProvedDead() || h.Off != nil && h.Off.Boot == h.Boot }
 
 func (c ProveOff) apply(s *State, _ Position) error {

@@ -87,15 +87,15 @@ type Host struct {
 	// Proof says that a boot of this host is over. It counts while Proof.Boot
 	// is Boot: a new boot ends it, and so does a new generation.
 	Proof *haven.Proof `json:"proof,omitempty"`
-	// Off says that a boot which had said that it shuts down is proved off. It counts
+	// Off says that a boot which had said that it shuts down is confirmed off. It counts
 	// while Off.Boot is Boot, and until the host registers again: whoever speaks is on.
 	Off *haven.Proof `json:"off,omitempty"`
 	// PastBoots are the latest boots that are over, oldest first. None of them
 	// may register again: a late copy of an old registration must not end the
 	// present boot.
 	PastBoots []haven.BootID `json:"past_boots,omitempty"`
-	// OffBoots are the latest boots that never registered and are proved off: the VMs that
-	// their last beats list are gone.
+	// OffBoots are the latest boots that never registered and are confirmed off: the VMs that
+	// their last heartbeats list are gone.
 	OffBoots []haven.BootID `json:"off_boots,omitempty" level:"2"`
 	// Impostors are the latest boots of other machines that used this host's name.
 	Impostors []Impostor `json:"impostors,omitempty" level:"4"`
@@ -109,7 +109,7 @@ type Host struct {
 	// Power is what was learnt about the host's BMC.
 	Power PowerTrust `json:"power,omitzero"`
 	// Slot is the host's place on stores with numbered places, from 1 to
-	// MaxHosts; 0 for a witness, which writes no beats.
+	// MaxHosts; 0 for a witness, which writes no heartbeats.
 	Slot uint16 `json:"slot,omitempty"`
 	// Maintenance is set while an operator has the host in maintenance.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
@@ -154,7 +154,7 @@ func (h *Host) ProvedDead() bool { return h.Proof != nil && h.Proof.Boot == h.Bo
 type PowerTrust struct {
 	// GUID is the BMC's system GUID, as read while the host was alive.
 	GUID string `json:"guid,omitempty"`
-	// Distrust says why the BMC's word is not a proof, until an operator
+	// Distrust says why the BMC's reading is not a proof, until an operator
 	// clears it. Empty means that it is trusted on the usual conditions.
 	Distrust string `json:"distrust,omitempty"`
 	// Cleared counts how often an operator cleared a distrust. Every agent that
@@ -186,7 +186,7 @@ type Phase string
 const (
 	PhaseOwned   Phase = "owned"   // the owner runs it, or its user stopped it there
 	PhaseFreed   Phase = "freed"   // nobody may run it; it wants a start
-	PhaseOrdered Phase = "ordered" // the owner was told to start it
+	PhaseOrdered Phase = "ordered" // the owner was ordered to start it
 )
 
 // VM is what the ledger knows of one protected VM.
@@ -196,7 +196,7 @@ type VM struct {
 	MemoryMiB  uint64     `json:"memory_mib"`
 	VCPUs      int        `json:"vcpus"`
 	Definition Definition `json:"definition"`
-	// Facts are what the definition tells.
+	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Revision tells whether the definition is still the newest.
 	Revision VMRevision `json:"revision,omitzero" level:"4"`
@@ -204,7 +204,7 @@ type VM struct {
 	// moves it or shuts it down, and nobody starts it.
 	Passenger bool `json:"passenger,omitempty" level:"2"`
 	// Autostart says that its users want it started with its host. It is given back
-	// to the VM manager when the protection ends.
+	// to libvirt when the protection ends.
 	Autostart bool    `json:"autostart,omitempty"`
 	Desired   Desired `json:"desired"`
 	Phase     Phase   `json:"phase"`
@@ -276,7 +276,7 @@ const (
 	FreedByGone   FreedBy = "owner-says-gone"
 	FreedByBeat   FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
 	FreedByStop   FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
-	// FreedByRemedy is for a VM that did not go on, and was stopped to be started anew. It
+	// FreedByRemedy is for a VM that did not go on, and was stopped to be started again. It
 	// counts as a failure of its host.
 	FreedByRemedy FreedBy = "stopped-in-trouble"
 	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
@@ -289,7 +289,7 @@ const (
 	FreedByFence FreedBy = "fenced-on-its-owner"
 )
 
-// Freed says why, by what word and when a VM lost its owner.
+// Freed says why, on what evidence and when a VM lost its owner.
 type Freed struct {
 	By     FreedBy      `json:"by"`
 	Host   haven.HostID `json:"host"`
@@ -314,7 +314,7 @@ type OrderRecord struct {
 	Dark []haven.HostID `json:"dark,omitempty" level:"3"`
 }
 
-// Absence is one host's word that it does not have a VM.
+// Absence is one host's confirmation that it does not have a VM.
 type Absence struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
@@ -450,8 +450,8 @@ func (s *State) OpenIncidents() []*Incident {
 	return open
 }
 
-// MayHave returns the hosts whose word is needed before a VM is started: every
-// registered hypervisor whose boot is not proved dead or off, and which was not released
+// MayHave returns the hosts whose confirmation is needed before a VM is started: every
+// registered hypervisor whose boot is not confirmed off or off, and which was not released
 // by name after a restore (P1). An order may leave out a [DarkHost].
 func (s *State) MayHave() []haven.HostID { return s.hostsThat(s.mayHave) }
 
@@ -471,7 +471,7 @@ func (s *State) hostsThat(are func(*Host) bool) (ids []haven.HostID) {
 }
 
 // AwaitedHosts returns the hosts that have not been heard of since the
-// generation was raised, nor are proved dead or off, nor released by name. While
+// generation was raised, nor are confirmed off or off, nor released by name. While
 // there is one, nothing is started.
 func (s *State) AwaitedHosts() []haven.HostID {
 	return s.hostsThat(func(h *Host) bool { return h.Generation != s.Generation && !h.Over() && h.Released == "" })

@@ -67,7 +67,7 @@ func (st *Store) Apply(index, term uint64, data []byte) any {
 	return st.ApplyTelling(index, term, data, func(Event) {})
 }
 
-// ApplyTelling does the same and tells what the commands mean for people. Tell must
+// ApplyTelling does the same and passes the commands' events to tell. Tell must
 // not look at the store.
 func (st *Store) ApplyTelling(index, term uint64, data []byte, tell func(Event)) any {
 	cmds, err := Decode(data)
@@ -288,7 +288,7 @@ func (st *Store) Clone() (*State, error) {
 }
 
 // Knows says whether the host is registered with this boot and agent state. One that
-// was proved off, and speaks all the same, has to register again.
+// was confirmed off, and speaks all the same, has to register again.
 func (s *State) Knows(host haven.HostID, boot haven.BootID, state haven.StateID) bool {
 	h := s.Hosts[host]
 	return h != nil && h.Boot == boot && h.State == state && !h.Over()

@@ -15,7 +15,7 @@ const (
 
 // DeclareWatchdog records what a host promises about its watchdog in its present
 // boot, as one of its reports asked. The host disarms, or goes beyond what it
-// promised before, only when it was told that the ledger has it. So an older
+// declared before, only when it was told that the ledger has it. So an older
 // report must never undo what a newer one asked for.
 type DeclareWatchdog struct {
 	Host        haven.HostID      `json:"host"`
@@ -57,7 +57,7 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 }
 
 // unwatch takes a host's registration into account: a new boot has armed nothing,
-// and another life of the agent counts its reports from the beginning.
+// and another run of the agent counts its reports from the beginning.
 func (h *Host) unwatch(c RegisterHost) {
 	if h.Boot != c.Boot || c.Role == haven.RoleWitness {
 		h.Watchdog = haven.Watchdog{}

@@ -19,7 +19,7 @@ type Wish struct {
 	// the configuration.
 	Protect *bool        `json:"protect,omitempty"`
 	Policy  haven.Policy `json:"policy,omitzero"`
-	// By and At tell of the latest change.
+	// By and At describe the latest change.
 	By string    `json:"by"`
 	At time.Time `json:"at"`
 }
@@ -27,7 +27,7 @@ type Wish struct {
 // Protection is what an operator wants of a VM's protection.
 type Protection string
 
-// The words on protection. No word leaves it as it is.
+// The values for protection. An empty one leaves it as it is.
 const (
 	ProtectYes     Protection = "yes"
 	ProtectNo      Protection = "no"
@@ -140,7 +140,7 @@ func (s *State) OptedOut(id haven.VMID) bool {
 	return w != nil && w.Protect != nil && !*w.Protect
 }
 
-// PolicyOf returns what counts for a protected VM: the operators' words before
+// PolicyOf returns what counts for a protected VM: the operators' overrides before
 // those of its definition, and these before the defaults. One that can run on its
 // host only is allowed no other, whatever was said. One that is not to be protected,
 // and is still in the ledger, is not started.

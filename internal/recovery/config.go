@@ -32,10 +32,10 @@ type Config struct {
 	ReportAfter time.Duration
 	// ReturnAfter is how long a host must be healthy before its incident ends.
 	ReturnAfter time.Duration
-	// AbsenceAge is the most that a host's word "I do not have it" may be old
+	// AbsenceAge is the most that a host's confirmation "I do not have it" may be old
 	// when an order is committed.
 	AbsenceAge time.Duration
-	// DarkAfter is how long a host must show no sign of life to count as dark; 0 means never.
+	// DarkAfter is how long a host must show no activity to count as dark; 0 means never.
 	// WaitForDark makes every start wait for dark hosts too.
 	DarkAfter   time.Duration
 	WaitForDark bool

@@ -34,7 +34,7 @@ const readmitDeadAfter = 10 * time.Second
 // readmission is this master's progress in letting a host back in.
 type readmission struct {
 	retry    backoff
-	verified time.Time // when the latest act that succeeded began
+	verified time.Time // when the latest action that succeeded began
 }
 
 // readmit lets a host back in that has no stale copies. It needs no heartbeat, because the store
@@ -172,7 +172,7 @@ func (ct *cutter) readmitDone(s *ledger.State, act Readmit, d Done) {
 	}
 }
 
-// ErrWithdrawn is wrapped by the error of an act that the ledger no longer asks for.
+// ErrWithdrawn is wrapped by the error of an action that the ledger no longer asks for.
 var ErrWithdrawn = errors.New("the ledger no longer asks for it")
 
 // readmitFailed records and reports why a host is not let back in, once for each cause.

@@ -16,7 +16,7 @@ type failbackPlanner struct {
 	*stepContext
 
 	// stableSince is since when this master has seen a host healthy and accepting VMs. A new master
-	// counts from its own start, because it cannot vouch for the time before.
+	// counts from its own start, because it cannot verify the time before.
 	stableSince map[haven.HostID]time.Time
 	calm        bool // no incident is open
 }

@@ -139,7 +139,7 @@ const shortlyBefore = 10 * time.Minute
 
 // poweredOff names the operator who powered a host off in an incident or shortly
 // before it, if nobody switched it on since. Haven may have decided the same
-// meanwhile; that the host is off is the operator's wish all the same.
+// meanwhile; that the host is off is the operator's request all the same.
 func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
 	for _, act := range s.Acts {
 		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {

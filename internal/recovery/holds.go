@@ -28,7 +28,7 @@ type Held struct {
 	Hold haven.Hold
 }
 
-// Holds lists everything that is held: by the brakes and the operator in the
+// Holds lists everything that is held: by the safety limits and the operator in the
 // whole cluster, and each incident and VM.
 func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 	var all []Held

@@ -47,7 +47,7 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 	return true
 }
 
-// silentEverywhere reports whether a host shows no sign of life on any path. While the cluster starts,
+// silentEverywhere reports whether a host shows no activity on any path. While the cluster starts,
 // the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
 func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
 	if view.Overdue && !isSilent(h.ID, view, ih.cfg.DarkAfter) {

@@ -18,7 +18,7 @@ type Input struct {
 	Starting bool
 	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
 	Unjudged []haven.HostID
-	Done     []Done // acts that ended since the last step
+	Done     []Done // actions that ended since the last step
 	// DiskSums has the newest disk checksums of hosts that are not healthy, or have just changed them.
 	DiskSums map[HostBoot]haven.DiskSums
 	// AwaitingRelease are the VMs whose start would meet a lock that is about to be released.
@@ -42,7 +42,7 @@ type HostView struct {
 	// Off says that all conditions of a proof by power hold (P2). A host that shut down
 	// is not dead by that.
 	Off bool
-	// MayOutlive says that a beat of a boot that is proved over may be younger than the proof.
+	// MayOutlive says that a heartbeat of a boot that is proved over may be younger than the proof.
 	MayOutlive bool
 	// Connected says that its agent reports to this master, registered, in the
 	// boot and with the agent state that the ledger knows.
@@ -90,7 +90,7 @@ type HostView struct {
 	// Disowned are the VMs of a host whose reports the ledger does not take, because
 	// its boot is confirmed off, for example. They only show what runs twice.
 	Disowned []haven.VMInfo
-	// Beat is what the host's own beats tell of its VMs, for a host that does
+	// Beat is what the host's own heartbeats report of its VMs, for a host that does
 	// not answer.
 	Beat BeatList
 	// Contested is set if the boot of Beat may be that of another machine with the host's name.
@@ -105,24 +105,24 @@ type HostView struct {
 	Outdated bool
 	// Stored has the last heartbeats of a host that is suspected or not healthy.
 	Stored StoredBeats
-	// Departed is what the last beats of that boot, however old, tell of migrations away.
+	// Departed is what the last heartbeats of that boot, however old, report of migrations away.
 	Departed []Departed
 
 	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
 
-// Departed are the departures in one beat, and when this observer first read it.
+// Departed are the departures in one heartbeat, and when this observer first read it.
 type Departed struct {
 	VMs  haven.Departures
 	Read time.Time
 }
 
-// BeatList is the list of VMs in a host's beat on a store.
+// BeatList is the list of VMs in a host's heartbeat on a store.
 type BeatList struct {
 	Complete bool
 	VMs      []haven.VMID
-	// Since is a time before which the beat cannot have been written, by this
-	// observer's clock. Zero when no beat was seen.
+	// Since is a time before which the heartbeat cannot have been written, by this
+	// observer's clock. Zero when no heartbeat was seen.
 	Since time.Time
 	Boot  haven.BootID
 	// MayDepart says that a VM in the list may be leaving all the same.
@@ -130,13 +130,13 @@ type BeatList struct {
 	// Releasing says that the agent itself wrote it, and that it is stopping its
 	// VMs because it is isolated. Those that are not in the list are gone.
 	Releasing bool
-	// Farewell says that it is the last word of a host that shut down in good order, however
+	// Farewell says that it is the last heartbeat of a host that shut down cleanly, however
 	// old: nothing was started there since. It is not Complete: what was there may have moved.
 	Farewell bool
 	// AgentHad are the VMs that the host's agent listed last in this boot, however long
 	// ago. It knows of starts that it has begun, and its helper does not.
 	AgentHad []haven.VMID
-	// OtherBoots has the VMs that the host's last beats list, however old, in boots other than
+	// OtherBoots has the VMs that the host's last heartbeats list, however old, in boots other than
 	// the registered one.
 	OtherBoots map[haven.BootID][]haven.VMID
 }

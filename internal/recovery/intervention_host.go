@@ -51,7 +51,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 	return iv, cause != ""
 }
 
-// inconclusive reports whether a verdict shows neither life nor death.
+// inconclusive reports whether a verdict shows neither activity nor failure.
 func inconclusive(v haven.Verdict) bool {
 	return v == "" || v == haven.VerdictUnknown || v == haven.VerdictSuspect
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // helperGrace is how long a new master waits for the helpers of hosts that run without their
-// agents. It must first see their heartbeats advance, or stand still.
+// agents. It must first see their heartbeats advance, or stop.
 const helperGrace = 30 * time.Second
 
 // unregisteredVMs returns the VMs of a host that has rebooted and runs without its agent. Somebody
@@ -58,7 +58,7 @@ func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven
 }
 
 // OpenBoots are the boots of a host that is over for the ledger which never registered, wrote
-// beats, and are not confirmed off; sorted. There are none while the ledger
+// heartbeats, and are not confirmed off; sorted. There are none while the ledger
 // could not record such a proof.
 func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
 	for boot := range beats.OtherBoots {

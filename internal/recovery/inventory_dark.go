@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// A dark host shows no sign of life and is not confirmed off, as after a power failure that also took
+// A dark host shows no activity and is not confirmed off, as after a power failure that also took
 // its BMC. It blocks only the VMs that it may have (P1); see docs/dev/decisions/0032-dark-hosts.md.
 
 // StoredBeats is what the stores hold of a host's heartbeats, however old.
@@ -111,9 +111,9 @@ func outdated(r StoredBeat, all []StoredBeat, margin time.Duration, byAgent bool
 	return slices.ContainsFunc(all, func(o StoredBeat) bool { return o.Dated && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin })
 }
 
-// isSilent reports whether a host has shown no sign of life for a while, and another host has just
+// isSilent reports whether a host has shown no activity for a while, and another host has just
 // probed its agent and its TCP port in vain. It does not need the verdict "failed", which the start-up
-// grace delays. A BMC that reports "on" is no sign of life.
+// grace delays. A BMC that reports "on" is no activity.
 func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 	if view.Connected || view.Outdated || len(view.Disowned) > 0 {
 		return false
@@ -210,7 +210,7 @@ func (ic *inventoryCache) needsStoreReader(s *ledger.State, id haven.HostID) boo
 	return ic.dark(s, id).why == waitStores && ic.now.Sub(ic.in.Hosts[id].Reported) >= darkPatience*ic.cfg.DarkAfter
 }
 
-// whyAwaited explains why a VM waits for the first of the hosts that show no sign of life (P9).
+// whyAwaited explains why a VM waits for the first of the hosts that show no activity (P9).
 func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, silent []haven.HostID) string {
 	for _, id := range silent {
 		r := ic.dark(s, id)

@@ -101,7 +101,7 @@ func (ic *inventoryCache) presenceOfFreed(s *ledger.State, vm *ledger.VM) presen
 type presence struct {
 	absent  []ledger.Absence
 	present []haven.HostID
-	// dark hosts show no sign of life, and nothing suggests that they have the VM.
+	// dark hosts show no activity, and nothing suggests that they have the VM.
 	dark []ledger.DarkHost
 	// pending hosts may still answer. silent hosts do not answer, or do not know.
 	pending, silent []haven.HostID

@@ -188,7 +188,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
-		// The VM manager ends most of them by itself, when it notices.
+		// Libvirt ends most of them by itself, when it notices.
 		if vl.pausedSince[vm.ID].IsZero() {
 			vl.pausedSince[vm.ID] = vl.now
 		}

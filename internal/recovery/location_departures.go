@@ -40,7 +40,7 @@ func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 	}
 }
 
-// departureLags is for how long after a VM has come back to a host a beat may be read that
+// departureLags is for how long after a VM has come back to a host a heartbeat may be read that
 // still says that it left: a look at the VMs, a write and a read, each an interval apart.
 const departureLags = 4 * time.Second
 

@@ -72,7 +72,7 @@ func New(cfg Config) *Machine {
 	return m
 }
 
-// SetConfig replaces the configuration from the next step on. Acts in flight go on.
+// SetConfig replaces the configuration from the next step on. Actions in flight go on.
 func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
 
 // Step runs one round of decisions. It only reads the state. The caller commits the commands,
@@ -131,7 +131,7 @@ func sortedKeys[K cmp.Ordered, V any](last []K, all map[K]V) []K {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// handleDone passes the result of an act to the part that started it. The act may be from an
+// handleDone passes the result of an action to the part that started it. The action may be from an
 // earlier term of this master, whose acts still finish after a re-election.
 func (m *Machine) handleDone(s *ledger.State, d Done) {
 	began, inFlight := m.inFlight[d.Act.Key()]

@@ -46,7 +46,7 @@ func newMigrator(
 	}
 }
 
-// Move has the source of a migration carry it out, give it up, or say how it stands.
+// Move has the source of a migration carry it out, give it up, or report its progress.
 type Move struct {
 	VM       haven.VMID
 	Epoch    haven.Epoch
@@ -73,10 +73,10 @@ func (a Land) Key() string { return "land/" + string(a.VM) }
 
 // Bounds of migrations.
 const (
-	moveTries     = 3 // of one errand
+	moveTries     = 3 // with one cause
 	moveEvery     = time.Second
 	movePause     = 10 * time.Second // after one that failed, for each try
-	deferredEvery = 30 * time.Second // that a reason may be written anew
+	deferredEvery = 30 * time.Second // that a reason may be written again
 	immobileFor   = 2 * time.Second  // after it was found: that is looked at each second
 )
 

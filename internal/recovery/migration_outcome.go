@@ -28,7 +28,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	case to.known && to.has == haven.No:
 		return false
 	case to.copied():
-		// Without its source's word the copy may be older than the disks.
+		// Without its source's confirmation the copy may be older than the disks.
 		seen := mg.progressOf(vm)
 		mg.resolveCopy(vm, seen, !seen.arrived)
 	case mg.now.Sub(since) > mg.cfg.UnknownAfter:

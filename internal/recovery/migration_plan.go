@@ -20,7 +20,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	switch {
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
-	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older wish, maybe one that cannot be met, does not keep it here.
+	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older request, maybe one that cannot be met, does not keep it here.
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
@@ -175,7 +175,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	case info.State != haven.VMRunning:
 		return "", ""
 	case mg.shuttingDown(vm):
-		// Its new host would take its end for its user's wish.
+		// Its new host would take its end for its user's intent.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case treated:
 		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Do, plain.HoldTitle(r.For))
@@ -205,7 +205,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		}
 		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
-			// After a boot its agent is there first. One failure would end an operator's wish.
+			// After a boot its agent is there first. One failure would end an operator's request.
 			hosts[i].Refuses = "libvirt does not answer completely there"
 		}
 	}

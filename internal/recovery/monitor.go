@@ -157,7 +157,7 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		// the verdict is at this moment (P1).
 		mon.holdVM(vm, mayWrite(view.Hung))
 	case info.Standing() == haven.StandingStopped:
-		// The process is gone by its host's own word; while the storage is lost the
+		// The process is gone by its host's own report; while the storage is lost the
 		// answer to a stop is waited for.
 		if view.Verdict == haven.VerdictStorageLost {
 			mon.holdVM(vm, unproved("its host's storage is lost"))

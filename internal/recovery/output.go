@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Act is something to be done outside. Acts of one key never run at once.
+// Act is something to be done outside. Actions of one key never run at once.
 type Act interface{ Key() string }
 
 // Fence powers a host off and proves it.
@@ -21,7 +21,7 @@ type Fence struct {
 // Ask asks an agent for a fresh inventory.
 type Ask struct{ Host haven.HostID }
 
-// Send gives an order to its target, or asks how it stands.
+// Send gives an order to its target, or asks for its status.
 type Send struct {
 	Order haven.OrderID
 	VM    haven.VMID
@@ -46,7 +46,7 @@ func (a Send) Key() string { return "send/" + string(a.Order) }
 // Key of a request for a definition.
 func (a Fetch) Key() string { return "fetch/" + string(a.Host) + "/" + string(a.VM) }
 
-// Done is the end of an act. Exactly one comes for each act, also when it
+// Done is the end of an action. Exactly one comes for each action, also when it
 // failed; Err is then set.
 type Done struct {
 	Act Act
@@ -66,9 +66,9 @@ type Done struct {
 	Report *haven.OrderReport
 	// Migration is set by a Move.
 	Migration *haven.MigrationReport
-	// Gone is set by a Stop, a ShutDown, and a Treat that stops: whether the VM is proved gone.
+	// Gone is set by a Stop, a ShutDown, and a Treat that stops: whether the VM is confirmed stopped.
 	Gone haven.Tri
-	// Refused says that a Treat will not be carried out: Err is the host's own word.
+	// Refused says that a Treat will not be carried out: Err is the host's own report.
 	Refused bool
 	// Definition, Info and Boot are set by a Fetch.
 	Definition ledger.Definition
@@ -79,7 +79,7 @@ type Done struct {
 	Later bool
 	// Readable is set by an Examine: for each disk whether the host can read it.
 	Readable []haven.Tri
-	// Autostart is set by a TakeOver: the VM manager was to start the VM.
+	// Autostart is set by a TakeOver: libvirt was to start the VM.
 	Autostart bool
 }
 
@@ -100,7 +100,7 @@ type Output struct {
 
 // Notice is something an operator should hear of.
 type Notice struct {
-	Kind     string // stable word, e.g. "incident-opened"; internal/notify lists them all
+	Kind     string // stable code, e.g. "incident-opened"; internal/notify lists them all
 	Alarm    bool   // needs attention, not only a note
 	Host     haven.HostID
 	VM       haven.VMID

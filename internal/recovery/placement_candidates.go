@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// What the planner is told stands here, apart from the machine: restarts, the
-// capacity for failures and an operator's what-if rest on the same words.
+// The planner's input is built here, apart from the machine: restarts, the
+// capacity for failures and an operator's what-if rest on the same input.
 
 // Wanted describes a VM for the planner, but for where it failed lately.
 func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
@@ -134,7 +134,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			t = &tenancy{}
 		}
 		if outage && view.Verdict == haven.VerdictStorageLost {
-			// The store of the beats fails everybody, which says nothing of one host, nor of
+			// The store of the heartbeats fails everybody, which says nothing of one host, nor of
 			// the VMs' disks: whoever is to start a VM reads them first.
 			view.Verdict = haven.VerdictUnknown
 		}
@@ -219,7 +219,7 @@ func leaving(s *ledger.State, hosts []vmrestart.PlanHost, vms ...*ledger.VM) {
 	}
 }
 
-// offered is a list as a host told it: one that is nil was not told.
+// offered is a list as a host reported it: nil means not reported.
 func offered(names []string) vmrestart.Offer {
 	return vmrestart.Offer{Known: names != nil, Names: names}
 }

@@ -51,7 +51,7 @@ const (
 	UnprotectedUnread    Unprotected = "not-in-ledger" // its definition and policy are not committed yet
 )
 
-// chosen says whether a VM is to be protected, and if not why: an operator's word
+// chosen says whether a VM is to be protected, and if not why: an operator's override
 // comes first, then the configuration's, which with opt-in leaves it to whether the
 // VM has a policy in its definition.
 func chosen(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unprotected {
@@ -150,7 +150,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		// A transient VM loses nothing that it would have without Haven.
 		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
 		// An operator gives up one that only a restored copy knows, or whose definition is
-		// gone from all hosts with its user's last word that it is not to run.
+		// gone from all hosts with its user's last decision that it is not to run.
 		gone := vm.Unclaimed() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
 		kept = kept || why == UnprotectedOperator && gone
 		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
@@ -178,7 +178,7 @@ func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	})
 }
 
-// unread says whether the ledger lacks what a definition tells: it is from a
+// unread says whether the ledger lacks the facts of a definition: it is from a
 // version that read less.
 func unread(vm *ledger.VM) bool { return vm.Facts.Version < haven.FactsVersion }
 

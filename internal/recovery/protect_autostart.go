@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TakeOver asks an agent to take the start of a VM over from the host's VM manager.
+// TakeOver asks an agent to take the start of a VM over from libvirt.
 // The VM is protected after that, never before: a host that dies in between must not
 // start the VM by itself at its next boot, when another one has it (P1).
 type TakeOver struct {
@@ -42,7 +42,7 @@ func (pr *protector) takeOverDone(act TakeOver, d Done) {
 
 // Instruction is what a host is told about the VMs that it has defined.
 type Instruction struct {
-	// Protected are the protected ones: the host's VM manager must not start them by
+	// Protected are the protected ones: libvirt must not start them by
 	// itself.
 	Protected []haven.VMStanding `json:"protected,omitempty"`
 	// SetAside are definitions of VMs that run elsewhere now.

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// restFor is how long a passenger's record outlasts its errand, with all hosts listening.
+// restFor is how long a passenger's record outlasts its migration, with all hosts listening.
 // By then its host knows that the autostart is its own to give back, the others that it is
 // not theirs (P1), and whoever waited has seen the result.
 const restFor = 15 * time.Second
@@ -72,7 +72,7 @@ func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
 	return len(vm.History.Data) > 0 && vm.History.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
-// A passenger's autostart that waits is told of after lingerFor, and then every lingerAgain.
+// A passenger's autostart that waits is reported after lingerFor, and then every lingerAgain.
 const (
 	lingerFor   = 10 * time.Minute
 	lingerAgain = 24 * time.Hour

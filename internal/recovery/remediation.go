@@ -29,7 +29,7 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 	}
 }
 
-// Treat asks a host's agent to treat a VM that is there and does not go on.
+// Treat asks a host's agent to remediate a VM that is paused or hung.
 type Treat struct {
 	Host  haven.HostID
 	Boot  haven.BootID
@@ -39,7 +39,7 @@ type Treat struct {
 	Do    ledger.Treatment
 }
 
-// Key of a treatment: one VM is treated once at a time.
+// Key of a remediation: one VM has one at a time.
 func (a Treat) Key() string { return "treat/" + string(a.VM) }
 
 // Bounds of treatments.
@@ -107,7 +107,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(vm, info)
 	r, treated := vm.Treated()
 	if info.Standing() == haven.StandingUnknown && (!treated || r.Do != ledger.TreatStop) {
-		return // Its process is there, and what it does is not told: that ends nothing (P5).
+		return // Its process is there, and its state is not reported: that ends nothing (P5).
 	}
 	if treated {
 		rm.continueRemedy(vm, r, hold)

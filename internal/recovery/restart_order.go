@@ -139,7 +139,7 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 	switch {
 	case h.State != o.TargetState:
 		// Nobody knows what the agent that had the order began, and a start that
-		// waits in the VM manager shows nowhere.
+		// waits in libvirt shows nowhere.
 		return "whose agent has since lost its data directory. Start the VM there by hand, or reboot that host"
 	case !view.Connected:
 		return "which does not answer. Haven waits until that host answers or is confirmed off"
@@ -148,7 +148,7 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 	case o.Status == haven.OrderNone:
 		return "which has not accepted the order"
 	case o.Term.Generation < generation:
-		// It stands no more, so its target does not try again, which alone would tell.
+		// It is no longer valid, so its target does not try again, which alone would tell.
 		return "which does not know the outcome of a start from before the ledger was restored. Reboot that host or, if the VM runs nowhere, start it there by hand"
 	case o.Status == haven.OrderUnknown:
 		return "which does not know the outcome: " + o.Detail

@@ -35,7 +35,7 @@ func newShutdownHandler(sc *stepContext, inventories *inventoryCache, migrations
 // ShutdownPolicy says what becomes of the VMs of a host that shuts down.
 type ShutdownPolicy string
 
-// The policies. Without a word it is ShutdownFreeze.
+// The policies. The default is ShutdownFreeze.
 const (
 	ShutdownFreeze   ShutdownPolicy = "freeze"   // they go down with it, and are started again when it is back
 	ShutdownFailover ShutdownPolicy = "failover" // their guests shut down, and they are started elsewhere
@@ -77,7 +77,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	case ShutdownFailover:
 		return true, true
 	case ShutdownMigrate:
-		// The ledger's last word may be old: one that waits for its turn is not stuck.
+		// The ledger's record may be old: one that waits for its turn is not stuck.
 		want, _ := sh.migrations.requestFor(s, vm)
 		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.exhausted(vm, want.Errand) || slices.Contains(view.Released, vm.ID)
 		return stuck && sh.now.Sub(sh.leavingSince[h.ID]) > movePatience, true
@@ -116,7 +116,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		}
 		every := stopEvery
 		if sh.in.Hosts[vm.Owner].Inventory.Has(id) == haven.No {
-			every = queryEvery // only its agent's word is missing
+			every = queryEvery // only its agent's report is missing
 		}
 		if left := every - sh.now.Sub(asked.last); !asked.last.IsZero() && left > 0 {
 			sh.wake(left)

@@ -10,7 +10,7 @@ import (
 )
 
 // stepContext is all that the parts of a Machine share: the configuration, the input and
-// output of the current step, and the acts in flight.
+// output of the current step, and the actions in flight.
 type stepContext struct {
 	cfg Config
 
@@ -46,7 +46,7 @@ const refreshHoldEvery = 5 * time.Minute
 
 func (sc *stepContext) propose(c ...ledger.Command) { sc.out.Commands = append(sc.out.Commands, c...) }
 
-// begin starts an act, unless one with the same key is in flight. It reports whether it did.
+// begin starts an action, unless one with the same key is in flight. It reports whether it did.
 func (sc *stepContext) begin(a Act) bool {
 	if _, inFlight := sc.inFlight[a.Key()]; inFlight {
 		return false
