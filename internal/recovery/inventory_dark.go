@@ -42,6 +42,7 @@ const (
 	waitStrict     = "restart.wait_for_dark_hosts is set"
 	waitLevel      = "not all hosts are upgraded yet"
 	waitStores     = "no store shows that its heartbeats have stopped"
+	waitGuard      = "the cluster has no store, and that host did not enforce restart.start_guard"
 	waitIncomplete = "its last list of VMs is incomplete"
 )
 
@@ -61,6 +62,8 @@ func examineDark(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (
 		return nil, waitStrict
 	case s.Level < ledger.DarkLevel:
 		return nil, waitLevel
+	case hidesStarts(cfg, h):
+		return nil, waitGuard
 	case cfg.HasStores && !view.Stored.Stopped:
 		return nil, waitStores
 	}
@@ -93,6 +96,9 @@ func examineDark(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (
 	}
 	return d, ""
 }
+
+// hidesStarts reports whether a start by hand on a host could leave no trace for a new master.
+func hidesStarts(cfg *Config, h *ledger.Host) bool { return !cfg.HasStores && !h.Guarded() }
 
 func (d *darkHost) addInventory(inv haven.Inventory) {
 	for _, info := range inv.VMs {

@@ -71,7 +71,9 @@ func TestDarkHost(t *testing.T) {
 	}
 	both := func(a, b change) change { return func(w *world, v *HostView) { a(w, v); b(w, v) } }
 	noStore := func(c *Config) { c.HasStores = false }
-	noRecords := func(_ *world, v *HostView) { v.Stored = StoredBeats{} }
+	noRecords := func(w *world, v *HostView) {
+		v.Stored, w.state.Hosts["d"].Guard = StoredBeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
+	}
 	lists := func(_ *world, v *HostView) { v.Stored.Records[0].VMs = []haven.VMID{web} }
 	const starts, alive = "", "waiting for d to confirm"
 	for _, tc := range []struct {
@@ -82,6 +84,7 @@ func TestDarkHost(t *testing.T) {
 	}{
 		{"dark", nil, nil, starts},
 		{"no store and no report", noStore, noRecords, starts},
+		{"no store and no start guard", noStore, nil, waitGuard},
 		{"BMC reports on", nil, sees(haven.EvidencePower, 0), starts},
 		{"old answer to a probe", nil, sees(haven.EvidenceProbeTCP, time.Minute), starts},
 		{"strict", func(c *Config) { c.WaitForDark = true }, nil, waitStrict},
