@@ -81,6 +81,9 @@ func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID
 	case m.restarts.contradictionHold(s, vm).Reason != "", m.inventories.lapsedCutHold(s, vm).Reason != "":
 		return fmt.Errorf("%s may still be writing to its disks", vm.Freed.Host)
 	}
+	if other := m.possibleTarget(s, vm, host); other != "" {
+		return fmt.Errorf("%s has not confirmed that the VM is not running there", other)
+	}
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -104,4 +105,18 @@ func (w *Watcher) saveDepartures(ctx context.Context, store DepartureStore, save
 		case <-again:
 		}
 	}
+}
+
+// keepMigrated restores the reason "migrated", which libvirt replaces when it refuses a start. The VM
+// would otherwise seem to have crashed here (P1).
+func (w *Watcher) keepMigrated(vms []haven.VMInfo) []haven.VMInfo {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range vms {
+		if vm := &vms[i]; vm.State == haven.VMShutOff && vm.Reason == "failed" && w.left.Has(vm.ID) {
+			vms = slices.Clone(vms) // The source may keep its list.
+			vms[i].Reason = "migrated"
+		}
+	}
+	return vms
 }

@@ -102,6 +102,7 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 		inv.Complete, inv.Why = false, err.Error()
 	}
 	inv.Host, inv.Boot = w.host, w.boot
+	inv.VMs = w.keepMigrated(inv.VMs)
 	if w.writers != nil {
 		inv.Writers = w.writers.follow(inv, begun)
 	}

@@ -1,0 +1,33 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// possibleTarget returns a host to which a VM may have migrated unseen, or "". The guard does not
+// check migrations. So if the VM's last host has lost it or sent it away, a start by hand waits for
+// the same hosts as Haven's own (P1). Reports stand in for queries; see CheckClaim.
+func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.HostID) haven.HostID {
+	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed
+	for id, view := range m.in.Hosts {
+		if view.Connected {
+			info, _ := view.Inventory.Find(vm.ID)
+			unsure = unsure || info.Standing() == haven.StandingMoved
+			ic.replies[id] = inventoryReply{inv: view.Inventory, queriedAt: m.now}
+		}
+	}
+	if !unsure {
+		return ""
+	}
+	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // An older heartbeat has stopped.
+	said := ic.presenceOf(s, vm)
+	for _, id := range slices.Concat(said.silent, said.pending) {
+		if id != claimant {
+			return id
+		}
+	}
+	return ""
+}
