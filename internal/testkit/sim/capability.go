@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hook"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -244,6 +245,7 @@ type disk struct {
 	state       haven.StateID
 	incarnation haven.Incarnation
 	settings    *config.Cache
+	guard       hook.Saved
 	wiped       int
 	departed    haven.Departures
 }

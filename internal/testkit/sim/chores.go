@@ -135,6 +135,9 @@ func unprotectedDeed(c *Cluster, r *rand.Rand) func() {
 	h, n := c.anyHypervisor(r), c.s.VMs+newVMs+1
 	if h.Boot() != "" && !h.frozen() && c.vms.started(n, 0) == 0 {
 		c.UserStart(h, n)
+		if c.s.Guard {
+			c.Sleep(time.Millisecond) // until it is defined
+		}
 		h.Machine.Autostart(VMID(n), true)
 		c.Sleep(time.Second)
 	}

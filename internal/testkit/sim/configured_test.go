@@ -38,10 +38,10 @@ func TestConfiguredSeeds(t *testing.T) {
 		t.Skip("scripts play these configurations under the race detector")
 	}
 	failedBefore := map[string][]uint64{
-		"storage lost": {20814545}, // A second cut in one incident.
-		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"storage lost":             {20814545}, // A second cut in one incident.
+		"reboot":                   {20814443}, // A host is fenced while two others are shut down.
+		"no store, with the guard": {20814205}, // A restore ends a migration whose target then goes dark.
 		"no store": {
-			20814205, // A restore ends a migration whose target then goes dark.
 			20814304, // Another BMC takes over the address during a power reading.
 			20814339, // The survivor of a quorum recovery hangs.
 			20814855, // The master freezes just after a VM was started on it by hand.
@@ -64,6 +64,8 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"failback", sim.Scenario{Config: strings.NewReplacer(
 			"migration: {", "migration: {failback_after_failure: true, failback_delay: 10s, ", "{shutdown: {", "{shutdown: {restart_after: 20s, ").Replace}},
 		{"fence after a shutdown", sim.Scenario{Config: strings.NewReplacer("{shutdown: {", "{shutdown: {restart_after: 20s, fence: true, ").Replace}},
+		{"no store, with the guard", sim.Scenario{NoBeats: true, Guard: true}},
+		{"no store, and starts by hand", sim.Scenario{NoBeats: true, Guard: true, HandStarts: true}},
 	} {
 		for _, seed := range seedsAnd(1, failedBefore[tt.name]...) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {
@@ -72,7 +74,7 @@ func TestConfiguredSeeds(t *testing.T) {
 				}
 				t.Parallel()
 				s := chaos(seed, nil)
-				s.Supplies, s.NoBeats = tt.s.Supplies, tt.s.NoBeats
+				s.Supplies, s.NoBeats, s.Guard, s.HandStarts = tt.s.Supplies, tt.s.NoBeats, tt.s.Guard, tt.s.HandStarts
 				if drawn := s.Config; tt.s.Config != nil {
 					s.Config = func(yaml string) string { return tt.s.Config(drawn(yaml)) }
 				}

@@ -83,6 +83,8 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 	switch m := k.dark.moving[vm]; {
 	case k.c.config.Restart.WaitForDarkHosts:
 		return "the strict rule is configured"
+	case k.c.s.NoBeats && !k.c.s.Guard:
+		return "there is neither a store nor a start guard"
 	case k.dark.given[vm] == h:
 		return "the ledger gave it the VM"
 	case (m.To == h.host || m.From == h.host) && m.Term.Generation == c.Order.Term.Generation: // A restore ends it.

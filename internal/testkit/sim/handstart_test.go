@@ -51,3 +51,73 @@ func TestStartByHandOnALeavingHost(t *testing.T) {
 		})
 	}
 }
+
+// P1: the guard refuses a start by hand when it is too late to cancel Haven's own.
+func TestStartByHandJustBeforeHavens(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		home, other := c.Master(), c.Slave()
+		result := make(chan error, 1)
+		off := c.On(func(e sim.Event) {
+			if e.What == sim.StartCall {
+				c.After(0, func() { result <- c.GuardedStart(other, home.N()) })
+			}
+		})
+		c.Crash(home.N())
+		if !c.Recovered(10*time.Second, home.N()) {
+			return
+		}
+		off()
+		if err := <-result; err == nil || !strings.Contains(err.Error(), string(home.ID)) {
+			c.Broken("the start by hand gave %v, want a refusal that names %s", err, home.ID)
+		}
+	}})
+}
+
+// P1: without a store, the master starts a VM by hand and hangs. The next master must wait for it.
+func TestStartByHandWithoutAStore(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
+		dark, n := c.Master(), c.Slave().N()
+		sim.Kill(dark.BMC)
+		c.Crash(n)
+		c.UserStart(dark, n)
+		dark.Freeze(true)
+		heldBecause(c, n, "did not enforce restart.start_guard")
+	}})
+}
+
+// P1: a VM migrates between two hosts without agents, and the source dies.
+func TestStartByHandAfterAnUnseenMigration(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
+		from := c.Slave()
+		to := otherThan(c, from)
+		from.KillAgent()
+		to.KillAgent()
+		if err := c.World.Migrate(sim.VMID(from.N()), from.Machine, to.Machine, time.Second, 0); err != nil {
+			c.Broken("migrate: %v", err)
+		}
+		from.PowerOff(false)
+		heldBecause(c, from.N(), string(to.ID))
+		if err := c.GuardedStart(c.Master(), from.N()); err == nil || !strings.Contains(err.Error(), string(to.ID)) {
+			c.Broken("the start by hand gave %v, want a refusal that names %s", err, to.ID)
+		}
+	}})
+}
+
+// P1: a refused start on the source does not make a VM that has left the cluster look crashed.
+func TestStartByHandKeepsTheMigrationKnown(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		c.Isolate(h, true)
+		c.TakeOutside(h, h.N(), false)
+		if c.GuardedStart(h, h.N()) == nil {
+			c.Broken("an isolated host started a protected VM")
+		}
+		c.Sleep(10 * time.Second) // The reports of the migration have timed out.
+	}})
+}

@@ -368,6 +368,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		},
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
+	d.Guard = l.guardHost()
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {

@@ -61,9 +61,8 @@ func (c *Cluster) until(every time.Duration, done func() bool) {
 	}
 }
 
-// forestallDeed is a user who starts a VM by hand that Haven is about to start. Of one who does that
-// on another host than the order's when it is too late for the master to hear of it nothing is promised:
-// see docs/limits.md.
+// forestallDeed is a user who starts a VM by hand that Haven is about to start. It draws the cases
+// that are safe without the start guard; handStarter draws the others.
 func forestallDeed(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
@@ -91,11 +90,7 @@ func startBeforeProof(c *Cluster, r *rand.Rand, h *Host, n int) func() {
 	h.keepOff(true)
 	h.PowerOff(r.IntN(2) == 0)
 	if c.owns(h, n) {
-		// Without a store, a new master misses the start if that host goes dark before the ledger has it: see docs/limits.md.
-		other, unseen := c.otherHypervisor(r, h), c.s.NoBeats
-		if (!unseen || c.whole()) && c.startByHand(other, n, "before its host is proved dead") && unseen {
-			c.After(0, func() { c.crashAtNextFault(n, func() bool { return c.owns(other, n) }) })
-		}
+		c.startByHand(c.otherHypervisor(r, h), n, "before its host is proved dead")
 	}
 	return func() { h.keepOff(false); h.PowerOn() }
 }
@@ -158,7 +153,7 @@ func startBesideTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
 		target.HangLibvirt(true)
 		c.After(3*time.Second, func() { target.HangLibvirt(false) })
 		c.After(time.Millisecond, func() {
-			if !c.whole() || !c.isOut(o) || !c.startByHand(h, n, "while another host has the order") {
+			if !c.whole() || !c.isOut(o) || !c.startByHand(h, n, "while another host has the order") || c.s.Guard {
 				return
 			}
 			c.crashAtNextFault(n, func() bool { return !c.isOut(o) })

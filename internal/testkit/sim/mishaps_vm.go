@@ -105,14 +105,17 @@ func (c *Cluster) interrupt(n int, how string, end func(*Host) bool) func() {
 	c.stopVM(h, n)
 	boot := h.Boot()
 	return func() {
-		if c.mayStartAgain(h, boot, n) && h.Machine.UserStartDefined(VMID(n)) {
+		switch {
+		case !c.mayStartAgain(h, boot, n):
+		case c.s.Guard:
+			_ = c.startThrough(h.hook, h, n, nil) // The transcript has the error.
+		case h.Machine.UserStartDefined(VMID(n)):
 			c.vms.started(n, 1)
 		}
 	}
 }
 
-// elsewhereDeed is a user who stops a VM, and later starts it on another host. Of a start by hand of
-// one that runs nothing is promised: see docs/limits.md.
+// elsewhereDeed is a user who stops a VM, and later starts it on another host.
 func elsewhereDeed(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)

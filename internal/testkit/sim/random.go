@@ -87,6 +87,9 @@ func (x Chaos) Script(c *Cluster) {
 		c.wg.Go(func() { c.cutChaos(until) })
 	}
 	c.changeDisks(c.Now() + x.For)
+	if c.s.HandStarts {
+		c.startByHandUntil(c.Now() + x.For)
+	}
 	for end := c.Now() + x.For; c.Now() < end; {
 		c.faults++
 		r := rand.New(rand.NewPCG(c.s.Seed, uint64(c.faults))) // one for each, so that it can be left out

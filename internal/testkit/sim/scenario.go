@@ -37,6 +37,10 @@ type Scenario struct {
 	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
 	// of the pool takes the first store along.
 	Cuts bool
+	// Guard enforces the start guard, and has libvirt ask it before each start by hand.
+	Guard bool
+	// HandStarts, with Guard, makes Chaos start any VM on any host at any moment.
+	HandStarts bool
 	// NoUUIDs gives the machines no system UUIDs.
 	NoUUIDs bool
 	// Dogs says that every host has an armed watchdog.

@@ -135,8 +135,12 @@ func VMID(n int) haven.VMID {
 	return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n))
 }
 
-// UserStart starts a VM as its user does.
+// UserStart starts a VM as its user does. It does not wait for the start guard, if there is one.
 func (c *Cluster) UserStart(h *Host, n int) {
+	if c.s.Guard {
+		c.wg.Go(func() { _ = c.GuardedStart(h, n) }) // The transcript has the error.
+		return
+	}
 	c.vms.started(n, 1)
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("starts vm%d", n)})
 	if _, err := h.Machine.UserStart(c.definition(n)); err != nil {

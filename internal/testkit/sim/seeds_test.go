@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -80,6 +81,15 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	return s
 }
 
+// guardedChaos adds the start guard, and starts by hand at any moment. The seeds that found bugs
+// without them stay as they were.
+func guardedChaos(seed uint64, without map[int]bool) sim.Scenario {
+	s := chaos(seed, without)
+	s.Guard = !slices.Contains([]uint64{20814166, 20814905, 20814961}, seed)
+	s.HandStarts = s.Guard
+	return s
+}
+
 // seeds are those to play, as the flags say.
 func seeds(byDefault int) (all []uint64) {
 	if *flagSeed >= 0 {
@@ -114,7 +124,7 @@ func TestSeeds(t *testing.T) {
 		for i := range *flagRepeat {
 			t.Run(fmt.Sprintf("%d.%d", seed, i), func(t *testing.T) {
 				t.Parallel()
-				s := chaos(seed, nil)
+				s := guardedChaos(seed, nil)
 				s.Schedule = uint64(i)
 				run(t, s)
 			})
@@ -190,7 +200,7 @@ func TestMinimise(t *testing.T) {
 	seed := uint64(*flagLess)
 	play := func(without map[int]bool) (promise string, r *sim.Result) {
 		for i := range uint64(max(3, *flagRepeat)) { // With fewer faults, the failure may need another schedule.
-			s := chaos(seed, without)
+			s := guardedChaos(seed, without)
 			s.Logs, s.Schedule = true, *flagSchedule+i
 			if r = sim.Play(t, s); len(r.Violations) > 0 {
 				promise, _, _ = strings.Cut(r.Violations[0], " ")

@@ -186,6 +186,9 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	if s.Config != nil {
 		yaml = s.Config(yaml)
 	}
+	if s.Guard {
+		yaml = strings.Replace(yaml, "restart: {", "restart: {start_guard: enforce, ", 1)
+	}
 	c.config, err = config.Parse("sim.yaml", []byte(yaml))
 	c.must(err)
 	c.hypervisors = c.config.Hypervisors()

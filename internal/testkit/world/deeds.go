@@ -3,6 +3,7 @@ package world
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/haven-ha/haven"
@@ -45,4 +46,23 @@ func (m *Machine) UserRedefine(id haven.VMID) {
 // WithMetadata puts something into a definition's metadata.
 func WithMetadata(xml []byte, metadata string) []byte {
 	return bytes.Replace(xml, []byte("<devices>"), []byte("<metadata>"+metadata+"</metadata><devices>"), 1)
+}
+
+// UserStart defines and starts a VM, as its user would.
+func (m *Machine) UserStart(xml []byte) (haven.VMID, error) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v, err := parse(xml)
+	if err != nil {
+		return "", err
+	}
+	if !m.on {
+		return "", errors.New("machine is off")
+	}
+	if old := m.vms[v.info.ID]; old != nil && old.info.State.Present() {
+		return v.info.ID, nil
+	}
+	m.define(v)
+	m.run(v, ByUser)
+	return v.info.ID, nil
 }

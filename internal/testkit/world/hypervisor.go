@@ -91,7 +91,7 @@ func (h *Hypervisor) enter(ctx context.Context) error {
 			h.m.w.mu.Unlock()
 			return errDown
 		}
-		hung := h.m.hung
+		hung := cmp.Or(h.m.hung, h.m.starting)
 		if hung == nil {
 			return nil
 		}

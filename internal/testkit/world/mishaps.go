@@ -17,7 +17,9 @@ var errDown = errors.New("VM manager: connection refused")
 func (m *Machine) Down(down bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	m.down = down
+	if m.down = down; down {
+		m.endStart()
+	}
 	m.hint()
 }
 
@@ -44,7 +46,7 @@ func (m *Machine) Mistake(id haven.VMID, as haven.VMState) {
 func (m *Machine) Lists(id haven.VMID) bool {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	return m.hung == nil && !m.down && m.mistaken[id] == ""
+	return m.hung == nil && m.starting == nil && !m.down && m.mistaken[id] == ""
 }
 
 // listed is what the VM manager says of a VM. The world is locked.

@@ -109,6 +109,8 @@ type Machine struct {
 	load haven.HostLoad
 	// hung holds calls to the VM manager until it is closed; nil while it answers.
 	hung chan struct{}
+	// starting is closed at the end of the HookedStart in progress; nil if there is none.
+	starting chan struct{}
 	// startTakes is how long the VM manager needs for a start.
 	startTakes, moveTakes time.Duration
 	// refuses makes starts fail; see Deaf and Stuck for the others.
@@ -185,6 +187,7 @@ func (m *Machine) PowerOff() {
 	m.tell(PowerOff, nil, "", "%s loses its power", m.id)
 	m.on = false
 	m.boot = ""
+	m.endStart()
 	if m.hung != nil {
 		close(m.hung)
 		m.hung = nil
@@ -249,25 +252,6 @@ func (m *Machine) Refuse(err error) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	m.refuses = err
-}
-
-// UserStart defines and starts a VM, as its user would.
-func (m *Machine) UserStart(xml []byte) (haven.VMID, error) {
-	m.w.mu.Lock()
-	defer m.w.mu.Unlock()
-	v, err := parse(xml)
-	if err != nil {
-		return "", err
-	}
-	if !m.on {
-		return "", errors.New("machine is off")
-	}
-	if old := m.vms[v.info.ID]; old != nil && old.info.State.Present() {
-		return v.info.ID, nil
-	}
-	m.define(v)
-	m.run(v, ByUser)
-	return v.info.ID, nil
 }
 
 // UserStop shuts a VM down, as its user would; crashed says that it died.
@@ -450,7 +434,7 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine, bare bool) (src, dst
 	src = from.vms[id]
 	old := to.vms[id]
 	switch {
-	case !from.on || !to.on || from.hung != nil || to.hung != nil || from.down || to.down:
+	case !from.on || !to.on || from.hung != nil || to.hung != nil || from.down || to.down || to.starting != nil:
 		return nil, nil, errors.New("a machine does not answer")
 	case src == nil || src.info.State != haven.VMRunning:
 		return nil, nil, errors.New("it does not run there")

@@ -1,0 +1,176 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/startguard"
+	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// guardHost is what an agent's start guard gets from its machine; nil without Scenario.Guard.
+func (l *life) guardHost() *startguard.Host {
+	h := l.h
+	if !h.c.s.Guard || h.Witness {
+		return nil
+	}
+	return &startguard.Host{
+		Saved: h.guardState(),
+		Test:  func(context.Context, bool) error { return nil },
+		Save: func(s hook.Saved) error {
+			if l.dead() {
+				return errGone
+			}
+			if err := h.room(); err != nil {
+				return err
+			}
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.disk.guard = s
+			return nil
+		},
+	}
+}
+
+func (h *Host) guardState() hook.Saved {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.disk.guard
+}
+
+// hook does what libvirt's hook does: it asks the agent, and goes by the saved list without an answer.
+func (h *Host) hook(vm haven.VMInfo, xml []byte) error {
+	saved := h.guardState()
+	if a := h.Agent(); a != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), hook.Timeout)
+		defer cancel()
+		err := a.CheckStart(ctx, hook.Start{VM: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, XML: xml})
+		if ctx.Err() == nil && h.Agent() == a {
+			return err
+		}
+	}
+	if saved.Refuses(vm.ID) {
+		return errors.New("it is protected, and the agent does not answer")
+	}
+	return nil
+}
+
+// GuardedStart defines the n-th VM on a host and starts it by hand, if the start guard allows that.
+func (c *Cluster) GuardedStart(h *Host, n int) error {
+	return c.startThrough(h.hook, h, n, c.definition(n))
+}
+
+func (c *Cluster) startThrough(check world.Hook, h *Host, n int, xml []byte) error {
+	c.vms.started(n, 1)
+	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("asks libvirt to start vm%d", n)})
+	err := h.Machine.HookedStart(VMID(n), xml, check)
+	if err != nil {
+		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("cannot start vm%d: %v", n, err)})
+	}
+	return err
+}
+
+// handStartEvery is the mean time between two starts by hand that wait for no event.
+const handStartEvery = 10 * time.Second
+
+// handStarter is users who start any VM on any host, wherever it runs and whatever is broken.
+type handStarter struct {
+	c     *Cluster
+	until time.Duration
+
+	mu     sync.Mutex
+	r      *rand.Rand          // its own, so that the seed's faults stay the same
+	lapsed map[haven.VMID]bool // VMs whose protection has ended once
+}
+
+// startByHandUntil draws starts by hand at random times, and right after the steps of failovers
+// and migrations.
+func (c *Cluster) startByHandUntil(until time.Duration) {
+	u := &handStarter{c: c, until: until, r: rand.New(rand.NewPCG(c.s.Seed, 1<<41)), lapsed: map[haven.VMID]bool{}}
+	c.On(u.react)
+	u.next()
+}
+
+func (u *handStarter) next() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if wait := time.Duration(u.r.ExpFloat64() * float64(handStartEvery)); u.c.Now()+wait < u.until {
+		u.draw(u.c.vms.any(u.r), wait)
+		u.c.After(wait, u.next)
+	}
+}
+
+func (u *handStarter) react(e Event) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	id, matters := e.VM, slices.Contains([]What{StartCall, What(world.VMEnds), What(world.VMMoves)}, e.What)
+	switch cmd := e.Command.(type) {
+	case ledger.ForgetVM:
+		u.lapsed[cmd.VM] = true
+	case ledger.UnprotectVM:
+		u.lapsed[cmd.VM] = true
+	case ledger.CommitOrder:
+		id, matters = cmd.Order.VM, true
+	case ledger.FreeVM:
+		id, matters = cmd.VM, true
+	case ledger.ProveDead, ledger.FreeFenced, ledger.RegisterHost:
+		id, matters = VMID(1+u.r.IntN(u.c.s.VMs)), true
+	}
+	if !matters || u.r.IntN(3) > 0 {
+		return
+	}
+	for n := 1; n <= u.c.s.VMs+newVMs; n++ {
+		if VMID(n) == id {
+			u.draw(n, time.Duration(u.r.Int64N(int64(time.Millisecond)<<u.r.IntN(14)))) // up to 8 s
+		}
+	}
+}
+
+// draw starts a VM after some time, on one host or on two at once.
+func (u *handStarter) draw(n int, after time.Duration) {
+	c := u.c
+	for range 1 + u.r.IntN(3)/2 {
+		h := c.anyHypervisor(u.r)
+		check := func(vm haven.VMInfo, xml []byte) error {
+			covered := u.covered(h, n)
+			if err := h.hook(vm, xml); err != nil || covered && u.covered(h, n) {
+				return err
+			}
+			return errors.New("its user gives up, because the guard cannot know of it")
+		}
+		c.After(after, func() {
+			if c.Now() < u.until && !c.ended.Load() && u.covered(h, n) {
+				_ = c.startThrough(check, h, n, c.definition(n)) // The world checks the outcome.
+			}
+		})
+	}
+}
+
+// covered reports whether the guard must prevent a second copy. It need not for a VM that is not
+// protected or has left the cluster, nor on a host that has yet to learn of the protection: see
+// docs/limits.md.
+func (u *handStarter) covered(h *Host, n int) (protected bool) {
+	c, id := u.c, VMID(n)
+	if slices.Contains(c.World.RunsOn(id), outside) {
+		return false
+	}
+	u.mu.Lock()
+	always := n <= c.s.VMs && !u.lapsed[id]
+	u.mu.Unlock()
+	h.mu.Lock()
+	wiped := h.disk.wiped > 0
+	h.mu.Unlock()
+	if always && !wiped {
+		return true
+	}
+	c.Ledger(func(s *ledger.State) { protected = s.VMs[id] != nil && !s.VMs[id].Passenger })
+	return protected && h.guardState().Refuses(id)
+}
