@@ -79,6 +79,9 @@ func (a *app) runReplay(ctx context.Context, to *target, path string, f *replayF
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
+	if _, found := v.last[haven.HostID(f.host)]; f.host != "" && !found && len(v.last) > 0 {
+		return fmt.Errorf("%s has no host %q; leave out --host to see all hosts", path, f.host)
+	}
 	return v.end(path, sum)
 }
 
