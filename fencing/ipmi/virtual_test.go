@@ -144,8 +144,8 @@ func TestFaultsInVirtualTime(t *testing.T) {
 		{name: "off refused as off, status lags", faults: always(func(f *ipmitest.Faults) { f.RejectOff, f.Lag = true, 8*time.Second }), proved: true, sent: 2},
 		{name: "status lags 8 s", faults: always(func(f *ipmitest.Faults) { f.Lag = 8 * time.Second }), proved: true, sent: 1},
 		{name: "status lags 18 s", faults: always(func(f *ipmitest.Faults) { f.Lag = 18 * time.Second }), proved: true, sent: 3},
-		{name: "status says on for ever", faults: always(func(f *ipmitest.Faults) { f.Stuck = haven.PowerOn }), sent: 4, text: "still says on"},
-		{name: "commands without effect", faults: always(func(f *ipmitest.Faults) { f.Ignore = 99 }), sent: 4, text: "no effect"},
+		{name: "status says on for ever", faults: always(func(f *ipmitest.Faults) { f.Stuck = haven.PowerOn }), sent: 4, text: "still reports on"},
+		{name: "commands without effect", faults: always(func(f *ipmitest.Faults) { f.Ignore = 99 }), sent: 4, text: "still reports on"},
 		{name: "first two commands without effect", faults: always(func(f *ipmitest.Faults) { f.Ignore = 2 }), proved: true, sent: 3},
 		{name: "3 s for each answer", faults: always(func(f *ipmitest.Faults) { f.Delay = 3 * time.Second }), proved: true, sent: 1},
 		{name: "3 s on the way", link: simnet.Link{Latency: 1500 * time.Millisecond}, proved: true, sent: 1},
@@ -167,7 +167,7 @@ func TestFaultsInVirtualTime(t *testing.T) {
 		{name: "dead with its host", faults: always(func(f *ipmitest.Faults) { f.Dead = true }), text: "does not answer"},
 		{name: "wrong password", driver: password("wrong"), text: "credentials"},
 		{name: "wrong privilege", driver: func(c *ipmi.Config) { c.Username = "viewer" }, text: "privilege"},
-		{name: "relay that sticks", config: func(c *ipmitest.Config) { c.OnPower = func(bool) error { return context.DeadlineExceeded } }, sent: 4, text: "still says on"},
+		{name: "relay that sticks", config: func(c *ipmitest.Config) { c.OnPower = func(bool) error { return context.DeadlineExceeded } }, sent: 4, text: "still reports on"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

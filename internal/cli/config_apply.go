@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/suggest"
 )
 
@@ -92,7 +93,7 @@ func (a *app) askNewSecrets(ctx context.Context, d *draft) error {
 		}
 	}
 	if len(flags) > 0 {
-		return fmt.Errorf("the file names %s, and there is no terminal to ask on; add %s", count(len(flags), "new secret"), strings.Join(flags, " "))
+		return fmt.Errorf("the file names %s, and there is no terminal to ask on; add %s", plain.Count(len(flags), "new secret"), strings.Join(flags, " "))
 	}
 	return nil
 }

@@ -103,7 +103,7 @@ func TestMasterDoesNotUnfence(t *testing.T) {
 		t.Errorf("on, with no other device: %v", err)
 	}
 	s = sceneWith(t, []power.Device{scsi}, []power.Device{answering("bmc", haven.PowerOn)})
-	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); err != nil || detail != "bmc: on" {
+	if detail, err := fencing.TurnOn(t.Context(), s.a.fence.Levels("a"), nil); err != nil || detail != `the BMC reports "on"` {
 		t.Errorf("on, with a BMC: %s, %v", detail, err)
 	}
 	if d, _ := scsi.Driver.(*scripted); len(d.commands) > 0 {

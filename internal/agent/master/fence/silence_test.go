@@ -89,7 +89,7 @@ func TestOffNeedsSilence(t *testing.T) {
 					}
 				case d.Proof != nil:
 					t.Errorf("proved after %s", took)
-				case !strings.Contains(d.Err.Error(), tt.want) || !strings.Contains(d.Err.Error(), "bmc"):
+				case !strings.Contains(d.Err.Error(), tt.want) || !strings.Contains(d.Err.Error(), "the BMC"):
 					t.Errorf("the hold would say %q; want what the device said, and %q", d.Err, tt.want)
 				}
 			})
