@@ -67,7 +67,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios chaos kernels nfslocks ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
@@ -81,7 +81,7 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 
 race clusters sweeps: compiler
 simtest-scripts simtest-others simtest-seeds: build/sim.test
-adapters scenarios: packages build
+adapters scenarios startraces: packages build
 libvirttest chaos cephlab scsi openstack footprint phases outages: packages
 packagehosts releasetest: package
 packagetest installtest ansibletest: packagehosts

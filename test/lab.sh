@@ -6,7 +6,7 @@ set -eu
 
 # The scenarios that every change must pass.
 CORE_SCENARIOS=${CORE_SCENARIOS:-TestPowerCut TestPowerCutAfterUpgrade TestMasterPowerCut TestKernelHang TestAgentKilled TestNetworkCut \
-	TestStorageHungForAll TestReturningHost TestLockLease TestLockRelease TestUEFIGuestFailsOver TestDefinitions TestNewestDisks}
+	TestStorageHungForAll TestReturningHost TestLockLease TestLockRelease TestUEFIGuestFailsOver TestDefinitions TestNewestDisks TestStartRacesItself}
 # Where the files of the lab's Linux guest are unpacked.
 GUEST=${GUEST:-/var/cache/haven-lab/guest}
 
@@ -51,6 +51,10 @@ adapters) # The lab's own tests, and each adapter against the real program.
 	;;
 libvirttest) lab_test -timeout 20m ./vmrestart/libvirt ;; # Only the libvirt adapter.
 scenarios) lab_test -timeout 90m ./test/scenarios ;;
+startraces) # "virsh start" against itself and against a failover, and the time that the hook adds.
+	HAVEN_LAB_RUNS=${HAVEN_LAB_RUNS:-100}
+	lab_test -timeout 60m -run '^TestStart(Races|GuardTime)' ./test/scenarios | .ci/require-pass TestStartRacesItself TestStartRacesFailover TestStartGuardTime
+	;;
 chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"
 	go_test -tags lab -timeout 6h -v -run '^TestChaos' ./test/scenarios

@@ -24,7 +24,7 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Machine: a.d.Machine,
 		Net: a.d.Net, Version: a.d.Version,
 		Client: a.client, Ledger: a.ledger, Peers: a.peers,
-		Consensus: a.consensus, Definitions: a.vms.Definitions,
+		Consensus: a.consensus, Definitions: a.vms.Definitions, Guard: a.guard,
 		Heartbeats: a.heartbeat, Planner: a.planner, Power: a.power,
 		SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Settings: a.settings,
 	})

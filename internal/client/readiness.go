@@ -97,6 +97,7 @@ const (
 	CauseHostNotConfigured  Cause = "host-not-configured"
 	CauseHostSilent         Cause = "host-silent"
 	CauseLibvirtDown        Cause = "libvirt-down"
+	CauseStartGuard         Cause = "start-guard-inactive"
 	CauseCertificateExpired Cause = "certificate-expired"
 	CauseDataDiskFull       Cause = "data-disk-full"
 	CauseDataDiskLow        Cause = "data-disk-low"

@@ -31,7 +31,7 @@ func checks() []check {
 		{"stores", each(checkStores)},
 		{"disks", together(each(checkDisks), checkSELinux)},
 		{"locks", checkLocks},
-		{"libvirt", each(checkVMManager)},
+		{"libvirt", together(each(checkVMManager), each(checkGuard))},
 		{"boot", each(checkBoot)},
 		{"fencing", together(checkFencing, each(checkKdump), each(checkCephConf))},
 		{"watchdog", each(checkWatchdog)},

@@ -30,6 +30,7 @@ type Facts struct {
 	Watchdog  Watchdog   `json:"watchdog"`
 	Boot      Boot       `json:"boot"`
 	System    System     `json:"system,omitzero"`
+	Guard     Guard      `json:"start_guard,omitzero"`
 	// Locks are where its protected VMs hold locks. ListsLocks is false for an agent that is too
 	// old to say; Locks is derived from Disks then.
 	Locks      []LockPlace `json:"locks,omitempty"`

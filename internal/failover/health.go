@@ -27,6 +27,8 @@ type Health struct {
 	// Stores are the heartbeat stores as it reports them.
 	Stores     []peer.StoreView
 	HelperDown bool
+	// Unguarded is why its start guard does not work, if it should be enforced.
+	Unguarded string
 }
 
 // healthFindings lists faults that do not decide what a host's failure would lead to. A VM that
@@ -54,6 +56,9 @@ func healthFindings(f Facts) (all []finding) {
 			if works, why := StoreWorks([]peer.StoreView{s}); works == haven.No && h.StoreWorks != haven.No {
 				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellWord(s.Store))
 			}
+		}
+		if why := h.Health.Unguarded; why != "" {
+			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "haven doctor")
 		}
 		if h.Health.HelperDown {
 			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",

@@ -21,7 +21,7 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 		if !in.Hosts[other].Connected {
 			return fmt.Errorf("it may be running on %[1]s, which does not respond. To see what Haven waits for, run: haven hosts %[1]s", other)
 		}
-		return fmt.Errorf("it is running or starting on %s. Shut it down there first, or run: haven vm migrate %s --to %s", other, vmArgument(c.Name), c.Host)
+		return fmt.Errorf("it is running or starting on %s. Shut it down there first, or run: haven vm migrate %s %s", other, vmArgument(c.Name), c.Host)
 	}
 	if vm := s.VMs[c.VM]; vm != nil {
 		if err := m.checkLocated(s, vm, c.Host, departed); err != nil {

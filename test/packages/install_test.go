@@ -55,6 +55,7 @@ func TestInstall(t *testing.T) {
 	if doctor := s.follow("Check it")[1]; strings.Contains(doctor, "ports:") {
 		t.Fatal("a host does not reach one that joined after it")
 	}
+	secondStartIsRefused(s)
 	failsOver(s)
 
 	s.follow("Add and remove hosts")
@@ -109,6 +110,19 @@ func badJoinsLeaveNothing(s *site) {
 		s.t.Errorf("a failed join left:\n%s", left)
 	}
 	first.comes("haven status | grep '3 of 3 healthy'")
+}
+
+// secondStartIsRefused tries to start the VM of kvm-03 on kvm-02, and another VM on its disk.
+func secondStartIsRefused(s *site) {
+	s.t.Helper()
+	m := s.hosts["kvm-02"]
+	m.run("haven config show | grep -E 'restart.start_guard +enforce'")
+	if out := m.run("haven doctor --all -o json"); !strings.Contains(out, "libvirt asks Haven") || strings.Contains(out, "start guard does not work") {
+		s.t.Errorf("the hook does not work on all hosts:\n%s", out)
+	}
+	m.write("/root/db1.xml", s.hosts["kvm-03"].run("virsh dumpxml --inactive db1"))
+	m.refuses("virsh define /root/db1.xml; virsh start db1", "Haven refuses to start db1: it is running or starting on kvm-03")
+	m.refuses("virsh undefine db1; sed -i /uuid/d /root/db1.xml; virsh create /root/db1.xml", "in use by db1 on kvm-03")
 }
 
 // failsOver hangs the host with the VM, and boots it again afterwards.
@@ -189,7 +203,7 @@ func packagesKeepTheCluster(s *site) {
 	m.comes("haven-helper --check && haven status --check | grep '4 of 4 healthy'")
 	s.typeOn("kvm-01", "haven host remove kvm-04 --drain")
 	m.comes("test -e /var/lib/haven/removed")
-	m.run("dpkg -P haven; test ! -e /var/lib/haven")
+	m.run("dpkg -P haven; test ! -e /var/lib/haven; test ! -e /etc/libvirt/hooks/qemu.d/haven")
 	s.hosts["kvm-01"].comes("haven status | grep '3 of 3 healthy'")
 }
 

@@ -52,7 +52,7 @@ func TestDeb(t *testing.T) {
 	m.run("dpkg -s haven | grep -q '^Status: .* installed' && havend --version")
 	m.write(taken, `{"version":1,"vms":{}}`)
 	m.run("systemctl enable havend && dpkg -r haven")
-	if out := m.run("find /usr /etc/systemd -name '*havend*'; cat /etc/haven/kept /var/lib/haven/raft/log"); out != "cluster: mine\nledger" {
+	if out := m.run("find /usr /etc/systemd -name '*havend*'; find /etc/libvirt -name haven; cat /etc/haven/kept /var/lib/haven/raft/log"); out != "cluster: mine\nledger" {
 		t.Error("after the removal:", out)
 	}
 	m.run("dpkg -P haven haven-cli && dpkg -P haven")
@@ -91,7 +91,7 @@ func TestRPM(t *testing.T) {
 	}
 	m.run("havend --version; rm " + taken)
 	done("-e haven haven-cli")
-	if out := m.run("find /usr -name 'haven*'; cat /etc/haven/kept"); out != "cluster: mine" {
+	if out := m.run("find /usr /etc/libvirt -name 'haven*'; cat /etc/haven/kept"); out != "cluster: mine" {
 		t.Error("after the removal:", out)
 	}
 }
@@ -105,7 +105,7 @@ func stands(t *testing.T, m *machine, files string) {
 		f := strings.SplitN(strings.TrimSpace(line), " ", 4)
 		seen[f[0]] = true
 		want := "644"
-		if f[3] == "directory" || strings.Contains(f[0], "bin/haven") {
+		if f[3] == "directory" || strings.Contains(f[0], "bin/haven") || strings.Contains(f[0], "/hooks/") {
 			want = "755"
 		}
 		if f[1] != "root:root" || f[2] != want && f[3] != "symbolic link" {
@@ -113,7 +113,7 @@ func stands(t *testing.T, m *machine, files string) {
 		}
 	}
 	for _, path := range []string{
-		"/usr/sbin/havend", "/usr/sbin/haven-helper", "/usr/bin/haven", "/etc/haven", "/usr/share/haven/haven.yaml", "/usr/share/haven/prometheus/haven.rules.yml", "/usr/share/haven/grafana/haven.json", "/usr/lib/systemd/system/havend.service",
+		"/usr/sbin/havend", "/usr/sbin/haven-helper", "/usr/bin/haven", "/etc/libvirt/hooks/qemu.d/haven", "/etc/haven", "/usr/share/haven/haven.yaml", "/usr/share/haven/prometheus/haven.rules.yml", "/usr/share/haven/grafana/haven.json", "/usr/lib/systemd/system/havend.service",
 		"/usr/lib/systemd/system/multi-user.target.wants/haven-gate.service", "/usr/share/snmp/mibs/HAVEN-MIB.txt", "/usr/share/bash-completion/completions/haven",
 		"/usr/share/man/man8/havend.8", "/usr/share/man/man5/haven.yaml.5", "/usr/share/man/man1/haven-status.1", "/usr/share/doc/haven/licences/NOTICE",
 	} {

@@ -63,6 +63,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 			f.VMs.Writes = dr.writePlaces(ctx, m.Mounts)
 		}
 	}
+	f.Guard.Problem, f.Guard.Tested = dr.d.Guard.Test(ctx)
 	around.Wait()
 	f.Reach, f.Locks, f.ListsLocks = reach, locks, true
 	return f

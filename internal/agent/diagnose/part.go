@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -34,6 +35,7 @@ type Deps struct {
 
 	Consensus   *consensus.Node
 	Definitions *vms.Definitions
+	Guard       *startguard.Guard
 	Heartbeats  *heartbeat.Stores
 	Planner     *predict.Planner
 	Power       *power.Devices

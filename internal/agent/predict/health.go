@@ -4,7 +4,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/failover"
+	"github.com/haven-ha/haven/internal/ledger"
 )
 
 // addHealth adds what is known about each host's storage and helper.
@@ -17,6 +19,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 		}
 		health[h.ID] = &h.Health
 		_, h.Health.HelperDown = pl.helpersDown.Load(h.ID)
+		h.Health.Unguarded = pl.unguarded(h.ID)
 		if rep := pl.d.Evidence.ReportOf(h.ID); rep != nil {
 			h.Health.Stores = rep.Observer.Stores
 		}
@@ -49,4 +52,17 @@ func withVM(faults map[haven.NeedCheck][]failover.VM, fault haven.NeedCheck, vm 
 	}
 	faults[fault] = append(faults[fault], vm)
 	return faults
+}
+
+// unguarded returns why a host's start guard does not work, if it should be enforced.
+func (pl *Planner) unguarded(id haven.HostID) (problem string) {
+	if pl.d.Config.Current().Restart.StartGuard != config.GuardEnforce {
+		return ""
+	}
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil && h.Guard.Boot == h.Boot {
+			problem = h.Guard.Problem
+		}
+	})
+	return problem
 }
