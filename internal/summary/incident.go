@@ -46,7 +46,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
 		if r := f.Actions[i]; r.Incident != in.ID || r.Step == holds.StepRetry {
-			s.Affected += " " + plain.Sentence(cmp.Or(r.Why, r.Summary))
+			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
 		}
 	}
 	if f.Stale {

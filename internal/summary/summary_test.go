@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 func at(seconds int) time.Time { return time.Date(2026, 3, 1, 12, 0, seconds, 0, time.UTC) }
@@ -33,7 +34,7 @@ func constants[T ~string](t *testing.T, file, prefix string) (all []T) {
 
 func confirmation() client.ActionRequired {
 	return client.ActionRequired{
-		Reason: haven.HoldFenceBlocked, Host: "h2", Incident: "i", Step: stepConfirmOff, Command: "haven fence confirm h2",
+		Reason: haven.HoldFenceBlocked, Host: "h2", Incident: "i", Step: holds.StepConfirmOff, Command: "haven fence confirm h2",
 		VMs: []client.NamedVM{{VM: "1", Name: "web"}}, Count: 1, Down: true, Why: "h2 does not respond.",
 	}
 }
@@ -53,7 +54,7 @@ func checkForm(t *testing.T, s client.Summary) {
 		strings.HasSuffix(s.Next, ":") != (s.Command != "") || strings.Contains(all, "%!") {
 		t.Fatalf("malformed: %s", all)
 	}
-	if strings.Contains(all, "fence confirm") && (s.Step != stepConfirmOff || !strings.Contains(strings.ToLower(s.Next), "check that")) {
+	if strings.Contains(all, "fence confirm") && (s.Step != holds.StepConfirmOff || !strings.Contains(strings.ToLower(s.Next), "check that")) {
 		t.Fatalf("suggests a confirmation without a check: %s", all)
 	}
 }
@@ -136,7 +137,7 @@ func TestNoConfirmationForALivingHost(t *testing.T) {
 		"contradiction": {client.Host{Hold: haven.Hold{Reason: haven.HoldContradiction}}, refused},
 	} {
 		s := factsOf(tt.host, confirmation()).OfVM(client.VM{VM: "1", Name: "web", Owner: "h2"}, nil)
-		if !strings.HasPrefix(s.Next, tt.want) || (s.Step == stepConfirmOff) == (tt.want == refused) {
+		if !strings.HasPrefix(s.Next, tt.want) || (s.Step == holds.StepConfirmOff) == (tt.want == refused) {
 			t.Errorf("%s: %s", name, text(s))
 		}
 	}
@@ -200,7 +201,7 @@ func TestChartOfAStorageCutAndALaterProof(t *testing.T) {
 
 func TestClusterListsEachProblemOnce(t *testing.T) {
 	closed := func(host haven.HostID, end time.Time) client.Incident {
-		return client.Incident{Host: host, Step: haven.StepClosed, OpenedAt: end, ClosedAt: end, Outcome: "host is healthy again"}
+		return client.Incident{Host: host, Step: haven.StepClosed, OpenedAt: end, ClosedAt: end, Timeline: []client.TimelineEntry{{At: end, By: "h1", Step: haven.StepClosed}}}
 	}
 	hung := client.ActionRequired{Reason: haven.HoldGuestHung, Host: "h1", Count: 1, VMs: []client.NamedVM{{Name: "db"}}, Down: true, Command: "virsh reset db"}
 	f := factsOf(client.Host{Registered: true}, confirmation(), hung)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -23,7 +24,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		a = advise(client.SeverityWarning, "Its UEFI and TPM state was replaced. For details, run:").run("haven vms %s", plain.ShellWord(v.Name))
 	}
 	if v.Hold.Reason != "" {
-		s.Happened = plain.Sentence(plain.Hold(v.Hold, f.Names))
+		s.Happened = cause(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
 		a = f.forVMHold(v.Hold, v.Owner, v.Name)
 	}
 	if latest != nil && (v.Hold.Reason == "" || latest.Step != haven.StepClosed) {
@@ -112,7 +113,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 	}
 	s := client.Summary{
 		Of: "vm", Host: a.Host, Incident: a.Incident, Title: plain.Count(a.Count, "VM") + " " + plain.Pick(a.Count, one, many),
-		Happened: plain.Sentence(cmp.Or(a.Why, a.Summary)), Affected: counted(names, a.Count, one, many) + ".",
+		Happened: cause(a.Reason, cmp.Or(a.Why, a.Summary)), Affected: counted(names, a.Count, one, many) + ".",
 	}
 	if a.Count == 1 && len(names) == 1 {
 		s.Title = names[0] + " " + one
@@ -124,6 +125,18 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).into(client.Summary{
 		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.Pick(h.Count, " is waiting", " are waiting"),
-		Happened: plain.Sentence(plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
+		Happened: cause(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
 	})
+}
+
+// cause returns the details of a hold as a sentence. Older versions stored the command that confirms
+// a host in them, whatever the host's state; such details give way to the hold's title.
+func cause(reason, details string) string {
+	switch {
+	case strings.Contains(details, "fence confirm"):
+		details = plain.HoldTitle(reason)
+	case strings.HasSuffix(details, "."): // It is a sentence already, and may begin with a name.
+		return details
+	}
+	return plain.Sentence(details)
 }

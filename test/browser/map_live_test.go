@@ -100,7 +100,7 @@ func TestMapThroughRecovery(t *testing.T) {
 	p.dark(false)
 
 	p.view("#/hosts", "Hosts")
-	p.until("the host comes first in the list", says("tbody tr", string(host.ID))+" && "+says("tbody tr", "confirmed off"))
+	p.until("the host comes first in the list", says("tbody tr", string(host.ID))+" && "+says("tbody tr", "Confirmed off"))
 	p.picture("hosts after failover")
 	p.click(`[data-sort="Host"]`)
 	p.until("the list sorts", says("tbody tr", "kvm-01"))

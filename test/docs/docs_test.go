@@ -189,7 +189,7 @@ func TestLogMessages(t *testing.T) {
 // TestEventKinds holds the table of events against the code that makes them.
 func TestEventKinds(t *testing.T) {
 	kinds := map[string]bool{"gap": true, "vm-started": true, "vm-failed": true, "vm-refused": true}
-	made := regexp.MustCompile(`(?:Kind: |Kind, e\.Text = |about\(c\.ID, |kind(?:, text)? :?= )"([a-z-]*[a-z])"`)
+	made := regexp.MustCompile(`(?:Kind: |Kind, e\.Text = |incidentEvent\(c\.ID, |kind(?:, text)? :?= )"([a-z-]*[a-z])"`)
 	for _, m := range made.FindAllStringSubmatch(source(t, "internal/ledger", false), -1) {
 		kinds[m[1]] = true
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -50,7 +51,7 @@ func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doub
 	s.note(lived, "a report or heartbeat")
 	for _, e := range h.Evidence {
 		if detect.ShowsLife(e) {
-			s.note(j.At.Add(-e.Age), e.String())
+			s.note(j.At.Add(-e.Age), plain.Evidence(e))
 		}
 	}
 	if h.Verdict == haven.VerdictHealthy || h.Verdict == haven.VerdictStorageLost { // The result may keep no evidence for these.

@@ -49,7 +49,7 @@ func TestOffNeedsSilence(t *testing.T) {
 				s.judge(true, helper(true))
 			}
 		}},
-		{name: "its helper answers", want: "probe-helper=yes by b", turn: func(s *fenceScene, _ time.Duration) { s.judge(true, helper(true)) }},
+		{name: "its helper answers", want: "Helper probe: answered (seen by b", turn: func(s *fenceScene, _ time.Duration) { s.judge(true, helper(true)) }},
 		{name: "every other probe is lost", want: "still active", turn: func(s *fenceScene, at time.Duration) { s.judge(true, helper(at/second%2 == 0)) }},
 		{name: "it is healthy by the word of others, of which no evidence is kept", want: "still active", turn: func(s *fenceScene, _ time.Duration) {
 			s.judge(true, detector.Judgement{Verdict: haven.VerdictHealthy})
