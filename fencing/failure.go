@@ -69,7 +69,9 @@ func (f Failure) Err() error {
 func (f Failure) Advice() string {
 	switch f {
 	case FailureAuth:
-		return "Correct the device's user name or its password_file. Until then Haven retries rarely, so that the account is not locked"
+		return "Check the device's user name, and set its password with 'haven config set-password --host {host}' " +
+			"(for all hosts, leave out --host; if haven.yaml names a file, change that and reload havend). " +
+			"Until then Haven retries rarely, so that the account is not locked"
 	case FailurePrivilege:
 		return "The password is correct, but the account may not switch power. Give it the OPERATOR privilege (IPMI) or the Operator role (Redfish)"
 	case FailureUnreachable:

@@ -79,7 +79,7 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 	case err == nil && opt.Replace == old.Cluster:
 		return old, true, nil
 	case err == nil:
-		return old, false, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
+		return old, false, fmt.Errorf("store %s of cluster %q already exists; to replace it, repeat 'haven store init' with --replace and that cluster's name: %w",
 			old.ID, old.Cluster, ErrNotEmpty)
 	case !errors.Is(err, ErrNoIdentity) && !errors.Is(err, ErrForeign):
 		return Identity{}, false, err
@@ -96,7 +96,7 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 		return Identity{}, false, fmt.Errorf("list store directory: %w", err)
 	}
 	if len(names) > 0 {
-		return Identity{}, false, fmt.Errorf("%s contains %s; to use it anyway, run 'haven store init' with --replace and that path: %w", path, names[0], ErrNotEmpty)
+		return Identity{}, false, fmt.Errorf("%s contains %s; to use it anyway, repeat 'haven store init' with --replace and that path: %w", path, names[0], ErrNotEmpty)
 	}
 	return Identity{}, false, nil
 }

@@ -69,6 +69,8 @@ type session struct {
 	addr   string // the socket's path, or address and port
 	hint   string // suggests a configured host if --server names none
 	idle   func()
+	// unconfigured is set if this host has no configuration file.
+	unconfigured bool
 }
 
 func (s *session) close() {
@@ -98,6 +100,8 @@ func (t *target) choose(s *session) error {
 	}
 	s.local, s.addr = true, t.socket
 	if s.addr == "" {
+		_, err := os.Stat(t.a.configPath)
+		s.unconfigured = errors.Is(err, os.ErrNotExist)
 		s.addr = config.Default(config.ProfileNormal).API.Socket
 		if c := t.a.readConfig(); c != nil && c.API.Socket != "" {
 			s.addr = c.API.Socket

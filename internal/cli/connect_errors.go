@@ -56,6 +56,8 @@ func (s *session) failure(err error) string {
 	switch {
 	case errors.Is(err, context.Canceled) && !errors.Is(err, client.ErrSilent):
 		return "interrupted"
+	case s.unconfigured && errors.Is(err, fs.ErrNotExist):
+		return "this host is not set up yet. Run 'haven init' to create a cluster, or 'haven host add' on one of its hosts to join one; or ask a host with --server"
 	case s.local && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)):
 		return fmt.Sprintf("%s is not running (nothing listens at %s); run 'systemctl start havend', or ask another host with --server", agent, s.addr)
 	case s.local && errors.Is(err, fs.ErrPermission):

@@ -86,7 +86,7 @@ func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (do
 		return decode[doctor.Report](doc)
 	}
 	_, answered := errors.AsType[*client.Error](err)
-	if answered || !s.local || len(hosts) > 0 || errors.Is(err, fs.ErrPermission) {
+	if answered || s.unconfigured || !s.local || len(hosts) > 0 || errors.Is(err, fs.ErrPermission) {
 		return doctor.Report{}, err
 	}
 	seen, alone := a.examineAlone(ctx, a.configPath, to.timeout)

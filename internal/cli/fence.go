@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -115,6 +118,10 @@ func (a *app) showActs(all []client.FenceAct) {
 // host's name. It writes to the error output, which stays on the terminal.
 func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force bool) error {
 	h, err := f.hostNow(cmd, name)
+	if errors.Is(err, haven.ErrNotFound) && f.onlyInLedger(cmd, name) {
+		writeWrapped(a.Stderr, "", name+" is not configured, so Haven cannot check it. If it is still running, its VMs will run twice and corrupt their disks.", lineWidth)
+		return a.askFor("host", name)
+	}
 	if err != nil {
 		return err
 	}
@@ -130,7 +137,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	if h.VMs > 0 {
 		say("If you continue, Haven immediately starts its %s on other hosts. If %s is still running, each VM will run twice and corrupt its disks.", plain.Count(h.VMs, "protected VM"), h.Host)
 	} else {
-		say("It has no protected VMs. If you continue, it counts as dead until it boots again.")
+		say("It has no protected VMs. If you continue, it counts as off until it boots again.")
 	}
 	if force {
 		say("With --force, this proceeds even if the host shows signs of life.")
@@ -140,16 +147,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 
 // hostNow asks what the master knows of a host.
 func (f *actFlags) hostNow(cmd *cobra.Command, name string) (client.Host, error) {
-	s, err := f.dial(cmd.Context())
-	if err != nil {
-		return client.Host{}, err
-	}
-	defer s.close()
-	doc, err := s.get("/v1/hosts")
-	if err != nil {
-		return client.Host{}, err
-	}
-	hosts, err := decode[[]client.Host](doc)
+	hosts, err := fetch[[]client.Host](cmd.Context(), f.target, "/v1/hosts")
 	if err != nil {
 		return client.Host{}, err
 	}
@@ -161,4 +159,12 @@ func (f *actFlags) hostNow(cmd *cobra.Command, name string) (client.Host, error)
 		names = append(names, string(h.Host))
 	}
 	return client.Host{}, notFound("host", name, names)
+}
+
+// onlyInLedger reports whether a host was deleted from the configuration without being removed.
+func (f *actFlags) onlyInLedger(cmd *cobra.Command, name string) bool {
+	st, err := fetch[client.Status](cmd.Context(), f.target, "/v1/status")
+	return err == nil && st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+		return p.Cause == client.CauseHostNotConfigured && slices.Contains(p.Hosts, haven.HostID(name))
+	})
 }

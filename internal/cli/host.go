@@ -17,7 +17,7 @@ func (a *app) hostRelease() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "release HOST", Short: "Stop waiting for a host after a restore of the ledger", Args: cobra.ExactArgs(1),
 		Long: `After a restore of the ledger, no VM starts until each host has reported, is
-proved dead or is released. Release a host only if you are sure that it runs
+confirmed off or is released. Release a host only if you are sure that it runs
 none of the cluster's VMs. The command is refused while the host shows any sign
 of life, unless you pass --force. Needs the admin role.`,
 		Example: "  haven host release kvm-03 --reason \"scrapped last month\"",

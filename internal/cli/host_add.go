@@ -123,8 +123,9 @@ func (a *app) showInvitation(i client.NewInvitation) error {
 		}{i, command})
 	}
 	say := func(text string) { writeWrapped(a.Stderr, "", oneLine(text), lineWidth) }
+	say(string(i.Host) + " is invited.")
 	for _, w := range i.Warnings {
-		a.warnf("%s", w)
+		say("Warning: " + w)
 	}
 	for _, device := range i.Tested {
 		say("Fence device " + device + " of " + string(i.Host) + " passed its test.")

@@ -24,7 +24,7 @@ The command waits until the host is gone. If it is interrupted, the master
 continues; repeat it to follow again, or use --cancel. The host's agent then
 stops for good, and VMs that are still there keep running.
 
-A host that is down must be proved dead ('haven fence confirm'), and its VMs
+A host that is down must be confirmed off ('haven fence confirm'), and its VMs
 must have other hosts. VMs that were shut off on a host are dropped from the
 cluster, with their definitions, only with --forget.
 

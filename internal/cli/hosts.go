@@ -107,7 +107,7 @@ func (a *app) hostNotes(h client.Host) []string {
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
 	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
 	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.EndsSoon {
-		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+"; run 'haven pki renew'")
+		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+"; renew it with 'haven pki renew'")
 	}
 	if h.Incident != "" {
 		notes = append(notes, fmt.Sprintf("incident: 'haven explain %s'", h.Incident))

@@ -20,7 +20,7 @@ old one. Each step is saved on all hosts before the next begins, so gossip is
 never interrupted and restarts are safe.
 
 The rotation stops if a host does not answer or a key file must be changed by
-hand. Run the command again to continue. Hosts that are proved dead are skipped:
+hand. Run the command again to continue. Hosts confirmed off are skipped:
 copy the new key file to them before their agents start. Needs the admin role.`,
 		Example: "  haven keys rotate --reason \"a disk was stolen\"",
 	}

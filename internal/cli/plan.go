@@ -60,7 +60,7 @@ func (a *app) showPlan(p client.FailurePlan) {
 		a.field("Confirmed", fmt.Sprintf("about %s after the failure (proof: %s)", roughly(p.Proved), p.Proof))
 	}
 	if len(p.Unproved) > 0 && p.Cause == "" {
-		a.field("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to run 'haven fence confirm'")
+		a.field("Warning", plain.Join(p.Unproved)+": no fence device can confirm a power-off; you would have to use 'haven fence confirm'")
 	}
 	a.field("One start", fmt.Sprintf("about %s (%s)", roughly(p.Start), took))
 	a.showLocks(p.Locks)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -104,6 +105,9 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 	answers := askAll(s, f, action, hosts, act)
 	for i, name := range hosts {
 		answer := <-answers[i]
+		if !answer.AuditAt.IsZero() {
+			answer = a.awaitPower(cmd.Context(), f.target, answer.FenceAnswer)
+		}
 		if answer.err != nil && len(hosts) == 1 {
 			return answer.err
 		}
@@ -122,6 +126,31 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 		return errors.New("fence " + string(action) + " failed for " + strings.Join(bad, ", "))
 	}
 	return nil
+}
+
+// powerWait is how long an agent tries a power command.
+const powerWait = time.Minute
+
+// awaitPower reads the result of a slow power command from the audit log.
+func (a *app) awaitPower(ctx context.Context, to *target, answer client.FenceAnswer) powerAnswer {
+	a.progress(fmt.Sprintf("Waiting up to a minute for the fence device of %s.", answer.Host))
+	ctx, cancel := context.WithTimeout(ctx, powerWait)
+	defer cancel()
+	for {
+		entries, _ := fetch[[]client.Audit](ctx, to, client.PathAudit) // The master may be changing.
+		for _, e := range entries {
+			if e.At.Equal(answer.AuditAt) && e.Host == answer.Host && e.Outcome != client.StatusBegun {
+				answer.Status, answer.Detail, answer.DetailText = e.Outcome, e.Detail, e.DetailText
+				doc, err := json.Marshal(answer)
+				return powerAnswer{answer, doc, err}
+			}
+		}
+		select {
+		case <-ctx.Done():
+			return powerAnswer{err: fmt.Errorf("fence %s has no result yet; to see the power state, run: haven fence status %s", answer.Action, answer.Host)}
+		case <-time.After(waitEvery):
+		}
+	}
 }
 
 // powerAnswer is what came of an action on one host.
@@ -251,7 +280,7 @@ func powerVerbs() []powerVerb {
 		},
 		{
 			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", mark: "  haven fence off kvm-03 --reason \"smoke from the power supply\"\n  haven fence off kvm-03 --force --by maria --reason \"it is corrupting data\"",
-			long: "Power a host off through its fencing levels, and verify that it is off. Its VMs\nstart elsewhere once it is proved dead, unless it is in maintenance. The command\nis refused while the host shows any sign of life, unless you pass --force and\nyour name. It does not count towards fencing.limit.",
+			long: "Power a host off through its fencing levels, and verify that it is off. Its VMs\nstart elsewhere once it is confirmed off, unless it is in maintenance. The\ncommand is refused while the host shows any sign of life, unless you pass\n--force and your name. It does not count towards fencing.limit.",
 		},
 		{
 			action: haven.ActionOn, reason: true, short: "Power a host on", mark: "  haven fence on kvm-03 --reason \"repaired\"",
@@ -267,7 +296,7 @@ func powerVerbs() []powerVerb {
 
 func (a *app) fenceCap() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "reset", Short: "Reset the count of power-offs", Args: cobra.NoArgs,
+		Use: "reset", Short: "Reset the power-off limit", Args: cobra.NoArgs,
 		Long: `Haven powers off no more hosts once fencing.limit is reached. When you know why
 so many hosts failed, use this command to reset the count. Fencing that the
 limit was holding continues at once.`,
@@ -275,7 +304,7 @@ limit was holding continues at once.`,
 	}
 	f := a.actAsking(cmd, "Reason for the reset", false)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The count of power-offs is reset.")
+		return f.do(cmd.Context(), client.PathCapReset, client.Act{}, "The power-off limit is reset.")
 	}
-	return group("cap", "Manage the limit on power-offs", "  haven fence cap reset --reason \"three faulty mainboards replaced\"", cmd)
+	return group("cap", "Manage the power-off limit", "  haven fence cap reset --reason \"three faulty mainboards replaced\"", cmd)
 }

@@ -124,7 +124,7 @@ func (a *app) snapshotRestore() *cobra.Command {
 		Use: "restore FILE", Short: "Replace the ledger with a backup", Args: cobra.ExactArgs(1),
 		Long: `Replace the running cluster's ledger with a backup. Policies, incidents and
 other records since the backup are lost. No VM is stopped. None is started until
-every host has reported, is proved dead or is released, because VMs may have
+every host has reported, is confirmed off or is released, because VMs may have
 moved.
 
 The command shows the backup and asks for the cluster's name, unless you pass

@@ -148,8 +148,10 @@ func (a *app) showSetup(headline string, r setup.Result) {
 	}
 	if st := r.Status; st != nil {
 		a.field("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
-		a.field("Recovery", recoveryText(*st))
-		a.showReadiness(st.Readiness)
+		if st.Hosts >= 3 { // With fewer, no failover can work, and the next step is to add hosts.
+			a.field("Recovery", recoveryText(*st))
+			a.showReadiness(st.Readiness)
+		}
 	}
 	for _, w := range r.Warnings {
 		a.field("Warning", w)

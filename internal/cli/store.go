@@ -97,6 +97,8 @@ func (f *storeFlags) find(arg string) (place, error) {
 		return place{}, fmt.Errorf("cannot look up store %s; fix the configuration first", arg)
 	case err != nil:
 		return place{}, fmt.Errorf("cannot look up store %s: %w", arg, err)
+	case c.Managed():
+		return place{}, fmt.Errorf("the cluster's settings have no store %s; to prepare a new one, give its path%s", arg, storeHint(arg, known))
 	}
 	return place{}, fmt.Errorf("there is no store %s in %s%s", arg, f.a.configPath, storeHint(arg, known))
 }

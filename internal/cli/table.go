@@ -165,7 +165,7 @@ func wrap(text string, n int, on bool) string {
 	}
 	var b strings.Builder
 	at := 0
-	for word := range strings.FieldsSeq(text) {
+	for _, word := range wrapWords(text, n) {
 		for {
 			size := utf8.RuneCountInString(word)
 			if at > 0 && at+1+size <= n {
@@ -188,6 +188,20 @@ func wrap(text string, n int, on bool) string {
 		}
 	}
 	return b.String()
+}
+
+// wrapWords splits a text where a line may break. A command at its end stays whole if it fits a
+// line, so that it can be pasted.
+func wrapWords(text string, n int) []string {
+	words := strings.Fields(text)
+	for i := 1; i < len(words); i++ {
+		if strings.HasSuffix(words[i-1], ":") && slices.Contains([]string{"haven", "virsh", "systemctl"}, words[i]) {
+			if command := strings.Join(words[i:], " "); utf8.RuneCountInString(command) <= n {
+				return append(words[:i], command)
+			}
+		}
+	}
+	return words
 }
 
 // cut shortens a text to n characters, with an ellipsis for what is lost.

@@ -192,6 +192,11 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	if v.Hold.Reason != "" {
 		a.field("Held", a.hold(v.Hold, v.HoldText))
+		name := plain.ShellWord(v.Name)
+		if v.Hold.Writer != "" { // The other VM often has the same name.
+			name = string(v.VM)
+		}
+		a.field("Next step", "haven explain "+name)
 	}
 	if v.CrashesText != "" {
 		a.field("Crashes", v.CrashesText)

@@ -53,7 +53,7 @@ type Error struct {
 func (e *Error) Error() string {
 	s := e.Title
 	switch {
-	case strings.Contains(e.Detail, ": "+e.Title) && e.Status == http.StatusNotFound:
+	case strings.Contains(": "+e.Detail, ": "+e.Title) && e.Status == http.StatusNotFound:
 		s = e.Detail
 	case e.Detail != "":
 		s += ": " + e.Detail

@@ -25,6 +25,8 @@ type FenceAnswer struct {
 	Devices []DeviceWord `json:"devices,omitempty"` // of status and test
 	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
+	// AuditAt is the time of the audit entry that will have the result of a command that has begun.
+	AuditAt time.Time `json:"audit_at,omitzero"`
 }
 
 // PathActs is the record of what operators did about power, the latest first.

@@ -29,6 +29,7 @@ const (
 	HostDegraded HostState = "degraded" // alive, but a path is lost
 	HostDown     HostState = "down"     // failed, and not confirmed off
 	HostOff      HostState = "off"      // confirmed off
+	HostOnAgain  HostState = "on-again" // it went down, is on again, and has not rejoined
 	HostStopped  HostState = "stopped"  // the agent or the host was stopped on purpose
 	HostUnknown  HostState = "unknown"
 )

@@ -228,6 +228,8 @@ type Incident struct {
 	ClosedAt time.Time    `json:"closed_at,omitzero"`
 	Outcome  string       `json:"outcome,omitempty"`
 	Proof    *haven.Proof `json:"proof,omitempty"`
+	// PoweredOffBy is the operator whose power-off led to the proof.
+	PoweredOffBy string `json:"powered_off_by,omitempty"`
 	// PartialProof is the latest proof that freed some VMs without proving the host dead.
 	PartialProof *haven.Proof    `json:"partial_proof,omitempty"`
 	Attempts     []FenceAttempt  `json:"attempts,omitempty"`

@@ -13,7 +13,7 @@ func paths(key string, dst *[]string, most int, doc string) field {
 	return field{
 		name: key, mayBeEmpty: true, kind: "list of paths", limits: fmt.Sprintf("at most %d, each absolute and not /", most), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
-			if n = oneOrList(n); !d.isKind(path, n, yaml.SequenceNode, "a list of paths", "write it as [/dev/vg0, /dev/drbd]") {
+			if n = oneOrList(n); !d.isKind(path, n, yaml.SequenceNode, "a list of paths", "write it as [/dev/vg0, /srv/images]") {
 				return
 			}
 			if len(n.Content) > most {

@@ -67,14 +67,14 @@ func (c *Config) platformKey() field {
 		word("guests", &p.Guests, []string{GuestsAll, GuestsHAEnabled}, nil, "Which guests are recovered. all: every guest, except Nova servers with the metadata HA_Enabled=False. ha_enabled: only those that have HA enabled, and system VMs."),
 		word("image_disks", &p.ImageDisks, []string{ImageDisksLeave, ImageDisksShared, ImageDisksRebuild}, nil, "For nova: what happens to a server that boots from an image. leave: it stays on the failed host. shared: it is evacuated, because all hosts share the instances directory or Ceph. rebuild: it is evacuated even though its disk may be recreated from the image, which loses its data."),
 		word("priority", &p.Priority, haven.Priorities(), nil, "Priority of a guest without the metadata haven:priority. Guests with the priority off are not recovered."),
-		integer("parallel", &p.Parallel, 1, 64, "Number of guests that the manager is asked to recover at the same time."),
-		boolean("restart_crashed", &p.RestartCrashed, "Ask the manager to restart a guest that crashed on a healthy host, at most three times in an hour."),
-		duration("timeout", &p.Timeout, time.Second, 5*time.Minute, "Time limit of one call. A recovery call without a reply is repeated only if the manager shows no trace of it after twice this time."),
+		integer("parallel", &p.Parallel, 1, 64, "Number of guests that the cloud manager is asked to recover at the same time."),
+		boolean("restart_crashed", &p.RestartCrashed, "Ask the cloud manager to restart a guest that crashed on a healthy host, at most three times in an hour."),
+		duration("timeout", &p.Timeout, time.Second, 5*time.Minute, "Time limit of one call. A recovery call without a reply is repeated only if the cloud manager shows no trace of it after twice this time."),
 	})
 }
 
 func platformNameKey(h *Host) field {
-	return line("platform_name", &h.PlatformName, "This host's name in the cloud manager, or none if the manager does not have it. The default is its name here.")
+	return line("platform_name", &h.PlatformName, "This host's name in the cloud manager, or none if the cloud manager does not have it. The default is its name here.")
 }
 
 func (p *Platform) files(add func(path string, kind fileKind, keys ...string)) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -125,9 +126,12 @@ func checkConfig(b *book, f *Facts) {
 		b.warn(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "This is valid, but probably not what you want.", p.Do)
 	}
 	if f.Config.Foreign != "" {
+		do := "Correct hosts." + string(f.Host) + ".address in the configuration of all hosts and give it a certificate for the new one, or correct the host's network."
+		if f.Config.Managed {
+			do = "Give the host that address again, at least as a second one, and run 'systemctl restart havend haven-helper'. " + holds.ChangeHost("address").For(f.Host, "").String()
+		}
 		b.fail(f.Host, "no interface has its configured address, "+f.Config.Foreign,
-			"The agent cannot listen on the address that the other hosts use for it.",
-			"Correct hosts."+string(f.Host)+".address in the configuration of all hosts, or the host's network.")
+			"The agent cannot listen on the address that the other hosts use for it.", do)
 	}
 	if keys := f.Config.Waiting; len(keys) > 0 {
 		b.warn(f.Host, "the file was changed after the agent started: "+plain.JoinSome(keys, 5),

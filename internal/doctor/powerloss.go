@@ -79,7 +79,7 @@ func (p proof) advice(managed bool) string {
 func (p proof) command() string {
 	text := "Run: "
 	if p.program != "" {
-		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, then run: ", p.program)
+		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, run 'systemctl reload havend' there, then run: ", p.program)
 	}
 	text += "haven config set " + plain.ShellWord("fencing={"+p.setting+"}")
 	if p.perHost != "" {
@@ -263,13 +263,14 @@ func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
 			inUse = append(inUse, f.Host)
 		}
 	}
-	advice := watchdogProof().advice(s.managed())
+	p := watchdogProof()
 	if len(noDevice) > 0 {
-		advice += " First load the driver of a hardware watchdog on " + plain.JoinSome(noDevice, 5) + "."
+		p.name += ". First load the driver of a hardware watchdog on " + plain.JoinSome(noDevice, 5)
 	}
 	if len(inUse) > 0 {
-		advice += " First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5) + "."
+		p.name += ". First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5)
 	}
+	advice := p.advice(s.managed())
 	if !hasStore {
 		advice += " It also needs a store (heartbeat.stores)."
 	}

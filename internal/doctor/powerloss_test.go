@@ -150,6 +150,9 @@ allowed_programs: [/usr/sbin/fence_scsi, "/usr/bin/ssh -F /etc/haven/ssh_config 
 func TestProposalForANewCluster(t *testing.T) {
 	f := Facts{Host: "h1", Config: Config{Managed: true}, Stores: []Store{{Mount: &Mount{Point: "/mnt/nfs1", Type: "nfs4"}}}}
 	nfs, watchdog, _ := strings.Cut(ProposePowerLossProof(f), "Otherwise:")
+	if !regexp.MustCompile(`allowed_programs .*reload havend.* config set .*First load.* config set `).MatchString(nfs + watchdog) {
+		t.Errorf("the steps are not in order: %s %s", nfs, watchdog)
+	}
 	if !strings.Contains(nfs, `paths: ["/mnt/nfs1"]`) || !strings.Contains(watchdog, "First load the driver") || strings.Contains(nfs+watchdog, "Merge") {
 		t.Errorf("%s Otherwise: %s", nfs, watchdog)
 	}

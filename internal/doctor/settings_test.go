@@ -1,6 +1,9 @@
 package doctor
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 func TestHostThatLagsBehindTheSettings(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -17,5 +20,13 @@ func TestHostThatLagsBehindTheSettings(t *testing.T) {
 		if managed, differs := checkSettings(&book{}, s); !managed || differs != c.differs {
 			t.Errorf("%s: managed %v, differs %v", name, managed, differs)
 		}
+	}
+}
+
+func TestChangedAddressIsNotASetting(t *testing.T) {
+	s := healthy()
+	s.Facts[0].Config.Foreign, s.Facts[0].Config.Managed = "10.0.0.9", true
+	if do := Examine(*s).Findings[0].Do; !strings.HasPrefix(do, "Give the host that address again") || !strings.HasSuffix(do, "haven host remove kvm-01 --drain") {
+		t.Error(do)
 	}
 }

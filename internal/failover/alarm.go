@@ -60,8 +60,11 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 	if a.lostAt.IsZero() {
 		a.lostAt = now
 	}
+	n := recovery.Notice{Kind: notify.KindNotReady, Alarm: true}
 	parts := []string{"Failover would not work."}
-	if !slices.ContainsFunc(problems, func(p client.ReadinessProblem) bool { return p.Cause != client.CauseVMStorage }) {
+	if i := slices.IndexFunc(problems, func(p client.ReadinessProblem) bool { return p.Cause == client.CauseVMStorage }); i >= 0 {
+		problems[0], problems[i] = problems[i], problems[0] // This is an outage now, and not a risk.
+		n.Title, n.Do = "VM storage has failed", "Repair the storage now. For details, run: haven status"
 		parts[0] = "VMs cannot use their disks."
 	}
 	for i, p := range problems {
@@ -78,7 +81,8 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 	if more := len(problems) - noticeProblems; more > 0 {
 		parts = append(parts, "And "+plain.Count(more, "more problem")+".")
 	}
-	return recovery.Notice{Kind: notify.KindNotReady, Alarm: true, About: a.episode() + fmt.Sprint(a.notified), Text: strings.Join(parts, " ")}
+	n.About, n.Text = a.episode()+fmt.Sprint(a.notified), strings.Join(parts, " ")
+	return n
 }
 
 // noticeProblems is how many problems a notice spells out.

@@ -24,7 +24,7 @@ func clusterFindings(f Facts) (all []finding) {
 	}
 	for _, id := range f.Unconfigured {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
-			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host} && haven host remove {host}"))
+			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}. Then, once its incident has closed: haven host remove {host}"))
 	}
 	if f.Starting {
 		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).at(client.LevelPending))
@@ -50,7 +50,7 @@ func certificate(f Facts, h Host) (finding, bool) {
 	expired := !h.CertificateEnds.IsZero() && !f.Now.Before(h.CertificateEnds)
 	return blocking(client.CauseCertificateExpired, h.ID,
 		"the certificate expired on "+h.CertificateEnds.UTC().Format(time.DateOnly)+", so new connections fail",
-		"Run 'haven pki renew', install the new files, then: systemctl reload havend haven-helper"), expired
+		"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back. Then on {host}: systemctl reload havend haven-helper"), expired
 }
 
 // dataDisk blocks on any host: a voter with a full disk cannot store the ledger, and a

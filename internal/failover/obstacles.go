@@ -36,7 +36,7 @@ func describe(o recovery.Obstacle) finding {
 			"Check the network of {host}, and there: systemctl status havend")
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone. To see which: haven status")
+			"Upgrade all hosts, and remove those that are gone")
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))

@@ -44,7 +44,7 @@ func TestBlockingCauses(t *testing.T) {
 		{func(c *site) {
 			c.s.Hosts["b"].Power.Doubts = []ledger.DeviceDoubt{{Device: "bmc", Why: "another GUID"}}
 		}, client.CauseFenceUntrusted, "yny", "belong to another host"},
-		{atLimit, client.CausePowerDownLimit, "nnn", "limit on power-offs"},
+		{atLimit, client.CausePowerDownLimit, "nnn", "power-off limit"},
 		{both(watchdogs, maintenance), client.CauseMaintenance, "yny", "b: in maintenance"},
 		{held("a-new-hold"), client.CauseSafetyLimit, "nnn", "a-new-hold"},
 		{onB(func(h *failover.Host) { h.ConfigDiffers = true }), client.CauseConfigDiffers, "nnn", "b: the configuration differs from that of the master, a"},

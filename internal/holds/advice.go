@@ -84,3 +84,11 @@ func RepairHost() Advice { return Advice{"Repair {host} or power it off. " + det
 func StopWriter() Advice {
 	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", "virsh destroy {vm}"}
 }
+
+// ChangeHost is the way to change a host's address or role.
+func ChangeHost(key string) Advice {
+	return Advice{
+		"To change its " + key + ", remove {host} while its agent runs with the old one, and then add it with 'haven host add'. To remove it, run on another host",
+		"haven host remove {host} --drain",
+	}
+}

@@ -36,13 +36,13 @@ var table = map[string]Row{
 		Title:  "the cloud manager has not recovered the guests",
 		Ends:   "a cloud manager that answers and accepts Haven's calls; they are retried",
 		Advice: Advice{"Check the cloud manager; Haven keeps trying. " + details, showHost},
-		Manual: Manual{"Host", "It is proved dead, and its [cloud manager](cloud-managers.md#holds) does not answer or has not recovered a guest.", "Repair what the hold names. Haven retries."},
+		Manual: Manual{"Host", "It is confirmed off, and its [cloud manager](cloud-managers.md#holds) does not answer or has not recovered a guest.", "Repair what the hold names. Haven retries."},
 	},
 	haven.HoldContradiction: {
 		Title:  "the host was reported off but is still active",
 		Ends:   "heartbeats that stop, a BMC that reports on, or 'haven host trust-bmc' if the BMC is the right one",
 		Advice: Advice{"Assume that {host} is running. Its fence device may belong to another host; check its address with", "haven fence status {host}"},
-		Manual: Manual{"Host", "It shows signs of life, although its BMC reports \"off\" or it was proved dead.", "Assume that it runs. [Check the BMC's address](fencing.md#a-device-belongs-to-another-host)."},
+		Manual: Manual{"Host", "It shows signs of life, although its BMC reports \"off\" or it was confirmed off.", "Assume that it runs. [Check the BMC's address](fencing.md#a-device-belongs-to-another-host)."},
 	},
 	haven.HoldDump: {
 		Title:  "the host is writing a crash dump",
@@ -80,8 +80,8 @@ var table = map[string]Row{
 		Title: "fencing failed", Vague: true,
 		Ends:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice: ConfirmOff(),
-		Before: Before{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, enable fencing.watchdog or add a switched PDU as a fence level"},
-		Manual: Manual{"Host", "No device proved it off. Haven keeps trying.", "[Check the BMC](fencing.md#test-the-devices). If the host is off, confirm it."},
+		Before: Before{"power-loss-needs-operator", "after a power loss that includes the BMC, VMs stay down until an operator runs 'haven fence confirm'", "To recover without an operator, set up storage fencing, fencing.watchdog or a switched PDU. For the best one here: haven doctor"},
+		Manual: Manual{"Host", "No device confirmed it off. Haven keeps trying.", "[Check the BMC](fencing.md#test-the-devices). If the host is off, confirm it."},
 	},
 	haven.HoldFlapping: {
 		Title:  "the host is unstable",
@@ -173,7 +173,7 @@ var table = map[string]Row{
 	haven.HoldNoQuorum: {
 		Title:  "the cluster has no quorum",
 		Advice: Advice{"Bring the missing voters back. For details, run", "haven status"},
-		Before: Before{"quorum-at-risk", "its failure would end the quorum: {detail}", "Bring the missing voters back. A cluster needs three hosts; the third may be a witness"},
+		Before: Before{"quorum-at-risk", "its failure would end the quorum: {detail}", "A cluster needs three hosts that are up; the third may be a witness. Add hosts, or start those that are down"},
 		Manual: Manual{"Cluster", "This side of the network has too few voters.", "Repair the network, or [bring voters back](#no-quorum)."},
 	},
 	haven.HoldNotCovered: {
@@ -212,7 +212,7 @@ var table = map[string]Row{
 		Title: "the power-off limit is reached", Vague: true,
 		Ends:   "the end of the fencing.limit window, or 'haven fence confirm' if the host is off",
 		Advice: Advice{"Wait until fencing.limit allows the next one. If {host} is off, run", confirm},
-		Before: Before{"power-down-limit", "the limit on power-offs is reached", "Wait for the window of fencing.limit to pass, raise the limit, or run: haven fence cap reset"},
+		Before: Before{"power-down-limit", "the power-off limit is reached", "Wait for the window of fencing.limit to pass, raise the limit, or run: haven fence cap reset"},
 		Manual: Manual{"Host", "`fencing.limit` is reached.", "Find out why so many hosts failed. Then run `haven fence cap reset`, or confirm the host if it is off."},
 	},
 	haven.HoldRunsTwice: {

@@ -110,7 +110,7 @@ func recoveryKinds() []Kind {
 		{"incident-opened", ClassIncident, Critical, true, headline, seeIncident},
 		{"verdict-changed", ClassIncident, Info, false, headline, seeIncident},
 		{
-			"host-proved-dead", ClassIncident, Critical, true, "{host} is confirmed off",
+			"host-proved-dead", ClassIncident, Critical, true, "{host} went down",
 			"Nothing: Haven restarts its protected VMs on other hosts. " + seeIncident,
 		},
 		{"incident-closed", ClassIncident, Info, false, "The incident of {host} is closed", ""},
@@ -241,7 +241,7 @@ func hostKinds() []Kind {
 		},
 		{
 			KindCertificateEnds, ClassHost, Warning, true, "A certificate needs to be renewed",
-			"Run 'haven pki renew' where the CA's key is, and copy the result to {host}, which loads it by itself.",
+			"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back to {host}, which loads it by itself.",
 		},
 		{
 			KindDataDir, ClassHost, Critical, true, "{host} cannot write to its data directory",

@@ -234,7 +234,7 @@ func (t *target) send(ctx context.Context, m Message) {
 
 // ErrNoTarget is returned by Test when there is no target of that name, or none
 // at all.
-var ErrNoTarget = errors.New("no such notification target")
+var ErrNoTarget = errors.New("no notification target")
 
 // Outcome is what became of a test.
 type Outcome struct {
@@ -254,9 +254,9 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 			names = append(names, t.Name)
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("%w: none is configured", ErrNoTarget)
+			return nil, fmt.Errorf("%w is configured; see docs/monitoring.md", ErrNoTarget)
 		}
-		return nil, fmt.Errorf("%w: %q; there are %s%s", ErrNoTarget, name, strings.Join(names, ", "), suggest.Hint(name, names))
+		return nil, fmt.Errorf("%w %q; there are %s%s", ErrNoTarget, name, strings.Join(names, ", "), suggest.Hint(name, names))
 	}
 	now := time.Now()
 	m := Message{Count: 1, Event: n.fill(Event{

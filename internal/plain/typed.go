@@ -22,7 +22,7 @@ var verdicts = map[haven.Verdict]string{
 	haven.VerdictAgentDown:   "up without its agent",
 	haven.VerdictUnreachable: "unreachable but still active",
 	haven.VerdictFailed:      "presumed down",
-	haven.VerdictDead:        "confirmed off",
+	haven.VerdictDead:        "down", // It may be on again.
 }
 
 // Step names a step of an incident.

@@ -164,7 +164,7 @@ func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 		return ""
 	}
 	if may := limit.Allow(fc.now, fc.history(s, in.Host), "", in.Host); !may.Allowed {
-		return "it reached its own limit on power-offs: " + may.Why
+		return "it reached its own power-off limit: " + may.Why
 	}
 	return ""
 }

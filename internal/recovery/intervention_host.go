@@ -97,7 +97,7 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 	case in.Hold.Reason == haven.HoldMassFailure:
 		return haven.HoldMassFailure, "fencing is paused because too many hosts failed at once"
 	case in.Hold.Reason == haven.HoldCap:
-		return haven.HoldCap, "the limit on power-offs (fencing.limit) is reached"
+		return haven.HoldCap, "the power-off limit (fencing.limit) is reached"
 	}
 	_, failed := lastFailure(in)
 	switch {

@@ -109,6 +109,6 @@ type Notice struct {
 	// and VM: a verdict, the reason of a hold, an epoch. Another master says the same.
 	About string
 	Text  string
-	// Do replaces the standard advice of the kind. Optional.
-	Do string
+	// Title and Do replace the standard title and advice of the kind. Optional.
+	Title, Do string
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/enroll"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -89,20 +90,19 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 	if ca, err := os.ReadFile(cfg.API.CAFile); err == nil && j.Token.Pin.Find(ca) == nil {
 		return fmt.Errorf("this host is a member of another cluster that is also called %s; first remove it with 'haven host remove'", cfg.Cluster)
 	}
-	if own := cfg.Hosts[id].Address; j.Address.IsValid() && j.Address != own {
-		return fmt.Errorf("this host is a member with the address %s, not %s; to change it, remove the host and add it again", own, j.Address)
-	}
 	if j.applicant.Key, err = os.ReadFile(cfg.API.KeyFile); err != nil {
 		return fmt.Errorf("cannot read this host's key: %w", err)
+	}
+	if !interrupted && j.member(ctx, id) != nil && j.invitedAgain(ctx) {
+		return j.enter(ctx, true)
+	}
+	if own := cfg.Hosts[id].Address; j.Address.IsValid() && j.Address != own {
+		return fmt.Errorf("this host is a member with the address %s, not %s. %s", own, j.Address, holds.ChangeHost("address").For(id, ""))
 	}
 	j.result.describe(cfg, id)
 	if interrupted {
 		j.result.Changed = true
 		return j.finish(ctx, j.run(ctx, &j.result))
-	}
-	if j.member(ctx, id) != nil && j.invitedAgain(ctx) {
-		j.result = Result{}
-		return j.enter(ctx, true)
 	}
 	return j.run(ctx, &j.result)
 }

@@ -298,6 +298,27 @@ func TestRemovedHostJoinsAgain(t *testing.T) {
 	}
 }
 
+func TestRemovedHostJoinsAtANewAddress(t *testing.T) {
+	t.Parallel()
+	c, m := newInviter(t, haven.RoleWitness), newMachine(t, "kvm-02")
+	c.joins(m, agentUnit)
+	in := c.invitation()
+	in.Address = netip.MustParseAddr("10.0.0.22")
+	_, err := m.Join(t.Context(), in)
+	wantError(t, err, "haven host remove kvm-02 --drain")
+
+	// It is removed while it is off, so its files are still those of a member.
+	delete(m.running, agentUnit)
+	cache, err := config.ReadCache(m.load().DataDir)
+	check(t, err)
+	cache.Settings, err = cache.Settings.Set("hosts.kvm-02.address", in.Address.String())
+	check(t, err)
+	c.key, c.listed, c.preview.Address, c.preview.Cache = nil, false, in.Address, config.EncodeCache(cache)
+	if _, err := m.Join(t.Context(), in); err != nil || m.load().Hosts["kvm-02"].Address != in.Address {
+		t.Fatal(err)
+	}
+}
+
 func TestJoinWithAnOfflineCA(t *testing.T) {
 	t.Parallel()
 	c, m := newInviter(t, haven.RoleWitness), newMachine(t, "kvm-02")

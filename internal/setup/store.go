@@ -64,7 +64,7 @@ func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, c
 		return true
 	case err == nil:
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf(
-			"%s is the store of an existing cluster %s. To join it, run 'haven host add' on one of its hosts. If it is gone for good, delete the store",
+			"%s is the store of an existing cluster %s. To join it, use 'haven host add' on one of its hosts. If it is gone for good, delete the store",
 			s.Place(), found.Identity.Cluster)})
 	case !errors.Is(err, storagebeat.ErrNoIdentity):
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Place(), err)})

@@ -138,7 +138,7 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	case h.Power.State == string(haven.PowerOff):
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
 			run(`haven fence on %s`, id)
-	case h.Power.State == string(haven.PowerOn) || proof == haven.ProofReboot || proof == haven.ProofKdump:
+	case OnAgain(h):
 		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id)
 	}
 	return advise(client.SeverityWarning, "Repair %s and boot it; it rejoins by itself.", id)

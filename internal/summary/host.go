@@ -117,7 +117,10 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
 		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run("systemctl start havend")
 	case MayStillRun(h):
-		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was declared down%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
+		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was fenced%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
+	case OnAgain(h):
+		s.Title, s.Happened = fmt.Sprintf("%s has not rejoined", h.Host), fmt.Sprintf("%s went down%s. It is on again, but its agent does not report.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
 	case h.Proof != nil:
 		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed off%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
@@ -173,4 +176,25 @@ func MayStillRun(h client.Host) bool {
 // stillDown reports whether the host of a proved incident has not rejoined.
 func stillDown(in client.Incident, h client.Host) bool {
 	return in.Proof != nil && h.Proof != nil && h.Boot == in.Boot
+}
+
+// OnAgain reports whether a host with a proof has booted or has power, and so must not be shown as "off".
+func OnAgain(h client.Host) bool {
+	if h.Proof == nil || MayStillRun(h) || h.Power.State == string(haven.PowerOff) {
+		return false
+	}
+	return h.Power.State == string(haven.PowerOn) || h.Helper.State == "alive" || h.Proof.Kind == haven.ProofReboot || h.Proof.Kind == haven.ProofKdump
+}
+
+// Explanation returns the reason for a host's verdict. That of the detector is the same for every proof.
+func Explanation(h client.Host) string {
+	switch {
+	case h.Verdict != haven.VerdictDead || h.Proof == nil || contradicted(h):
+		return h.Explanation
+	case MayStillRun(h):
+		return "cut off from its storage; has not rebooted"
+	case OnAgain(h):
+		return "on again; has not rejoined"
+	}
+	return "confirmed off; has not rejoined"
 }

@@ -37,7 +37,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		}
 	}
 	if stillDown(in, h) && contradicted(h) { // This is more urgent than any VM that waits.
-		s.Title = fmt.Sprintf("%s was declared down, but is running", in.Host)
+		s.Title = fmt.Sprintf("%s was confirmed off, but is running", in.Host)
 		return f.forDeadHost(h, in.Proof.Kind).into(s)
 	}
 	if in.Step == haven.StepClosed {
@@ -144,6 +144,8 @@ func (f Facts) proved(in client.Incident) (title, happened string) {
 		return title + " and was fenced", began + ", and a fence device cut it off from its storage."
 	case p.Kind != haven.ProofPowerOff:
 		return title + " and was fenced", began + ", and a fence device confirmed that it was fenced."
+	case in.PoweredOffBy != "":
+		return fmt.Sprintf("%s was powered off", id), fmt.Sprintf("%s powered %s off%s.", in.PoweredOffBy, id, f.ago(p.At))
 	case fenced:
 		return title + " and was fenced", began + ", so Haven fenced it and confirmed that it was off."
 	case in.Verdict == haven.VerdictShutdown:
@@ -166,11 +168,16 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).run("haven explain %s --verbose", in.ID)
 	case len(groups[fateLeft]) > 0:
 		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").run("haven explain %s --verbose", in.ID)
+	case stillDown(in, h) && in.PoweredOffBy != "" && f.readsOff(in.Host):
+		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").run("haven fence on %s", in.Host)
 	case stillDown(in, h):
 		return f.forDeadHost(h, in.Proof.Kind)
 	case h.Fenced != nil && h.Fenced.Incident == in.ID:
 		return forHold(client.SeverityWarning, haven.HoldRelease, in.Host, "")
 	case h.Boot != "" && h.Boot != in.Boot:
+		if in.PoweredOffBy != "" {
+			return advise(client.SeverityOK, "Nothing: %s has rejoined.", in.Host)
+		}
 		return advise(client.SeverityOK, "Nothing: %s has rejoined. Its logs may show why it went down.", in.Host)
 	}
 	return advise(client.SeverityOK, "Nothing: no VM is waiting.")

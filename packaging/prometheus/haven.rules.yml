@@ -179,7 +179,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The next host that fails will not be powered off
-          description: The limit on power-offs (fencing.limit) has been reached. Find out why so many hosts failed.
+          description: The power-off limit (fencing.limit) has been reached. Find out why so many hosts failed.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenWatchdogNotArmed

@@ -95,7 +95,7 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	ours := err == nil
 	switch {
 	case ours && o.Replace != old.id.Cluster:
-		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
+		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, repeat 'haven store init' with --replace and that cluster's name: %w",
 			old.id.ID, old.id.Cluster, storagebeat.ErrNotEmpty)
 	case err != nil && !errors.Is(err, storagebeat.ErrNoIdentity) && !errors.Is(err, storagebeat.ErrForeign):
 		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
@@ -113,7 +113,7 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	if what == "" || ours && o.Erase == storagebeat.EraseName(s.path, o.Cluster) {
 		return storagebeat.Identity{}, nil
 	}
-	return storagebeat.Identity{}, fmt.Errorf("the device holds %s; to overwrite it, run 'haven store init' with --erase %q: %w",
+	return storagebeat.Identity{}, fmt.Errorf("the device holds %s; to overwrite it, repeat 'haven store init' with --erase %q: %w",
 		what, storagebeat.EraseName(s.path, o.Cluster), storagebeat.ErrNotEmpty)
 }
 

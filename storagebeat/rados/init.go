@@ -35,7 +35,7 @@ func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (stora
 	switch {
 	case err == nil && o.Replace == old.id.Cluster:
 	case err == nil:
-		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, run 'haven store init' with --replace and that cluster's name: %w",
+		return old.id, fmt.Errorf("store %s of cluster %q already exists; to replace it, repeat 'haven store init' with --replace and that cluster's name: %w",
 			old.id.ID, old.id.Cluster, storagebeat.ErrNotEmpty)
 	case errors.Is(err, storagebeat.ErrForeign) && o.Replace == s.session.place.String():
 	case errors.Is(err, storagebeat.ErrForeign):
@@ -74,7 +74,7 @@ func (s *store) replicated(ctx context.Context) error {
 }
 
 func (s *store) notEmpty(object string) error {
-	return fmt.Errorf("pool %s contains %q; to use it anyway, run 'haven store init' with --replace and that pool: %w", s.session.place, object, storagebeat.ErrNotEmpty)
+	return fmt.Errorf("pool %s contains %q; to use it anyway, repeat 'haven store init' with --replace and that pool: %w", s.session.place, object, storagebeat.ErrNotEmpty)
 }
 
 // mayInit says whether there is nothing else where the store is to be.

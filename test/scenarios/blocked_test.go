@@ -69,7 +69,7 @@ func (s *site) mainsCut(i int, ends func(*site, *lab.Host, string), proof haven.
 	}
 	s.stays(g, nonce)
 	s.alarmed(10*time.Second, "fence-blocked", victim, "haven fence confirm "+victim.Name)
-	ends(s, victim, held.Hold.Detail)
+	ends(s, victim, held.Summary.Command)
 	s.elsewhere(2*time.Minute, g, nonce)
 	s.settledIncident(victim, time.Minute)
 	in := s.fenced(victim)

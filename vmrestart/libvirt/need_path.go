@@ -120,10 +120,11 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 		return needMet()
 	}
 	what := f.noun + " " + f.path
+	const stale = " (a replica, as with DRBD, can be stale, and Haven would not notice)"
 	declare := fmt.Sprintf("add %s to restart.shared_paths", sharedPathFor(f))
-	remedy := "move it to shared storage; if a hook activates it or it is replicated, " + declare
+	remedy := "move it to shared storage; if a hook activates it, " + declare + stale
 	if fileid.Shared(f.id) {
-		remedy = "mount or connect the same storage at this path; if a hook activates it or it is replicated, " + declare
+		remedy = "mount or connect the same storage at this path; if a hook activates it, " + declare + stale
 	}
 	id, err := n.Files.Identify(ctx, f.path)
 	switch {

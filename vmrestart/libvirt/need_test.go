@@ -220,7 +220,7 @@ func TestCheckPaths(t *testing.T) {
 		{haven.NeedDisk, "/private", "", true, haven.Yes, ""},
 		{haven.NeedDisk, "/hung", idOnNFS, true, haven.Unknown, "cannot check disk /hung"},
 		{haven.NeedDisk, "/dev/vg0/lv", "", false, haven.Yes, ""},
-		{haven.NeedDisk, "/dev/vg01/lv", "", false, haven.No, "add /dev/vg01 to restart.shared_paths"},
+		{haven.NeedDisk, "/dev/vg01/lv", "", false, haven.No, "add /dev/vg01 to restart.shared_paths (a replica, as with DRBD, can be stale"},
 		{haven.NeedDisk, "/dev/vg0/../sda", "", false, haven.No, "does not exist"},
 		{NeedOptionalDisk, "/gone", idOnNFS, false, haven.Yes, ""},
 		{NeedOptionalDisk, "/local", "", false, haven.No, "may not be the one"},

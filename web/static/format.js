@@ -8,7 +8,7 @@ const NAMED_HOSTS = 5;
 
 /** @type {Record<string, string>} API values that are not plain English. */
 const LABELS = {
-  "storage-lost": "storage lost", "agent-down": "agent down", dead: "confirmed off", shutoff: "shut off",
+  "storage-lost": "storage lost", "agent-down": "agent down", dead: "down", shutoff: "shut off",
   freed: "waiting for a host", ordered: "starting", placed: "starting", moved: "migrated", waits: "waiting", begun: "started",
   confirmed: "diagnosed", proved: "confirmed off", placing: "placing VMs", restarting: "restarting VMs",
 };

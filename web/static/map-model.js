@@ -41,7 +41,7 @@ import { plural } from "./words.js";
  * @property {string} [zone]
  * @property {string} role
  * @property {string} [vote]
- * @property {string} state up, suspect, degraded, down, off, stopped or unknown
+ * @property {string} state up, suspect, degraded, down, off, on-again, stopped or unknown
  * @property {string} verdict
  * @property {string} [incident]
  * @property {boolean} [maintenance]
@@ -64,7 +64,7 @@ const FEW_VMS = 150;
 /** @type {Object<string, [string, string]>} the label and the tone of each state of a host */
 const HOST_STATES = {
   up: ["Healthy", "good"], suspect: ["Not responding", "warn"], degraded: ["Degraded", "warn"], down: ["Failed", "bad"],
-  off: ["Confirmed off", "bad"], stopped: ["Agent stopped", "none"], unknown: ["Unknown", "none"],
+  off: ["Confirmed off", "bad"], "on-again": ["On, not rejoined", "warn"], stopped: ["Agent stopped", "none"], unknown: ["Unknown", "none"],
 };
 
 /** @type {Object<string, string>} more exact labels, by verdict */

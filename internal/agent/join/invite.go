@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -111,7 +112,8 @@ func (sv *Server) tryInvitation(ctx context.Context, inv ledger.Invitation, secr
 	if err != nil {
 		return answer, err
 	}
-	answer.Warnings = p.Warnings
+	// Warnings about the number of hosts do not help someone who is adding one.
+	answer.Warnings = slices.DeleteFunc(p.Warnings, func(w string) bool { return len(p.New.Hosts) < 3 && strings.HasPrefix(w, "hosts: ") })
 	for _, test := range sv.testDevices(ctx, p, inv.Host) {
 		problem := fmt.Sprintf("fence device %s of %s, tested from %s: %s", test.Device, inv.Host, sv.d.Host, test.Error)
 		switch {

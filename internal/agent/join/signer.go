@@ -44,7 +44,7 @@ func (sv *Server) signer() (*pki.Signer, error) {
 	}
 	key, err := config.OpenSecret(sv.gossipKeys(), signerSecret, stored.Sealed)
 	if err != nil {
-		return nil, api.Refused("the signer's key cannot be opened; add gossip key %s again, or run 'haven pki signer install'", config.SealedWith(stored.Sealed))
+		return nil, api.Refused("the signer's key cannot be opened; add gossip key %s again, or install a new signer with 'haven pki signer install'", config.SealedWith(stored.Sealed))
 	}
 	return pki.ParseSigner(sv.d.Config.Current().Cluster, pki.Pair{Cert: []byte(stored.Chain), Key: []byte(key.Reveal())})
 }

@@ -56,7 +56,7 @@ func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
 		case h == nil || h.Boot == "":
 			why = "it has never registered"
 		case h.Over():
-			why = "it is confirmed dead or off"
+			why = "it is confirmed off"
 		}
 	})
 	if why != "" {

@@ -144,7 +144,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 		// No host encrypts with it yet, so remove it and start over with a new key.
 		return allowedStep(client.KeyStepRemove, f, all)
 	}
-	return client.KeyStep{Why: fmt.Sprintf("key %s was not installed by a rotation: run 'haven keys use' or 'haven keys remove' for it", v.rest[0])}
+	return client.KeyStep{Why: fmt.Sprintf("key %s was not installed by a rotation: run 'haven keys use %[1]s' or 'haven keys remove %[1]s'", v.rest[0])}
 }
 
 func allowedStep(do, fingerprint string, hosts []client.HostKeys) client.KeyStep {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/holds"
 )
 
 // The origins of the only changes of the settings that may add or remove a host.
@@ -53,7 +54,7 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 }
 
 func fixed(id haven.HostID, key, why string) error {
-	return fmt.Errorf("the %s of host %s cannot change: %s. Run 'haven host remove %[2]s --drain', then 'haven host add %[2]s' with the new %[1]s", key, id, why)
+	return fmt.Errorf("the %s of host %s cannot change: %s. %s", key, id, why, holds.ChangeHost(key).For(id, ""))
 }
 
 // Standing is what the master knows of one listed host when the list is about to change.

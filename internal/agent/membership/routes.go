@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 )
@@ -81,11 +82,14 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	case managed && (alive || h.Removal != nil):
 		return true, k.begin(ctx, id, q, c, alive)
 	case managed && h.Boot != "" && !h.Over() && h.Released == "":
-		return false, api.Refused("the agent of %s does not report, and the host is not confirmed dead: "+
-			"start its agent, or run 'haven fence confirm %[1]s' if it is off for good", id)
+		if k.d.Commands.CheckConfirmation(id, client.Act{}) != nil {
+			return false, api.Refused("%s is not confirmed off and may be running, but its agent does not report. Start the agent, "+
+				"or power the host off, and repeat this command. If the agent does not start, run there: haven doctor", id)
+		}
+		return false, api.Refused("the agent of %s does not report, and the host is not confirmed off. %s", id, holds.ConfirmOff().For(id, ""))
 	case q.Drain && alive:
 		return false, api.Refused("the host list is in each host's file, so a host that is alive cannot be removed: "+
-			"run 'haven config adopt' first, or empty %s with 'haven maintenance on --migrate' and power it off", id)
+			"run 'haven config adopt' first, or empty %s with 'haven maintenance on %[1]s --migrate' and power it off", id)
 	}
 	if err := k.d.Commands.CheckConfirmation(id, q); err != nil {
 		return false, err

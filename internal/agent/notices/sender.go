@@ -90,7 +90,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	k := ns.kinds.Lookup(n.Kind)
 	e := notify.Event{
 		ID:   notify.NewID(n.Kind, string(n.Incident), string(n.Host), string(n.VM), n.About),
-		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Do: n.Do,
+		Kind: n.Kind, Severity: k.Severity, Host: n.Host, VM: n.VM, Incident: n.Incident, Title: n.Title, Do: n.Do,
 	}
 	e.Text, e.VMName = n.Text, ns.VMName(n.VM)
 	switch {

@@ -116,7 +116,7 @@ func (cm *Commands) command(
 		}
 		return cm.mayOperate(answer.Host, answer.Action, q)
 	}
-	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+	return cm.awaitCommand(ctx, act.At, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave() // before replying, since the caller may then send the next command
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
 		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.Outcome(ended.Status), Detail: ended.Detail})
@@ -127,7 +127,7 @@ func (cm *Commands) command(
 // awaitCommand runs a power command and returns its result, or "begun" if it takes long. The
 // command outlives the operator's request, but ends before the agent does.
 func (cm *Commands) awaitCommand(
-	ctx context.Context, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer,
+	ctx context.Context, at time.Time, answer client.FenceAnswer, run func(context.Context) client.FenceAnswer,
 ) (any, error) {
 	long, cancel := context.WithTimeout(context.WithoutCancel(ctx), operateLimit)
 	over := make(chan client.FenceAnswer, 1)
@@ -140,6 +140,7 @@ func (cm *Commands) awaitCommand(
 	select {
 	case answer = <-over:
 	case <-timer.C:
+		answer.AuditAt = at
 		answer.Status, answer.Detail = "begun", "still in progress; to see the power state, run: haven fence status "+string(answer.Host)
 	case <-ctx.Done():
 		return nil, ctx.Err()

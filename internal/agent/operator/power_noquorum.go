@@ -108,7 +108,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	record(ledger.OutcomeBegun, "")
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "quorum", false)
 	cm.notifyActed(c, q, auditDetails{})
-	return cm.awaitCommand(ctx, answer, func(ctx context.Context) client.FenceAnswer {
+	return cm.awaitCommand(ctx, act.At, answer, func(ctx context.Context) client.FenceAnswer {
 		defer leave()
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
 		if len(skipped) > 0 {

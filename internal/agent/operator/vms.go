@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // retryVM retries the start of a waiting VM now.
@@ -69,6 +70,9 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 	}
 	if vm.State == haven.VMRunning {
 		return api.Refused("%s is already running on %s", vm.Name, vm.Owner)
+	}
+	if vm.Hold.Reason != "" && vm.Desired == string(ledger.DesiredRunning) {
+		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.HoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
 	}
 	if err := cm.checkStart(vm); err != nil {
 		return err

@@ -111,6 +111,9 @@ func buildMap(f mapFacts) client.Map {
 }
 
 func hostState(h *client.Host, off bool) client.HostState {
+	if off && (summary.OnAgain(*h) || h.Proof == nil && h.Power.State == string(haven.PowerOn)) {
+		return client.HostOnAgain
+	}
 	if off && !summary.MayStillRun(*h) {
 		return client.HostOff
 	}
@@ -194,7 +197,7 @@ func runState(vm *client.VM, host client.HostState, wasStopped bool) client.RunS
 		return client.RunDown
 	case wasStopped && !wanted, vm.Desired == string(ledger.DesiredStopped) && vm.State == haven.VMUnknown:
 		return client.RunStopped
-	case host == client.HostOff:
+	case host == client.HostOff, host == client.HostOnAgain:
 		if vm.Desired == string(ledger.DesiredStopped) {
 			return client.RunStopped
 		}

@@ -71,7 +71,7 @@ func watchdogPath(h *client.Host, host client.HostState) client.MapPath {
 	switch state := fencing.TimeState(h.Watchdog.State); {
 	case h.Proof != nil && h.Proof.Kind == haven.ProofWatchdog, state == fencing.TimeProved:
 		p.State, p.Text = client.PathOff, "Timed out"
-	case host == client.HostOff, state == fencing.TimeUnarmed:
+	case host == client.HostOff, host == client.HostOnAgain, state == fencing.TimeUnarmed:
 	case state == fencing.TimeWaiting:
 		p.State, p.Text = client.PathWarn, "Waiting for its timeout"
 	case state == fencing.TimeUnknown:

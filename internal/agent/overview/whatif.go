@@ -49,7 +49,7 @@ func (o *Overview) inService(host haven.HostID) (err error) {
 		case h == nil:
 			err = api.Refused("%s has not joined the cluster yet", host)
 		case h.Over():
-			err = api.Refused("%s was declared down and has not rejoined; for details, run: haven explain %s", host, host)
+			err = api.Refused("%s went down and has not rejoined; for details, run: haven explain %s", host, host)
 		case h.Incident != "" && s.Incidents[h.Incident] != nil:
 			err = api.Refused("%s already has an open incident; for details, run: haven explain %s", host, host)
 		}

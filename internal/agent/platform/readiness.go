@@ -37,7 +37,7 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 		return nil
 	case p.d.Ledger.Level() < ledger.PlatformLevel:
 		return append(all, problem(client.CausePlatformUpgrade, client.LevelBlocking, "", title+" is not used until all hosts support ledger level 3",
-			"Upgrade all hosts, and remove those that are gone. To see which: haven status"))
+			"Upgrade all hosts, and remove those that are gone"))
 	case s == nil:
 		return append(all, problem(client.CauseStarting, client.LevelPending, "", title+" has not been checked yet", ""))
 	case s.err != nil:
@@ -98,7 +98,7 @@ func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
 			if t := h.Takeover(); t != nil && h.Platform.Marked != "" && h.Boot != t.Boot && t.Manager == cfg.Platform.Type && cfg.PlatformName(id) != "" {
 				why := cmp.Or(takeover.KeepsMark(s, h, views[id]), h.Platform.Call.Detail, awaited)
 				all = append(all, problem(client.CausePlatformMarked, client.LevelWarning, id,
-					fmt.Sprintf("still marked down in %s: %s", cfg.Platform.Type.Title(), why), "Haven clears the mark by itself. Check that the manager's agent runs on {host}"))
+					fmt.Sprintf("still marked down in %s: %s", cfg.Platform.Type.Title(), why), "Haven clears the mark by itself. Check that the cloud manager's agent runs on {host}"))
 			}
 		}
 	})

@@ -49,6 +49,9 @@ type QuorumRecovery struct {
 
 // RecoverQuorum runs a QuorumRecovery on this host.
 func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, by string, in io.Reader, out io.Writer, log *slog.Logger) error {
+	if by == "YOUR-NAME" || by == "NAME" {
+		return fmt.Errorf("--recover-quorum %q is a placeholder; replace it with your name", by)
+	}
 	unlock, err := lockDir(cfg.DataDir)
 	if err != nil {
 		return fmt.Errorf("%w; stop it first: systemctl stop havend", err)
@@ -128,7 +131,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		"  2. The other hosts, and lost ones that return, set their old ledgers aside and rejoin. 'haven raft' shows them.\n"+
 		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
 		"  3. No VM is started until these hosts are accounted for ('haven status' lists them): %s.\n"+
-		"     Bring them back, or run 'haven fence confirm' for those that are off and 'haven host release' for those that are gone for good.",
+		"     Bring them back, or use 'haven fence confirm' for those that are off and 'haven host release' for those that are gone for good.",
 		filepath.Join(q.Config.DataDir, "raft"), members.JoinHosts(renewed.AwaitedHosts()))
 	return nil
 }

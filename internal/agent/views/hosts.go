@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/summary"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -101,6 +102,7 @@ func (r *reading) host(id haven.HostID) client.Host {
 	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
 		v.Explanation += "; it is confirmed off, so no restart waits for it"
 	}
+	v.Explanation = summary.Explanation(v)
 	r.hosts[id] = v
 	return v
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/platform"
@@ -78,6 +79,7 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
+	v.PoweredOffBy = poweredOffBy(r.s, in)
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
 			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail,
@@ -154,4 +156,21 @@ func IncidentsOf(all []client.Incident, host haven.HostID, state string) (any, e
 	return slices.DeleteFunc(all, func(in client.Incident) bool {
 		return host != "" && in.Host != host || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
 	}), nil
+}
+
+// poweredOffBy returns the operator whose power-off was the last power command shortly before an incident's proof.
+func poweredOffBy(s *ledger.State, in *ledger.Incident) (by string) {
+	if in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff {
+		return ""
+	}
+	for _, a := range s.Acts {
+		switch before := in.Proof.At.Sub(a.At); {
+		case a.Host != in.Host || before < 0 || before > 2*time.Minute || a.Outcome == ledger.OutcomeRefused || a.Outcome == ledger.OutcomeFailed:
+		case a.Action == haven.ActionOff:
+			by = a.By
+		case a.Action == haven.ActionOn:
+			by = ""
+		}
+	}
+	return by
 }

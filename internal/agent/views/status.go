@@ -196,7 +196,7 @@ func EndingCertificate(host haven.HostID, end, now time.Time) string {
 	case end.IsZero() || left > pki.EndsSoon:
 		return ""
 	case left <= 0:
-		return fmt.Sprintf("the certificate of %s expired on %s; run 'haven pki renew'", host, day)
+		return fmt.Sprintf("the certificate of %s expired on %s; renew it with 'haven pki renew'", host, day)
 	}
-	return fmt.Sprintf("the certificate of %s expires on %s, in %s; run 'haven pki renew'", host, day, plain.Duration(left))
+	return fmt.Sprintf("the certificate of %s expires on %s, in %s; renew it with 'haven pki renew'", host, day, plain.Duration(left))
 }

@@ -65,7 +65,7 @@ func (vw *Views) VMs() []client.VM {
 func whyDown(f *ledger.Freed) string {
 	switch f.By {
 	case ledger.FreedByProof:
-		return fmt.Sprintf("%s is confirmed off", f.Host)
+		return fmt.Sprintf("%s went down", f.Host)
 	case ledger.FreedByReboot:
 		return fmt.Sprintf("%s rebooted", f.Host)
 	case ledger.FreedByFence:

@@ -128,7 +128,7 @@ func clusterAction(route, name string, d details) action {
 	return map[string]action{
 		"arm":                 {"arm", "armed", "recovery"},
 		"disarm":              {"disarm", "disarmed", disarm},
-		"fence/cap/reset":     {"reset", "reset", "the count of power-offs"},
+		"fence/cap/reset":     {"reset", "reset", "the power-off limit"},
 		"notify/test":         {"send", "sent", "a test notification"},
 		"drill":               {"run", "ran", "a drill"},
 		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},

@@ -40,3 +40,15 @@ func (h *Host) StallShutdown(keepHelper bool) {
 
 // Frozen reports whether the machine hangs.
 func (h *Host) Frozen() bool { return h.frozen() }
+
+// AskingForPower tells the checker that an operator may ask an agent to switch a host on, until done is called.
+func (c *Cluster) AskingForPower(at, host *Host) (done func()) {
+	c.check.operatorAsks(askedOn{at.ID, host.ID})
+	return func() { c.check.operatorAsks(askedOn{}) }
+}
+
+// Definition returns the XML of the n-th VM.
+func (c *Cluster) Definition(n int) []byte { return c.definition(n) }
+
+// Replace gives the BMC another GUID.
+func (b *BMC) Replace() { b.change(func(b *BMC) { b.guid = "cc234567-89ab-cdef-a123-456789abcd09" }) }
