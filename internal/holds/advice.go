@@ -88,7 +88,8 @@ func StopWriter() Advice {
 // ChangeHost is the way to change a host's address or role.
 func ChangeHost(key string) Advice {
 	return Advice{
-		"To change its " + key + ", remove {host} while its agent runs with the old one, and then add it with 'haven host add'. To remove it, run on another host",
+		"To change its " + key + ", remove {host} while its agent runs with the old one, and then use 'haven host add {host}' with the new " + key +
+			". To remove it, run on another host",
 		"haven host remove {host} --drain",
 	}
 }

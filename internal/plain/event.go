@@ -26,7 +26,7 @@ func Confirmed(p haven.Proof) string {
 	case haven.ProofDevice, haven.ProofStorageCut:
 		return Detailed(string(p.Host)+" is cut off from its storage", p.Detail)
 	default:
-		return HostIs(p.Host, haven.VerdictDead, p.Detail)
+		return Detailed(string(p.Host)+" is confirmed off", p.Detail)
 	}
 }
 

@@ -89,7 +89,7 @@ func TestRetryTable(t *testing.T) {
 	}
 	want := fmt.Sprintf(`| What happened | Next start | Counts as an attempt |
 |---|---|---|
-| Its host was proved dead, rebooted, or stopped it as configured. | At once | No |
+| Its host was confirmed off, rebooted, or stopped it as configured. | At once | No |
 | It crashed, up to %d times in an hour (`+"`restarts_in_place`"+`). | At once, on the same host | No |
 | It crashed again, or a start failed. | After %s, on other hosts first; then it needs an operator | Yes |
 | Its disks are locked. | Every %s on the same host for %s; then as a failed start | After that |

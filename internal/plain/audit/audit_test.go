@@ -34,7 +34,7 @@ func TestSentence(t *testing.T) {
 		{Entry{Action: "confirm", Host: "h2"}, "root confirmed that h2 is off"},
 		{Entry{Action: "release", Host: "h2"}, "root allowed h2 to run VMs again"},
 		{Entry{Action: "on", Host: "h2"}, "root powered on h2"},
-		{Entry{Action: "cap-reset"}, "root reset the count of power-offs"},
+		{Entry{Action: "cap-reset"}, "root reset the power-off limit"},
 		{Entry{By: "failback of web", What: "migrate from h1 to h2", Outcome: "failed"}, "Haven tried to migrate web back from h1 to h2"},
 		{Entry{What: "POST /v1/of/a/newer/version"}, "root requested POST /v1/of/a/newer/version"},
 	} {
