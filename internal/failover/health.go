@@ -58,7 +58,7 @@ func healthFindings(f Facts) (all []finding) {
 			}
 		}
 		if why := h.Health.Unguarded; why != "" {
-			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "haven doctor")
+			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
 		}
 		if h.Health.HelperDown {
 			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",

@@ -79,7 +79,7 @@ func hostAdvice() []adviceCase {
 				d.Isolate(otherThan(d.Cluster, d.h), true)
 				d.Sleep(10 * time.Second)
 				freezeHost(d)
-			}, repair: func(d *desk) { unplugHost(d); d.Isolate(otherThan(d.Cluster, d.h), false) }, run: confirmHost,
+			}, repair: func(d *desk) { unplugHost(d); d.After(5*time.Second, d.HealAll) }, run: confirmHost,
 		},
 		{
 			name: "no quorum", shows: []any{haven.HoldObserver, client.CauseNoQuorum},
@@ -159,6 +159,11 @@ func readinessAdvice() []adviceCase {
 		{
 			name: "outlets do not answer", shows: []any{client.CausePowerLoss}, setUp: func(s *sim.Scenario) { s.Supplies = 1 },
 			fault: func(d *desk) { sim.Kill(d.h.Outlets[0]) }, repair: repairAll,
+		},
+		{name: "store drops out", shows: []any{client.CauseUnreliable}, fault: dropOut},
+		{
+			name: "hook is missing", shows: []any{client.CauseStartGuard}, setUp: func(s *sim.Scenario) { s.Guard = true },
+			fault: func(d *desk) { d.noHook.Store(true); restartAgent(d.Cluster, d.h) }, repair: func(d *desk) { d.noHook.Store(false); restartAgent(d.Cluster, d.h) },
 		},
 		{name: "agent stopped", shows: []any{client.CauseHostSilent}, fault: func(d *desk) { d.h.StopAgent() }, run: "systemctl start havend"},
 		{name: "would lack room", shows: []any{client.CauseNoCapacity}, fault: fillOthers, repair: func(d *desk) { d.at.Machine.Memory(16384) }},
@@ -295,5 +300,15 @@ func editFile(d *desk, change func(*config.Config), hosts ...*sim.Host) {
 	d.edit.Store(&change)
 	for _, h := range hosts {
 		restartAgent(d.Cluster, h)
+	}
+}
+
+// dropOut interrupts the host's access to the store several times.
+func dropOut(d *desk) {
+	for range 4 {
+		d.Store(d.h, sim.StoreFails)
+		d.Sleep(6 * time.Second)
+		d.Store(d.h, "")
+		d.Sleep(6 * time.Second)
 	}
 }

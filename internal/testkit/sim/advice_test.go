@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -71,6 +72,7 @@ type desk struct {
 	expected string
 	// edit changes the configuration of agents that start.
 	edit    atomic.Pointer[func(*config.Config)]
+	noHook  atomic.Bool
 	cleanUp func()
 }
 
@@ -99,6 +101,9 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 	s.Wrap = func(h *sim.Host, deps *agent.Deps) {
 		deps.Local, deps.Notifier = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}, &d.mail
 		d.sockets.Store(h, deps.Local)
+		if d.noHook.Load() {
+			deps.Guard.Test = func(context.Context, bool) error { return errors.New("the hook is not installed") }
+		}
 		if edit := d.edit.Load(); edit != nil {
 			cfg := *deps.Config
 			cfg.Hosts, deps.Config = maps.Clone(cfg.Hosts), &cfg
