@@ -17,6 +17,10 @@ func membershipMutants() []mutant {
 			old: "case alive && h.Watchdog.Armed():", new: "case false:", tests: "internal/ledger", only: "TestRemovalOfLiveHost",
 		},
 		{
+			name: "a removed host registers again", promise: "P8", file: "internal/agent/master/reports.go",
+			old: "if removed {", new: "if removed && false {", tests: sim, only: "^TestRemovedHostDoesNotRegisterAgain$",
+		},
+		{
 			name: "hosts that joined found a second cluster", promise: "P3", file: "internal/agent/consensus/bootstrap.go",
 			old: "return hosts, len(hosts)", new: "return hosts, len(hosts)/2 + 1", tests: sim, only: "^TestJoinedHostsFoundNoSecondCluster$",
 		},

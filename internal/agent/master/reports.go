@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -45,7 +46,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		return ack, nil
 	}
 	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
-	if why := sv.register(ctx, r.Identity, r.Departed); why != nil {
+	if why := sv.register(ctx, r.Identity, r.Departed, cfg.Version()); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = ledger.Reason(why), !sv.d.Evidence.AddRejectedReport(r, time.Now())
 			return ack, nil
@@ -98,9 +99,10 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	return ack, nil
 }
 
-// register records a host's identity in the ledger, unless it is there already.
-func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven.Departures) error {
-	known := false
+// register records a host's identity in the ledger, unless it is there already. listedIn is a
+// version of the settings that has the host.
+func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven.Departures, listedIn uint64) error {
+	known, removed := false, false
 	var first []ledger.Command
 	id.UUID, id.Version = fencing.CleanUUID(id.UUID), report.CleanVersion(id.Version)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -108,12 +110,17 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
 			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
 			h.Version == id.Version && h.Level == max(id.Level, 1)
+		// A removal is in the ledger before this agent has saved and applied its settings.
+		removed = s.Settings != nil && s.Settings.Version > listedIn && s.Settings.Values[config.HostKey(id.Host, "address")] == ""
 		if h != nil && h.Boot != id.Boot {
 			first = recordDepartures(s, h, departed) // The new boot frees the VMs of the old one (P1).
 		}
 	})
 	if known {
 		return nil
+	}
+	if removed {
+		return fmt.Errorf("report by %s: the host was removed: %w", id.Host, haven.ErrNotFound)
 	}
 	if why := sv.d.Evidence.LastRejection(id, time.Now()); why != nil {
 		return why

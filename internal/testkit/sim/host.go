@@ -39,6 +39,8 @@ type Host struct {
 	Witness bool
 	UUID    string // the system UUID; empty for none
 
+	saveDelay atomic.Int64 // see DelaySettings
+
 	c     *Cluster
 	n     int
 	net   *simnet.Machine

@@ -19,6 +19,9 @@ import (
 func (h *Host) openSettings(l *life, d *agent.Deps) {
 	d.Secrets = config.NewSecrets(d.Log)
 	d.SaveSettings = func(c config.Cache) error {
+		if delay := time.Duration(h.saveDelay.Load()); delay > 0 {
+			<-time.After(delay)
+		}
 		if l.dead() {
 			return errGone
 		}
@@ -45,6 +48,9 @@ func (h *Host) openSettings(l *life, d *agent.Deps) {
 		h.c.must(err)
 	}
 }
+
+// DelaySettings makes each write of the host's settings take that long.
+func (h *Host) DelaySettings(d time.Duration) { h.saveDelay.Store(int64(d)) }
 
 // Cache returns the settings in the host's data directory, or nil.
 func (h *Host) Cache() *config.Cache {
