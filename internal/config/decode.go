@@ -194,9 +194,12 @@ func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
 	near := nearest(k.Value, siblings)
 	elsewhere := findKey(d.root, "", k.Value)
 	lower := strings.ToLower(k.Value)
+	parts := splitKey(lower)
 	switch {
 	case slices.Contains(siblings, rewrittenWord(k.Value)):
 		advice = fmt.Sprintf("a YAML 1.1 tool, such as Ansible, turns a bare %[1]s into %[2]s: write %[1]q in quotes", rewrittenWord(k.Value), k.Value)
+	case len(parts) > 1 && slices.Contains(siblings, parts[0]):
+		advice = fmt.Sprintf("keys are nested in a file: write %s: VALUE%s", strings.Join(parts, ": {"), strings.Repeat("}", len(parts)-1))
 	case near != "":
 		advice = fmt.Sprintf("did you mean %s?", near)
 	case slices.ContainsFunc([]string{"pas", "secret", "token"}, func(w string) bool { return strings.Contains(lower, w) }):

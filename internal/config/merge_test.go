@@ -45,6 +45,7 @@ func TestMergeRefuses(t *testing.T) {
 	for fragment, want := range map[string]string{
 		"":                                        "has no content",
 		"fencing: {acton: reboot}":                "f.yaml:1:11",
+		"fencing.limit.count: 2":                  "write fencing: {limit: {count: VALUE}}",
 		"fencing: {action: }":                     "has no value",
 		"allowed_programs: [/bin/x]":              "is a local key",
 		"notify: {email: []}":                     "haven config unset notify.email",
