@@ -58,7 +58,7 @@ func manual(ts *testscript.TestScript, _ bool, _ []string) {
 		run(e, strings.Join(line, " "))
 	}
 	const command = "haven config (?:set|unset) [^A-Z][^`#\n]*"
-	for _, e := range examples(ts, 10, "(?m)^(?: +|kvm-\\d+# )("+command+")|`("+command+")`") {
+	for _, e := range examples(ts, 10, "(?m)^(?: *|kvm-\\d+# )("+command+")|`("+command+")`") {
 		run(e, e.text)
 	}
 }
