@@ -267,7 +267,7 @@ func TestRemovalRefusalsAndCancel(t *testing.T) {
 		wantMembers(c)
 		quiet.KillAgent()
 		c.Sleep(5 * time.Second)
-		refused(sim.PathRemove(quiet), client.Act{Force: true}, "not confirmed dead")
+		refused(sim.PathRemove(quiet), client.Act{Force: true}, "not confirmed off")
 	}})
 }
 
