@@ -224,7 +224,7 @@ func TestPasswordChangedInTheMiddle(t *testing.T) {
 		runs int           // until it is proved; 0 for never
 		text string        // of the first
 	}{
-		{name: "together", runs: 1, text: "off, read"},
+		{name: "together", runs: 1, text: `reports "off"`},
 		{name: "the file is a second earlier", file: -time.Second, runs: 2, text: "wrong user name or password"},
 		{name: "the file is a second later", file: time.Second, runs: 2, text: "wrong user name or password"},
 		{name: "the file does not follow", file: time.Hour, text: "wrong user name or password"},

@@ -106,7 +106,7 @@ func TestWrongDeviceIsNotFenced(t *testing.T) {
 		wrongDeviceIsNotFenced(t, doubt, "device bmc: its GUID ff00 is not the UUID a123 of a")
 	})
 	t.Run("distrusted", func(t *testing.T) {
-		wrongDeviceIsNotFenced(t, distrust, "its fence device is distrusted: it said off while the host lived on")
+		wrongDeviceIsNotFenced(t, distrust, "its fence device is not trusted: it said off while the host lived on")
 	})
 }
 
