@@ -136,7 +136,7 @@ func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time)
 	}
 	w.Power = c.State
 	if c.err != nil && w.Failed == "" {
-		text := c.err.Error()
+		text := fencing.Explain(c.err)
 		w.Failed, w.Detail = string(fencing.FailureOf(c.err)), strings.ToValidUTF8(text[:min(len(text), MaxDetail)], "")
 		w.Tested, w.Since, w.Age, w.Took = c.At, c.At, client.MillisOf(now.Sub(c.At)), client.MillisOf(c.took)
 	}

@@ -77,7 +77,7 @@ func TestOperatorIsCalled(t *testing.T) {
 			fail(c, h)
 		}
 	}
-	const confirm = "haven fence confirm HOST "
+	const confirm = "haven fence confirm HOST"
 	for name, tt := range map[string]struct {
 		config          func(string) string
 		master          bool

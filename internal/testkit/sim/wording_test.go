@@ -196,7 +196,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 		play play
 		want []string
 	}{
-		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "Confirmed off; has not rejoined", "1 VM restarted"}},
+		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "has not rejoined", "1 VM restarted"}},
 		"kernel hang":    {s: sim.Scenario{Config: fencingOf("action: reboot")}, play: freeze, want: []string{"Haven is fencing kvm-", `reports "off"`, "is powered on again"}},
 		"action none":    {s: sim.Scenario{Config: fencingOf("action: none")}, play: freeze, want: []string{"Action required: 1 VM is down"}},
 		"watchdog":       {s: sim.Scenario{Dogs: true}, play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) { unplug(c, h, watch); watch(time.Minute) }, want: []string{"Reset by its watchdog"}},
