@@ -298,7 +298,7 @@ type adviceCase struct {
 	repair func(*desk)
 	// run has the commands to follow after that. Each must have been printed exactly so.
 	run string
-	// slow leaves it out of -short, like the cases that change nothing with haven.
+	// slow leaves it out of -short, which has one case for each haven command.
 	slow bool
 }
 
@@ -349,10 +349,12 @@ func unfollowed(problem any, advice string, fill func(string) string) (lines []s
 
 // TestAdviceWorks runs the commands that Haven prints, as printed, in the state in which it prints them.
 func TestAdviceWorks(t *testing.T) {
+	seen := map[string]bool{}
 	for _, k := range adviceCases() {
-		if testing.Short() && (k.slow || !strings.HasPrefix(k.run, "haven")) {
+		if testing.Short() && (k.slow || seen[k.run] || !strings.HasPrefix(k.run, "haven")) {
 			continue
 		}
+		seen[k.run] = true
 		t.Run(k.name, func(t *testing.T) { atDesk(t, k.setUp, func(d *desk) { k.play(d, false) }) })
 		if !testing.Short() && !k.slow && strings.HasPrefix(k.run, "haven") && !needsPerson.MatchString(k.run) {
 			t.Run(k.name+" on a terminal", func(t *testing.T) { atDesk(t, k.setUp, func(d *desk) { k.play(d, true) }) })
