@@ -26,8 +26,8 @@ func TestShutdownAndFailback(t *testing.T) {
 	ask(s, time.Minute, "/v1/status", "advice to confirm the host", func(st client.Status) bool {
 		return len(st.Summaries) > 0 && st.Summaries[0].Step == "confirm-off"
 	}, host)
-	for _, command := range []string{"status", "vms"} {
-		if out, _ := s.haven(s.but(host)[0], command); !strings.Contains(strings.Join(strings.Fields(out), " "), "haven fence confirm "+host.Name+" --reason") {
+	for _, command := range [][]string{{"status"}, {"explain", "web"}} {
+		if out, _ := s.haven(s.but(host)[0], command...); !strings.Contains(strings.Join(strings.Fields(out), " "), "haven fence confirm "+host.Name) {
 			t.Errorf("haven %s does not name the command", command)
 		}
 	}

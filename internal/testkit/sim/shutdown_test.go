@@ -57,7 +57,7 @@ func TestShutDownHostIsAnnounced(t *testing.T) {
 				if tt.unplugged {
 					want = haven.VMUnknown
 				}
-				if vm := get[client.VMDetail](c, fmt.Sprint("/v1/vms/vm", h.N())); vm.State != want || !strings.HasSuffix(vm.Hold.Detail, command) {
+				if vm := get[client.VMDetail](c, fmt.Sprint("/v1/vms/vm", h.N())); vm.State != want || vm.Summary.Command != command {
 					c.Broken("the VM is %s, held by %+v", vm.State, vm.Hold)
 				}
 				replaceMaster(c)
