@@ -70,7 +70,7 @@ func TestBlockingCauses(t *testing.T) {
 		{both(func(c *site) { c.f.FailuresLeft = 0 }, facts("b", func(h *recovery.HostFacts) { h.Troubled = true })), client.CauseSafetyLimit, "nyn", "a, c: one more failed host"},
 		{func(c *site) { c.f.Living = 5 }, client.CauseSafetyLimit, "nnn", "would reach only 2 of 5 hosts"},
 		{facts("b", func(h *recovery.HostFacts) { h.Votes = false }), client.CauseQuorum, "nyn", "a, c: its failure would end the quorum"},
-		{facts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not being stored on b"},
+		{facts("b", func(h *recovery.HostFacts) { h.Behind = true }), client.CauseQuorum, "nyn", "not stored on b"},
 		{facts("bc", func(h *recovery.HostFacts) { h.Unreachable = []haven.HostID{"b", "c"} }), client.CauseQuorum, "nyy", "cannot reach each other"},
 		{flaps, client.CauseUnreliable, "uyu", "at risk: b: its heartbeats keep dropping out"},
 		{both(flaps, facts("b", func(h *recovery.HostFacts) { h.Votes = false })), client.CauseUnreliable, "uyu", "so a failover may be late or fail"},

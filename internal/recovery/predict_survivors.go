@@ -130,7 +130,7 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	case 2*len(left) <= len(f.Voters):
 		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
 		if len(behind) > 0 {
-			why += fmt.Sprintf("; the ledger is not being stored on %s, so check the data disk there", plain.Join(behind))
+			why += fmt.Sprintf("; the newest ledger entries are not stored on %s. That is normal just after a restart; if it lasts, check the data disk there", plain.Join(behind))
 		}
 		return why
 	case !slices.ContainsFunc(left, leads):
