@@ -249,6 +249,10 @@ func TestFlappingHostLeavesOtherAnswersAlone(t *testing.T) {
 	if r := c.assess(); r.State != client.ReadinessReady {
 		t.Errorf("no failover needs e, but got %+v", r)
 	}
+	facts("c", func(h *recovery.HostFacts) { h.Votes = false })(c)
+	if r := c.assess(); letters(r, hangs) != "nnyyy" {
+		t.Errorf("e could not save the quorum, but got %+v", r)
+	}
 	if r := assess(disarm, facts("b", func(h *recovery.HostFacts) { h.Flaps = true })); letters(r, hangs) != "nnn" {
 		t.Errorf("recovery is disarmed, but got %+v", r)
 	}

@@ -21,7 +21,6 @@ func (f *Facts) unreliableHosts() []haven.HostID {
 // doubt returns the fault of a survivor that makes it uncertain whether a hold would last.
 func (f *failure) doubt(hold string) (Obstacle, bool) {
 	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
-	needsContact := slices.Contains([]string{haven.HoldNoQuorum, haven.HoldObserver, haven.HoldMassFailure, haven.HoldMaybeElsewhere}, hold)
 	for _, id := range f.unreliable {
 		o := Obstacle{Host: id, Hold: haven.Hold{Reason: hold}, Fault: FaultUnreliable, Pending: true}
 		switch h := f.f.Hosts[id]; {
@@ -29,7 +28,7 @@ func (f *failure) doubt(hold string) (Obstacle, bool) {
 			continue
 		case h.StoreFlaps && hold == haven.HoldStorageOutage:
 			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
-		case h.Flaps && (needsReport || needsContact):
+		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"
 		case needsReport && f.f.rejoins(id, f.m.in.Self, f.failed):
 			o.Hold.Detail = "other hosts reach it, but the master does not"
@@ -39,6 +38,27 @@ func (f *failure) doubt(hold string) (Obstacle, bool) {
 		return o, true
 	}
 	return Obstacle{}, false
+}
+
+// couldEnd reports whether a hold could end in a moment in which all flapping hosts are healthy. h is one of them.
+func (f *failure) couldEnd(hold string, h HostFacts) bool {
+	switch hold {
+	case haven.HoldNoQuorum:
+		lost := func(id haven.HostID) bool {
+			v := f.f.Hosts[id]
+			return !f.survives(id) || !v.Flaps && (!v.Votes || v.Behind)
+		}
+		return 2*len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost)) > len(f.f.Voters) &&
+			slices.ContainsFunc(f.flapping(), func(id haven.HostID) bool { return slices.Contains(f.f.Voters, id) })
+	case haven.HoldObserver:
+		return 2*(f.left().reached+len(f.flapping())) >= f.f.Living
+	case haven.HoldMassFailure:
+		troubled := slices.DeleteFunc(slices.Concat(f.failed, f.flapping()), func(id haven.HostID) bool { return !f.f.Hosts[id].Troubled })
+		return f.f.FailuresLeft+len(troubled) >= len(f.failed)
+	case haven.HoldStorageOutage:
+		return !h.readsNoStore() || len(f.flapping()) > 1
+	}
+	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }
 
 // doubted replaces the obstacles that may be gone a moment later.
