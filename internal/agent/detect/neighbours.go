@@ -101,7 +101,8 @@ func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) (coun
 	if at.Sub(m.last) >= deafFor {
 		m.count = 0
 	}
-	if m.answeredSince = ok; !ok {
+	// One stall makes it miss the requests about all suspects at once, which counts as one miss.
+	if m.answeredSince = ok; !ok && at.Sub(m.last) >= time.Second/2 {
 		m.count, m.last = m.count+1, at
 	}
 	if q.missed == nil {

@@ -121,6 +121,8 @@ func TestNeighbourThatKeepsMissingIsNotWaitedFor(t *testing.T) {
 	var q askedNeighbours
 	now := time.Now()
 	for miss := 1; miss <= maxMisses+1; miss++ {
+		now = now.Add(time.Second)
+		q.answered("k2", false, now) // about another suspect
 		if counts := q.answered("k2", false, now); counts != (miss <= maxMisses) {
 			t.Errorf("missing answer %d counts: %t", miss, counts)
 		}
