@@ -8,8 +8,14 @@ import (
 
 // evidence lists observations, one a line.
 func (a *app) evidence(indent string, es []haven.Evidence, names plain.Names) {
+	shown := map[string]bool{} // A host's report and its answer to a probe can carry the same reading.
 	for _, e := range es {
-		a.wrapped(indent, plain.EvidenceOf(e, names))
+		line := plain.EvidenceOf(e, names)
+		if shown[line] && !a.wide {
+			continue
+		}
+		shown[line] = true
+		a.wrapped(indent, line)
 		if a.wide {
 			a.wrapped(indent+"  ", e.String())
 		}

@@ -185,8 +185,9 @@ func (a *app) pkiClient() *cobra.Command {
 		Use: "client NAME --role ROLE", Short: "Create a certificate for a person or program", Args: cobra.ExactArgs(1),
 		Long: `Create a certificate and key for a person or program. A viewer can read. An
 operator can also arm and disarm, control power, confirm a host dead, start
-maintenance, migrate VMs and set policies. An admin can also manage keys,
-voters, backups and tokens. The name appears in the audit log.`,
+maintenance, migrate VMs, set policies, and change detection and fencing
+settings. An admin can also manage keys, voters, backups and tokens. The name
+appears in the audit log.`,
 		Example: "  haven pki client maria --role operator",
 	}
 	p := &pkiFlags{}
