@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/haven-ha/haven/internal/plain"
 	fake "github.com/haven-ha/haven/test/fakecloudstack"
 )
 
@@ -38,7 +39,7 @@ func TestCloudStackFailover(t *testing.T) {
 		for _, vms := range [][]fake.VM{everyKind(), numbered(1, true)} {
 			m.deploy("c1", vms...)
 			m.fail(usualProof)
-			m.takeOver(fmt.Sprintf("recovered %[1]d of %[1]d guests", len(vms)))
+			m.takeOver(fmt.Sprintf("recovered %d of %s", len(vms), plain.Count(len(vms), "guest")))
 			m.restartedOnce(vms...)
 			for range 5 {
 				m.step()
@@ -120,7 +121,7 @@ func TestCloudStackStoppedVMs(t *testing.T) {
 		m := newMaster(t, 1, numbered(1, false)...)
 		m.Do(func() { m.Stop(m.VM("vm0")) })
 		m.fail(usualProof)
-		m.takeOver("recovered 1 of 1 guests")
+		m.takeOver("recovered 1 of 1 guest")
 		m.wantCalls("start", 0)
 	})
 	virtual(t, "CloudStack is stopping it", func(t *testing.T) {
@@ -130,7 +131,7 @@ func TestCloudStackStoppedVMs(t *testing.T) {
 		for state := ""; state != "Stopping"; time.Sleep(10 * time.Millisecond) {
 			m.Do(func() { state = m.VM("vm0").State })
 		}
-		m.takeOver("recovered 1 of 1 guests")
+		m.takeOver("recovered 1 of 1 guest")
 		m.restartedOnce(numbered(1, false)...)
 	})
 	virtual(t, "before a late proof", func(t *testing.T) {
@@ -153,7 +154,7 @@ func TestCloudStackLostStart(t *testing.T) {
 	}
 	virtual(t, "the request", func(t *testing.T) {
 		m := begin(t, func(*http.Request, func() []byte) []byte { return nil })
-		m.takeOver("recovered 1 of 1 guests")
+		m.takeOver("recovered 1 of 1 guest")
 		if at := m.sent["start vm0"]; len(at) != 2 || at[1].Sub(at[0]) < 2*m.in.Config.Platform.Timeout {
 			t.Errorf("starts at %v", at)
 		}
@@ -176,13 +177,13 @@ func TestCloudStackFailedHostJob(t *testing.T) {
 		m.fail(usualProof)
 		m.until("the hold", func() bool { return m.alarmed("another server has the agent") })
 		clear(m.Failing)
-		m.takeOver("recovered 1 of 1 guests")
+		m.takeOver("recovered 1 of 1 guest")
 	})
 	virtual(t, "declare", func(t *testing.T) {
 		m := newMaster(t, 1, numbered(1, true)...)
 		m.Failing["declareHostAsDegraded"] = "no lock"
 		m.fail(usualProof)
-		m.takeOver("recovered 1 of 1 guests")
+		m.takeOver("recovered 1 of 1 guest")
 		m.wantCalls("declare", 3)
 		m.reboot()
 		m.inService()
@@ -299,7 +300,7 @@ func TestCloudStackPrefersItsHAWorker(t *testing.T) {
 			m := newMaster(t, 1, tt.vms...)
 			tt.prepare(m)
 			m.fail(usualProof)
-			m.takeOver(fmt.Sprintf("recovered %[1]d of %[1]d guests", len(tt.vms)))
+			m.takeOver(fmt.Sprintf("recovered %d of %s", len(tt.vms), plain.Count(len(tt.vms), "guest")))
 			m.restartedOnce(tt.vms...)
 			if m.wantCalls("start", tt.starts); m.alarmed("cannot be recovered yet") {
 				t.Error("the wait for the HA worker raised an alarm")
