@@ -1,12 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
+
+	"golang.org/x/term"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
@@ -41,6 +45,13 @@ func allowStart(path, uuid, reason string, stdout io.Writer) error {
 	id, err := haven.ParseVMID(uuid)
 	if err != nil {
 		return fmt.Errorf("--allow-start needs the VM's UUID, not %q; 'virsh list --all --uuid --name' shows it", uuid)
+	}
+	if out, ok := stdout.(*os.File); ok && reason == "" && term.IsTerminal(int(out.Fd())) && term.IsTerminal(int(os.Stdin.Fd())) {
+		fmt.Fprint(out, "Why is this start safe? The answer goes into the audit log: ")
+		if reason, err = bufio.NewReader(os.Stdin).ReadString('\n'); err != nil {
+			return fmt.Errorf("no reason was given, so nothing was changed: %w", err)
+		}
+		reason = strings.TrimSpace(reason)
 	}
 	if len(reason) > maxReason {
 		return fmt.Errorf("--reason is longer than %d bytes", maxReason)

@@ -117,7 +117,7 @@ func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause,
 	case m.Local():
 		return client.LockEndNone, 0, m.Type + " is local to the host", ""
 	case ownLocks:
-		return client.LockEndNone, 0, "mounted " + own + ", so nothing stops a second start of a VM by hand", ""
+		return client.LockEndNone, 0, "mounted " + own + ", so no lock stops a second start of a VM by hand", ""
 	case isNFS3(m):
 		return client.LockEndNever, 0, "NFSv3 locks have no lease",
 			release + ", or mount with vers=4.1 or later. With nolock there is no wait, but also no protection against a second start."

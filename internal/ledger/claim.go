@@ -20,7 +20,7 @@ type Claim struct {
 	MemoryMiB uint64               `json:"memory_mib"`
 	VCPUs     int                  `json:"vcpus"`
 	Writes    []haven.WritableDisk `json:"writes,omitempty"`
-	// Firmware is set if the host restores the ledger's copy of the firmware state before the start.
+	// Firmware is set once the host has restored the ledger's copy of the firmware state.
 	Firmware bool `json:"firmware,omitempty"`
 	// Index is that of the log entry. It distinguishes the claims of one VM.
 	Index uint64 `json:"index,omitempty"`

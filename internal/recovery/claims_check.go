@@ -71,7 +71,7 @@ func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID
 	switch awaited := s.AwaitedHosts(); {
 	case len(awaited) > 0:
 		return fmt.Errorf("the ledger was restored, and %s has not reported its VMs since", awaited[0])
-	case s.Hosts[host].Excluded():
+	case s.Hosts[host] != nil && s.Hosts[host].Excluded():
 		return errors.New("this host was cut off from its storage, and is not readmitted yet")
 	case vm.MayBeOutside():
 		return errors.New("it may be running outside the cluster")

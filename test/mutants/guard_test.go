@@ -32,6 +32,11 @@ func guardMutants() []mutant {
 			old: "maps.Copy(trial.Claims, s.Claims)", new: "", tests: "internal/recovery", only: "TestAdmission",
 		},
 		{
+			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
+			old: "case conflict != nil && !q.Override:", new: "case conflict != nil && !q.Override && !unheard:",
+			tests: "internal/testkit/sim", only: "TestKnownConflictIsRefusedByANewMaster",
+		},
+		{
 			name: "a start passes without a claim when no master answers", promise: "P1", file: "internal/agent/startguard/check.go",
 			old: "\tif required {", new: "\tif false {", tests: "internal/agent/startguard", only: "TestCheck",
 		},

@@ -37,11 +37,14 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 	}
 	q.Claim.Host = from
 	refusal, err := sv.claim(ctx, m, q)
-	if err != nil || refusal != "" {
+	if err != nil || refusal != "" || q.Claim.Firmware {
 		return peer.ClaimAnswer{Refusal: refusal}, err
 	}
 	firmware, err := sv.firmwareFor(ctx, m, q.Claim)
-	return peer.ClaimAnswer{Firmware: firmware}, err
+	if err != nil {
+		return peer.ClaimAnswer{Refusal: fmt.Sprintf("its UEFI variables and TPM state are not available: %v. Try again, or start it on its last host", err)}, nil
+	}
+	return peer.ClaimAnswer{Firmware: firmware}, nil
 }
 
 // acquire takes a lock that is a channel with one place.
@@ -69,19 +72,16 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	c, settings := q.Claim, sv.d.Config.Current().Restart
 	sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) {
 		unheard := slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool { return !in.Hosts[id].Connected })
-		if !s.Boots(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin {
-			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
-			return
-		}
 		vm := s.VMs[c.VM]
 		if q.Unidentified && vm != nil {
 			c.Writes = vm.Facts.Needs.Writes
 		}
-		c.Firmware = needsFirmware(vm, c.Host) && vm.Firmware.Current() && !q.Override
 		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.Departed); {
-		case q.Override:
-		case conflict != nil:
+		case conflict != nil && !q.Override: // This comes first, because an error lets some starts pass.
 			refusal = conflict.Error()
+		case !s.Boots(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
+			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
+		case q.Override:
 		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:
 			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellWord(vm.Name))
 		case shortage != "" && settings.Admission == config.GuardEnforce:
@@ -126,7 +126,7 @@ func (sv *Server) shortage(ctx context.Context, m *Term, c ledger.Claim) string 
 	ctx, cancel := context.WithTimeout(ctx, admitWithin)
 	defer cancel()
 	failures := sv.d.Config.Current().Restart.HostFailures
-	if failures == 0 || !sv.planning.TryLock() {
+	if failures == 0 || c.Firmware || !sv.planning.TryLock() { // A claim with Firmware repeats an admitted one.
 		return ""
 	}
 	result := make(chan string, 1)

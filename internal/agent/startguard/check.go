@@ -55,12 +55,13 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	protected := slices.Contains(g.saved.Load().Protected, s.VM)
 	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
-	answer, err := g.ask(ctx, g.request(ctx, s), required)
+	q := g.request(ctx, s)
+	answer, err := g.ask(ctx, q, required)
 	switch {
 	case answer.Refusal != "":
 		return errors.New(answer.Refusal)
 	case err == nil:
-		return g.placeFirmware(ctx, s, answer.Firmware)
+		return g.placeFirmware(ctx, s, q, answer.Firmware)
 	}
 	g.d.Log.Warn("cannot check a start with the master", "vm", s.Name, "error", err)
 	if required {
@@ -112,7 +113,7 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, required bool) (la
 	}
 }
 
-func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, sealed []byte) error {
+func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimRequest, sealed []byte) error {
 	if len(sealed) == 0 || g.d.Hook.PlaceFirmware == nil {
 		return nil
 	}
@@ -123,5 +124,7 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, sealed []byte) 
 	if err != nil {
 		return fmt.Errorf("its UEFI variables and TPM state cannot be restored here: %w. Correct that, or start it on its last host", err)
 	}
+	q.Claim.Firmware = true
+	_, _ = g.ask(ctx, q, false) // Without this confirmation the ledger pins its copy, as after an unchecked start.
 	return nil
 }

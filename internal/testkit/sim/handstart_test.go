@@ -121,3 +121,20 @@ func TestStartByHandKeepsTheMigrationKnown(t *testing.T) {
 		c.Sleep(10 * time.Second) // The reports of the migration have timed out.
 	}})
 }
+
+// P1: a master that cannot record a start yet still refuses one that it knows to be a second copy.
+func TestKnownConflictIsRefusedByANewMaster(t *testing.T) {
+	t.Parallel()
+	warn := replaced("restart: {", "restart: {start_guard: warn, ")
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, Config: warn, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		old := c.Master()
+		c.Fail(old, sim.Hang)
+		for end := c.Now() + time.Minute; c.Now() < end && (c.Master() == nil || c.Master() == old); {
+			c.Sleep(50 * time.Millisecond)
+		}
+		c.Sleep(200 * time.Millisecond) // It now acts as the master, and still waits for the old one's report.
+		if err := c.GuardedStart(c.Master(), old.N()); err == nil || !strings.Contains(err.Error(), string(old.ID)) {
+			c.Broken("the start by hand gave %v, want a refusal that names %s", err, old.ID)
+		}
+	}, Unsettled: true})
+}

@@ -186,7 +186,7 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	if s.Config != nil {
 		yaml = s.Config(yaml)
 	}
-	if s.Guard {
+	if s.Guard && !strings.Contains(yaml, "start_guard:") {
 		yaml = strings.Replace(yaml, "restart: {", "restart: {start_guard: enforce, ", 1)
 	}
 	c.config, err = config.Parse("sim.yaml", []byte(yaml))
