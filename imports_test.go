@@ -182,7 +182,7 @@ var owners = map[string][]string{
 	"github.com/godbus/dbus/v5":                     {"internal/sys/logind"},
 	"github.com/gosnmp/gosnmp":                      {"internal/notify/snmp"},
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
-	"golang.org/x/term":                             {"internal/cli"},
+	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
 	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.

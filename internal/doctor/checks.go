@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -97,8 +96,6 @@ func (s *Seen) own() *Facts {
 	}
 	return nil
 }
-
-func number(n int) string { return strconv.Itoa(n) }
 
 func checkAgents(b *book, s *Seen) {
 	for _, h := range s.Silent {

@@ -232,7 +232,7 @@ func sum(out *detector.Output) uint64 {
 				walk(v.Index(i))
 			}
 		case reflect.Struct:
-			for i := range v.NumField() { //nolint:modernize // the iterator allocates for each struct
+			for i := range v.NumField() {
 				if f := v.Field(i); f.Type() == reflect.TypeFor[string]() && f.Len() > 0 && isText(v.Type().Field(i).Name) {
 					word(0) // as if it were empty
 				} else {

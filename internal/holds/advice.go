@@ -45,8 +45,14 @@ const (
 // Step names what the command does.
 func (a Advice) Step() string {
 	for _, s := range [][2]string{
-		{"fence confirm", StepConfirmOff}, {"host release", StepReleaseHost}, {"vm retry", StepRetry}, {"arm", "arm"},
-		{"maintenance off", "end-maintenance"}, {"fence on", "power-on"}, {"fence off", "power-off"}, {"fence release", "release"},
+		{"fence confirm", StepConfirmOff},
+		{"host release", StepReleaseHost},
+		{"vm retry", StepRetry},
+		{"arm", "arm"},
+		{"maintenance off", "end-maintenance"},
+		{"fence on", "power-on"},
+		{"fence off", "power-off"},
+		{"fence release", "release"},
 	} {
 		if strings.HasPrefix(a.Command, "haven "+s[0]) {
 			return s[1]

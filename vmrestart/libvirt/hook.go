@@ -14,7 +14,7 @@ import (
 // HookTestVM is the domain that TestHook tries to start. The hook refuses it with HookTestReply.
 const (
 	HookTestVM    haven.VMID = "68617665-6e00-4000-8000-686f6f6b0000"
-	HookTestReply            = "this is only a test of Haven's hook, and it passed"
+	HookTestReply string     = "this is only a test of Haven's hook, and it passed"
 )
 
 // hookTestDisk does not exist. If no hook refuses the test, libvirt does, before it runs QEMU.

@@ -20,7 +20,8 @@ func TestExplanationDoesNotDependOnTheDetectorsText(t *testing.T) {
 		{client.Host{Verdict: haven.VerdictSuspect, Power: client.PathView{State: "unknown"}}, 0, "any"},
 		{client.Host{Verdict: haven.VerdictFailed, Power: client.PathView{State: "on"}}, 9 * time.Second, "any"},
 		{
-			client.Host{Verdict: haven.VerdictFailed, Power: client.PathView{State: "unknown"}}, 9 * time.Second,
+			client.Host{Verdict: haven.VerdictFailed, Power: client.PathView{State: "unknown"}},
+			9 * time.Second,
 			"no heartbeat for 9 s. Cannot confirm that it is off: BMC unreachable or not configured",
 		},
 	} {

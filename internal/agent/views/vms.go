@@ -34,7 +34,7 @@ func (vw *Views) VMs() []client.VM {
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
 				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
-				Migration: vw.migrationView(s, vm), ToMove: vm.Move != nil,
+				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
 			describeFirmware(&v, vm)
@@ -191,7 +191,7 @@ func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	info := vw.InfoOf(vm)
 	v := client.VM{
 		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
-		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(s, vm), ToMove: vm.Move != nil,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 	}
 	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
 		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,
@@ -224,7 +224,7 @@ func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why
 }
 
 // migrationView returns the view of a VM's latest migration, or nil.
-func (vw *Views) migrationView(s *ledger.State, vm *ledger.VM) *client.Migration {
+func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 	m := vm.Migration
 	if m == nil {
 		return nil

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// AllowStart, followed by a UUID, is the What of an override of the start guard.
+// AllowStart and a UUID make the What of an override of the start guard.
 const AllowStart = "havend --allow-start "
 
 // Entry is what the ledger stores about one action.
