@@ -86,6 +86,7 @@ var ranks = map[string]int{
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/diskid":                 2, // do two VMs write to the same disk?
+	"internal/departures":             2, // outgoing migrations, for the agent and the helper
 	"internal/sys/imagechain":         2, // overlays and backing files of disk images
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master

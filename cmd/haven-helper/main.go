@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/departures"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/storeset"
@@ -140,6 +141,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 		return err
 	}
 	beats.Machine = storagebeat.MachineOf(service.SystemUUID(service.KernelUUID), service.StateID(cfg.DataDir))
+	beats.Departures = departures.In(cfg.DataDir)
 
 	// Parts have a context of their own, so that beats can say farewell first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))

@@ -25,11 +25,16 @@ type Inventories interface {
 type Beats struct {
 	// Machine goes into each heartbeat. Set it before Run.
 	Machine storagebeat.Machine
+	// Departures, if set before Run, keeps outgoing migrations across a reboot.
+	Departures DepartureStore
 
 	config *config.Live
 	vms    Inventories
 	uptime func() time.Duration
 	stores *storeset.Set
+	log    *slog.Logger
+	// looked has a token after each new inventory.
+	looked chan struct{}
 
 	settled atomic.Value // a string
 	leaving atomic.Bool
@@ -51,7 +56,7 @@ type seen struct {
 // so it needs nothing on a disk, and its beats are never taken for those of a
 // helper before.
 func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Beats, error) {
-	b := &Beats{config: live, vms: vms, uptime: uptime}
+	b := &Beats{config: live, vms: vms, uptime: uptime, log: log, looked: make(chan struct{}, 1)}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {
@@ -72,6 +77,7 @@ func (b *Beats) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { b.stores.Run(ctx) })
+	running.Go(func() { b.saveDepartures(ctx) })
 	config.Follow(ctx, config.Select(b.config, func(c *config.Config) time.Duration { return c.Timing().WriteInterval }), b.watch)
 }
 
@@ -139,6 +145,10 @@ func (b *Beats) look(ctx context.Context) {
 	}
 	s.inv, s.complete = inv, s.complete && err == nil
 	b.last.Store(s)
+	select {
+	case b.looked <- struct{}{}:
+	default:
+	}
 }
 
 // present lists the VMs that are on the host, and says whether these are all.

@@ -21,6 +21,10 @@ func twiceMutants() []mutant {
 			old: "case hidesStarts(cfg, h):", new: "case false:", tests: sim, only: "TestStartByHandWithoutAStore",
 		},
 		{
+			name: "the helper saves no outgoing migration", promise: "P1", file: "internal/helper/departures.go",
+			old: "next != saved {", new: "false {", tests: sim, only: "TestTakenOutsideWithoutAnAgent",
+		},
+		{
 			name: "a host forgets its outgoing migrations when it reboots", promise: "P1", file: "internal/agent/inventory/departures.go",
 			old: "w.left = saved", new: "_ = saved", tests: sim, only: "TestTakenOutsideBeforeOutage",
 		},

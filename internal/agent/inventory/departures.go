@@ -2,17 +2,11 @@ package inventory
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
 // DepartureStore keeps this host's outgoing migrations across a reboot, which overwrites the
@@ -22,49 +16,7 @@ type DepartureStore interface {
 	Save(all haven.Departures) error
 }
 
-// DepartureFile is a DepartureStore in one file, which is replaced atomically.
-type DepartureFile string
-
-// DeparturesName is the file's name in the data directory.
-const DeparturesName = "departures.json"
-
-const (
-	departuresVersion = 1
-	saveAgainAfter    = 5 * time.Second
-)
-
-type departureRecord struct {
-	Version int              `json:"version"`
-	VMs     haven.Departures `json:"vms"`
-}
-
-// Load reads the file. A missing file counts as empty.
-func (f DepartureFile) Load() (none haven.Departures, _ error) {
-	data, err := os.ReadFile(string(f))
-	if errors.Is(err, fs.ErrNotExist) {
-		return none, nil
-	}
-	if err != nil {
-		return none, err
-	}
-	var r departureRecord
-	if err := json.Unmarshal(data, &r); err != nil {
-		return none, fmt.Errorf("%s is damaged: %w", f, err)
-	}
-	if r.Version != departuresVersion {
-		return none, fmt.Errorf("%s has version %d, this agent reads %d", f, r.Version, departuresVersion)
-	}
-	return r.VMs, nil
-}
-
-// Save replaces the file.
-func (f DepartureFile) Save(all haven.Departures) error {
-	data, err := json.Marshal(departureRecord{departuresVersion, all})
-	if err != nil {
-		return err
-	}
-	return blockio.ReplaceFile(string(f), data)
-}
+const saveAgainAfter = 5 * time.Second
 
 // RestoreDepartures loads the saved migrations, and returns the loop that saves each change. Call it
 // before Run and before the first report. The store may be nil.

@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/departures"
 	"github.com/haven-ha/haven/internal/flight"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/icmp"
@@ -187,7 +188,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.Journal, d.Room = orders, orders.Room
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
 	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
-	d.Departures = inventory.DepartureFile(filepath.Join(dir, inventory.DeparturesName))
+	d.Departures = departures.In(dir)
 	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil

@@ -68,6 +68,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	h.mu.Lock()
 	p.beats = beats
 	beats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
+	beats.Departures = departures{l}
 	h.mu.Unlock()
 	c.wg.Go(func() { beats.Run(ctx) })
 	c.wg.Go(func() {

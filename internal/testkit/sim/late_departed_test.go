@@ -74,3 +74,24 @@ func TestTakenOutsideBeforeOutage(t *testing.T) {
 		c.Recovered(time.Minute, h.N()+3)
 	}})
 }
+
+// P1: without an agent, the helper saves the migration.
+func TestTakenOutsideWithoutAnAgent(t *testing.T) {
+	t.Parallel()
+	run(t, sim.Scenario{Seed: 1, VMs: 6, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := c.Slave()
+		for _, o := range c.Hosts() {
+			if o.KillAgent(); o != h {
+				o.PowerOff(false)
+			}
+		}
+		c.TakeOutside(h, h.N(), false)
+		h.PowerOff(false)
+		h.PowerOn()
+		c.Sleep(10 * time.Second) // The new boot overwrites its heartbeats.
+		for _, o := range c.Hosts() {
+			o.PowerOn()
+		}
+		c.Recovered(time.Minute, h.N()+3)
+	}})
+}

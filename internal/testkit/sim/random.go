@@ -420,9 +420,6 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 		target, name = c.outside, outside
 		target.PowerOn()
 		c.vms.leaves(n)
-		if !from.Up() { // Only an agent saves the migration.
-			c.followDeparture(n, from, from.Boot(), c.Now(), 0)
-		}
 	}
 	c.wg.Go(func() {
 		if err := c.World.Migrate(VMID(n), from.Machine, target, transfer, handover); err != nil {

@@ -1,8 +1,7 @@
-package inventory
+package departures
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -10,7 +9,7 @@ import (
 )
 
 func TestDepartureFile(t *testing.T) {
-	f, want := DepartureFile(filepath.Join(t.TempDir(), DeparturesName)), haven.Departures{7, 1 << 31}
+	f, want := In(t.TempDir()), haven.Departures{7, 1 << 31}
 	if got, err := f.Load(); err != nil || got != (haven.Departures{}) {
 		t.Errorf("a missing file gives %v, %v", got, err)
 	}
