@@ -254,7 +254,7 @@ func TestCloud(t *testing.T) {
 			victim.PowerOn()
 			c.Sleep(10 * time.Second)
 			c.Cloud().Break(sim.CloudFaults{})
-			heldFor(c, victim, haven.HoldMaybeElsewhere, "signs of life")
+			heldFor(c, victim, haven.HoldMaybeElsewhere, "is still active")
 			c.Sleep(20 * time.Second)
 			called(c, sim.ForceDown)
 		},

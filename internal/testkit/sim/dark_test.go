@@ -148,7 +148,7 @@ func TestDarkHostIsAwaited(t *testing.T) {
 			h.KillAgent()
 			c.Sleep(20 * time.Second)
 			c.Crash(n)
-		}, "not there from"},
+		}, "to confirm that the VM is not running there"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

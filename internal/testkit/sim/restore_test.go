@@ -145,7 +145,7 @@ func TestRestoreOverUnansweredStart(t *testing.T) {
 		h.StartAgent()
 		c.Calm(30 * time.Second)
 		c.Ledger(func(s *ledger.State) {
-			if hold := s.VMs[sim.VMID(h.N())].Hold; hold.Reason != haven.HoldOrderUnknown || !strings.Contains(hold.Detail, "reboot") {
+			if hold := s.VMs[sim.VMID(h.N())].Hold; hold.Reason != haven.HoldOrderUnknown || !strings.Contains(hold.Detail, "Reboot") {
 				c.Broken("the hold is %+v", hold)
 			}
 		})

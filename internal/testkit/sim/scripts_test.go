@@ -111,7 +111,7 @@ func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
 		for _, h := range c.Hosts() {
 			h.PowerOn()
 		}
-		vmHeld(c, 2, string(c.At(2).ID)+" cannot tell which VMs it has (no connection): start or restart libvirtd there")
+		vmHeld(c, 2, string(c.At(2).ID)+" cannot list its VMs (no connection): start or restart libvirtd there")
 		c.Sleep(time.Minute)
 		meanwhile(c)
 		once(c, 1, 2)
