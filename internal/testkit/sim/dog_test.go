@@ -167,7 +167,7 @@ func TestDogs(t *testing.T) {
 			sim.Kill(h.BMC)
 			c.Silence(h, true)
 			held(c, h, haven.HoldActionNone, time.Minute)
-			stillWaits(c, h, "the proof by time is awaited")
+			stillWaits(c, h, "waiting for its watchdog")
 			c.Recovered(2*time.Minute, h.N())
 			byTime(c, h)
 		}}},

@@ -175,7 +175,7 @@ func TestKindsHappen(t *testing.T) {
 		"restore forced":     "the ledger was restored",
 		"old voter returns":  "returns with its old log",
 
-		"left paused by hand":  "is stale. Remove it with 'virsh destroy'",
+		"left paused by hand":  "is stale: never resume it",
 		"started before Haven": "by hand before its host is proved dead",
 		"power-off asked for":  "use --force",
 		"second store":         "written for store",
