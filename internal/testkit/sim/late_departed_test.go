@@ -91,6 +91,7 @@ func TestTakenOutsideWithoutAnAgent(t *testing.T) {
 		c.Sleep(10 * time.Second) // The new boot overwrites its heartbeats.
 		for _, o := range c.Hosts() {
 			o.PowerOn()
+			o.StartAgent()
 		}
 		c.Recovered(time.Minute, h.N()+3)
 	}})
