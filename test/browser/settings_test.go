@@ -87,7 +87,7 @@ func (s *suite) hostSettings(t *testing.T) {
 	p.fill(secret, password)
 	p.review("not set → blink", "a new secret")
 	p.press("#ask button[type=submit]")
-	p.until("the BMC refuses the password", says("#ask-error", "fence device bmc of "+name)+" && "+says("#ask-error", "Check address, user and password"))
+	p.until("the BMC refuses the password", says("#ask-error", "fence device bmc of "+name)+" && "+says("#ask-error", "check address, user and password"))
 	p.until("the password is kept", holds(secret, password))
 	p.picture("settings with a failed test")
 	s.stored(t, map[string]string{action: "", secret: ""})
