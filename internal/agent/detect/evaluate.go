@@ -284,7 +284,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 			}
 		}
 	}
-	for _, id := range lp.d.Evidence.Connected(now.Add(-lp.d.Config.Current().Detection.Silence)) {
+	for _, id := range lp.d.Evidence.Reporting(now.Add(-lp.d.Config.Current().Detection.Silence)) {
 		rep := lp.d.Evidence.ReportOf(id)
 		if id == lp.d.Host || rep == nil {
 			continue

@@ -126,7 +126,12 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	now := time.Now()
 	last := pr.loop.Latest()
 	var candidates []neighbour
-	for _, id := range pr.d.Evidence.Connected(now.Add(-2 * pr.d.Config.Current().Detection.SuspectAfter)) {
+	since := now.Add(-2 * pr.d.Config.Current().Detection.SuspectAfter)
+	ids := pr.d.Evidence.Connected(since)
+	if !slices.ContainsFunc(ids, func(id haven.HostID) bool { return id != suspect && id != pr.d.Host }) {
+		ids = pr.d.Evidence.Reporting(since) // A host whose shutdown is stuck may be the only one left to ask.
+	}
+	for _, id := range ids {
 		conf, ok := pr.d.Config.Current().Host(id)
 		if id == suspect || id == pr.d.Host || !ok {
 			continue

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -143,6 +144,16 @@ func survivorSituations() (all []situation) {
 	add(condition{name: "one survivor cannot send to the other", fault: func(c *sim.Cluster, _ *sim.Host) {
 		c.CutOneWay(c.Slave(), otherThan(c, c.Slave()), true)
 	}}, true, haven.No)
+	add(condition{name: "the third host is stuck in its shutdown", fault: func(c *sim.Cluster, victim *sim.Host) {
+		for _, h := range c.Hosts() {
+			if h == victim || h == c.Master() {
+				continue
+			}
+			if err := h.Agent().Announce(context.Background(), haven.LeaveShutdown); err != nil {
+				c.Broken("announce the shutdown: %v", err)
+			}
+		}
+	}}, false, haven.Yes)
 	add(condition{name: "no store and block devices", setUp: func(s *sim.Scenario) { s.NoBeats, s.Datastores = true, []sim.Datastore{{Block: true}} }}, false, haven.No)
 	add(condition{
 		name: "no survivor has the bridge", setUp: func(s *sim.Scenario) { s.VMs = 6 },

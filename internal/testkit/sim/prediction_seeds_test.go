@@ -112,7 +112,7 @@ func TestPredictionSeeds(t *testing.T) {
 		584, // Only the failing master misses a voter.
 	}
 	if !testing.Short() {
-		failedBefore = append(failedBefore, 10, 79, 83, 92, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128)
+		failedBefore = append(failedBefore, 10, 79, 83, 92, 93, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128)
 	}
 	for _, seed := range seedsAnd(2, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
