@@ -84,10 +84,10 @@ func TestLight(t *testing.T) {
 		code               int
 		says               string
 	}{
-		{"as ever", "blink", `{"by":"maria","reason":"which is it"}`, 200, "bmc: blinks; strip: "},
-		{"the shortest", "blink", `{"by":"maria","light_s":1}`, 200, "bmc: blinks for 1s;"},
-		{"the longest", "blink", `{"by":"maria","light_s":255,"reason":"rack 4"}`, 200, "bmc: blinks for 4m15s;"},
-		{"out", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "bmc: identify light is off;"},
+		{"as ever", "blink", `{"by":"maria","reason":"which is it"}`, 200, "light to blink; fence device strip cannot be used"},
+		{"the shortest", "blink", `{"by":"maria","light_s":1}`, 200, "to blink for 1 s;"},
+		{"the longest", "blink", `{"by":"maria","light_s":255,"reason":"rack 4"}`, 200, "to blink for 4 min 15 s;"},
+		{"out", "blink", `{"by":"maria","light_s":0,"reason":"found"}`, 200, "the BMC turned the light off;"},
 		{"longer than an octet", "blink", `{"by":"maria","light_s":256}`, 400, "want 1 to 255, or 0"},
 		{"negative", "blink", `{"by":"maria","light_s":-1}`, 400, "want 1 to 255, or 0"},
 		{"half a second", "blink", `{"by":"maria","light_s":0.5}`, 400, "bad request"},
