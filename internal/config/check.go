@@ -226,7 +226,7 @@ func (k *checker) detection() {
 		"detection.silence: the next dropout takes that long to detect", d.Silence, "detection.silence")
 	for i, addr := range d.IsolationAddresses {
 		for _, id := range k.c.HostIDs() {
-			if k.c.Hosts[id].Address == addr {
+			if k.c.Hosts[id].HasAddress(addr) {
 				k.wrong(fmt.Sprintf("%s is the address of host %s, so pinging it adds no information", addr, id),
 					"name a machine outside the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
 			}
@@ -337,6 +337,7 @@ func (k *checker) addresses() {
 		}
 		owner[a] = id
 	}
+	k.otherAddresses(owner)
 	hypervisors := k.c.Hypervisors()
 	for _, n := range sorted(k.c.Fencing.Devices) {
 		if v := k.c.Fencing.Devices[n]; v.Driver != "command" && v.Address.IsValid() && len(hypervisors) > 1 {

@@ -295,6 +295,8 @@ type Host struct {
 	// StorageAddresses is empty unless configured; use StorageAddrs. While it is empty, the
 	// section's fingerprint is the one that older agents compute.
 	StorageAddresses []netip.Addr `json:",omitempty"`
+	// OtherAddresses are further paths to the host, in order of preference; see Addresses.
+	OtherAddresses []netip.Addr `json:",omitempty"`
 	// PlatformName is empty unless configured; use Config.PlatformName.
 	PlatformName string `json:",omitempty"`
 }

@@ -69,7 +69,7 @@ func keyClasses() []keyClass {
 		{class: live, keys: below("migration", "max_per_host max_total timeout failback failback_after_failure failback_delay failback_max")},
 		{class: live, keys: below("response", "isolation storage_lost shutdown guest_hung")},
 		{class: live, keys: "platform hosts.*.platform_name"},
-		{class: live, keys: below("hosts.*", "storage_addresses zone fencing response")},
+		{class: live, keys: below("hosts.*", "other_addresses storage_addresses zone fencing response")},
 	}
 }
 

@@ -141,7 +141,9 @@ func (k *checker) lockReleaseCommand(key string, command []string, releases bool
 func (k *checker) storageAddresses() {
 	owner := map[netip.Addr]haven.HostID{}
 	for _, id := range k.c.HostIDs() {
-		owner[k.c.Hosts[id].Address] = id
+		for _, a := range k.c.Hosts[id].Addresses() {
+			owner[a] = id
+		}
 	}
 	for _, id := range k.c.HostIDs() {
 		for i, a := range k.c.Hosts[id].StorageAddresses {
