@@ -387,6 +387,8 @@ type Status struct {
 	Policies []string `json:"policies,omitempty"`
 	// Capacity is nil while the master does not know it, or does not watch it.
 	Capacity *CapacityBrief `json:"capacity,omitempty"`
+	// Rebalance is a sentence while migrations are suggested, or are being made.
+	Rebalance string `json:"rebalance,omitempty"`
 	// Certificates are those of hosts that end within 30 days, or have ended.
 	Certificates []string `json:"certificates,omitempty"`
 	// Local is what the answering agent knows about itself.
