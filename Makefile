@@ -68,7 +68,7 @@ clean: ## remove what was built
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
-MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages
+MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
@@ -82,7 +82,7 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 race clusters sweeps: compiler
 simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios startraces: packages build
-libvirttest chaos cephlab scsi openstack footprint phases outages: packages
+libvirttest chaos cephlab scsi openstack footprint phases outages migrations: packages
 packagehosts releasetest: package
 packagetest installtest ansibletest: packagehosts
 

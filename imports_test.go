@@ -34,7 +34,7 @@ var ranks = map[string]int{
 	"internal/plain/audit": 0, // renders the audit log
 	"internal/plain":       0, // counts, lists and durations for people
 
-	"internal/netx/tlsmux": 2,
+	"internal/netx/tlsmux": 2, "internal/netx/pace": 1,
 
 	// Each way to notify is an adapter of its own.
 	"internal/notify": 2, "internal/notify/email": 3, "internal/notify/snmp": 3, "internal/notify/webhook": 3,
@@ -185,7 +185,7 @@ var owners = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

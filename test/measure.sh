@@ -77,5 +77,9 @@ footprint) # The cost of idle agents and helpers with 100 VMs in the lab, over L
 	export HAVEN_FOOTPRINT="${LENGTH:-10m}"
 	go_test -tags lab -timeout 6h -v -run '^TestFootprint$' ./test/scenarios
 	;;
+migrations) # Haven's live migration beside virsh's in the lab, ROUNDS times each.
+	export HAVEN_MIGRATIONS="${ROUNDS:-5}"
+	go_test -tags lab -timeout 30m -v -run '^TestMigrationSpeed$' ./test/scenarios
+	;;
 *) unknown_target "${1:-}" ;;
 esac

@@ -154,6 +154,10 @@ func normalScalar(kind, limits, text string) string {
 		if v, ok := parseInt(text); ok {
 			return strconv.Itoa(v)
 		}
+	case kindBandwidth:
+		if v, ok := parseBandwidth(text); ok {
+			return formatBandwidth(v)
+		}
 	case "number":
 		if v, ok := parseFraction(text); ok {
 			return fmt.Sprint(v)

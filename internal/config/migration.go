@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
 )
 
@@ -14,6 +15,9 @@ type Migration struct {
 	FailbackAfterFailure bool          `json:",omitzero"`
 	FailbackDelay        time.Duration `json:",omitzero"`
 	FailbackMax          int           `json:",omitzero"`
+
+	Network   netip.Prefix `json:",omitzero"`
+	Bandwidth int64        `json:",omitzero"` // bytes a second from one host; 0 is no limit
 }
 
 const (
@@ -38,6 +42,8 @@ func (m *Migration) keys() []field {
 	return []field{
 		integer("max_per_host", &m.PerHost, 1, 16, "Number of VMs that migrate from or to one host at the same time. They share its bandwidth."),
 		integer("max_total", &m.Total, 1, 256, "Number of simultaneous migrations in the whole cluster."),
+		subnet("network", &m.Network, "Migrations go to the target's address in this subnet, usually one of its other_addresses. If it has none or cannot be reached there, they use the management network."),
+		bandwidth("bandwidth", &m.Bandwidth, "Speed limit for all migrations from one host together, such as 100MiB/s or 2.5Gbit/s. A bare number is in MiB/s, and 0 means no limit. A change also applies to running migrations."),
 		duration("timeout", &m.Timeout, time.Minute, 24*time.Hour, "How long a migration may take before it is cancelled. A guest that changes memory faster than the network can copy it never finishes."),
 		boolean("failback", &m.Failback, "Migrate VMs back to their host after planned work, once it accepts VMs again."),
 		boolean("failback_after_failure", &m.FailbackAfterFailure, "Migrate VMs that a host failure displaced back to their preferred hosts, or to their previous host if they have none. A VM's failback policy overrides this."),
@@ -50,6 +56,7 @@ func (m *Migration) keys() []field {
 const mostLeaving = 2
 
 func (k *checker) migration() {
+	k.migrationNetwork()
 	if n := k.c.Migration.PerHost; n > mostLeaving {
 		k.warn(fmt.Sprintf("%d has no extra effect: at most %d VMs migrate from a host at the same time, and the others wait", n, mostLeaving), fmt.Sprintf("write %d", mostLeaving), "migration.max_per_host")
 	}

@@ -386,8 +386,8 @@ func TestOnlyAllowedProgramsRun(t *testing.T) {
 // A key that names a file, a program or a machine needs the admin role.
 func TestKeysThatNeedAdmin(t *testing.T) {
 	for _, k := range Keys() {
-		plain := slices.Contains([]string{"duration", "integer", "number", "boolean", "word"}, k.Type)
-		if !plain && !k.Admin && k.Key != "hosts.*.zone" && k.Key != "detection.isolation_addresses" {
+		plain := slices.Contains([]string{"duration", "integer", "number", "boolean", "word", "bandwidth"}, k.Type)
+		if !plain && !k.Admin && k.Key != "hosts.*.zone" && k.Key != "detection.isolation_addresses" && k.Key != "migration.network" {
 			t.Errorf("%s (%s) does not need admin", k.Key, k.Type)
 		}
 	}

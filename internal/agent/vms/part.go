@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/pace"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
@@ -104,6 +105,7 @@ type Migrations struct {
 	histories *historysync.Syncer
 	moves     *outgoing
 	arrivals  *arrivals
+	bandwidth *pace.Limit
 }
 
 // Health checks that guests are ready and responsive, and remediates those that are not.
@@ -140,6 +142,7 @@ func New(d Deps) *Parts {
 	orders := &Orders{d: &d, definitions: definitions}
 	histories := &historysync.Syncer{Host: d.Host, Boot: d.Boot, Libvirt: d.Histories, Master: historyMaster{&d}, Keys: orders.FirmwareKeys, Log: d.Log}
 	migrations := &Migrations{d: &d, definitions: definitions, histories: histories, moves: newOutgoing(), arrivals: newArrivals()}
+	migrations.bandwidth = pace.NewLimit(func() int64 { return d.Config.Current().Migration.Bandwidth })
 	return &Parts{
 		Orders:      orders,
 		Definitions: definitions,

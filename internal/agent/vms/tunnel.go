@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/netx/pace"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -71,18 +73,32 @@ func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 
 // dialTarget opens a tunnel to the target's libvirt.
 func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
-	addr, ok := mg.d.Hosts.APIAddress(q.To)
-	if !ok {
-		return nil, fmt.Errorf("address of host %s: %w", q.To, haven.ErrNotFound)
-	}
-	conn, err := mg.d.Mux.Migrations().Dial(ctx, q.To, addr)
+	conn, err := mg.connect(ctx, q.To)
 	if err != nil {
 		return nil, err
 	}
 	if err := sendHello(conn, hello{q.VM, q.N}); err != nil {
 		return nil, errors.Join(fmt.Errorf("reach libvirt on %s: %w", q.To, err), conn.Close())
 	}
-	return conn, nil
+	return pace.New(conn, mg.bandwidth), nil
+}
+
+// connect prefers migration.network, but does not depend on it: a host that shuts down cannot wait
+// for its repair.
+func (mg *Migrations) connect(ctx context.Context, to haven.HostID) (net.Conn, error) {
+	usual, ok := mg.d.Hosts.APIAddress(to)
+	if !ok {
+		return nil, fmt.Errorf("address of host %s: %w", to, haven.ErrNotFound)
+	}
+	cfg := mg.d.Config.Current()
+	if addr, ok := cfg.MigrationAddress(to); ok && addr != cfg.Hosts[to].Address {
+		conn, err := mg.d.Mux.Migrations().Dial(ctx, to, netip.AddrPortFrom(addr, uint16(cfg.API.Port)).String())
+		if err == nil || ctx.Err() != nil {
+			return conn, err
+		}
+		mg.d.Log.Warn("the target cannot be reached on migration.network; using the management network", "to", to, "error", err)
+	}
+	return mg.d.Mux.Migrations().Dial(ctx, to, usual)
 }
 
 // sendHello sends the hello, and returns an error if the target refuses the tunnel.

@@ -1,0 +1,7 @@
+//go:build !linux
+
+package pace
+
+import "net"
+
+func queueOf(net.Conn) sendQueue { return nil }
