@@ -145,15 +145,18 @@ type VMDowntime struct {
 	VM      haven.VMID `json:"vm"`
 	Name    string     `json:"name"`
 	Total   Millis     `json:"total_ms"`
-	Down    bool       `json:"down,omitempty"` // now
-	Outages []Outage   `json:"outages"`        // newest first
+	AtLeast bool       `json:"at_least,omitempty"` // Total is a lower bound
+	Down    bool       `json:"down,omitempty"`     // now
+	Outages []Outage   `json:"outages"`            // newest first
 }
 
 // Outage is one period in which a VM did not run.
 type Outage struct {
-	From     time.Time        `json:"from"`
-	Until    time.Time        `json:"until,omitzero"` // zero while it lasts
-	Duration Millis           `json:"duration_ms"`
+	From     time.Time `json:"from"`
+	Until    time.Time `json:"until,omitzero"` // zero while it lasts
+	Duration Millis    `json:"duration_ms"`
+	// AtLeast is set if the VM's last sign of life is unknown, so that Duration is a lower bound.
+	AtLeast  bool             `json:"at_least,omitempty"`
 	Host     haven.HostID     `json:"host"`
 	To       haven.HostID     `json:"to,omitempty"` // where it ran again
 	Incident haven.IncidentID `json:"incident,omitempty"`

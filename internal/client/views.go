@@ -228,6 +228,10 @@ type Incident struct {
 	ClosedAt time.Time    `json:"closed_at,omitzero"`
 	Outcome  string       `json:"outcome,omitempty"`
 	Proof    *haven.Proof `json:"proof,omitempty"`
+	// Hosts is set instead of Host for an outage of the whole cluster. SuspectedAt is then the last sign of life,
+	// if known, and OpenedAt is when there was a master again. Missing are those that have not rebooted since.
+	Hosts   []haven.HostID `json:"hosts,omitempty"`
+	Missing []haven.HostID `json:"missing,omitempty"`
 	// PoweredOffBy is the operator whose power-off led to the proof.
 	PoweredOffBy string `json:"powered_off_by,omitempty"`
 	// PartialProof is the latest proof that freed some VMs without proving the host dead.
@@ -292,6 +296,9 @@ type IncidentVM struct {
 	Explanation string            `json:"explanation,omitempty"`
 	// Manager is set for a cloud manager's guest. Phase is then its result, or waiting or recovering.
 	Manager haven.Manager `json:"manager,omitempty"`
+	// DownSince is its last sign of life. If AtLeast is set, that is unknown and may be earlier.
+	DownSince time.Time `json:"down_since,omitzero"`
+	AtLeast   bool      `json:"at_least,omitempty"`
 	// AwaitsProof is set while it stays with the host because that is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
 	// Crashes are those since the incident began, during its first hour.

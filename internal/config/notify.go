@@ -44,6 +44,7 @@ type Email struct {
 	Subject      string // template; empty for the default
 	BodyFile     string // file with a template; empty for the default
 	MinSeverity  string // empty: as of Notify
+	Events       string `json:",omitempty"` // brief or all; empty for the default
 }
 
 // SNMP is one manager that is sent traps or informs.
@@ -60,6 +61,7 @@ type SNMP struct {
 	Privacy             string // aes128, aes192 or aes256
 	PrivacyPasswordFile string
 	MinSeverity         string
+	Events              string `json:",omitempty"` // brief or all; empty for the default
 }
 
 // Webhook is one HTTP server that is sent documents.
@@ -70,6 +72,7 @@ type Webhook struct {
 	SecretFile  string
 	CAFile      string
 	MinSeverity string
+	Events      string `json:",omitempty"` // brief or all; empty for the default
 }
 
 // Bounds of what can be configured.
@@ -110,6 +113,10 @@ func ownSeverity(dst *string) field {
 	return word("min_severity", dst, severities, nil, "Lowest severity that is sent to this target. The default is notify.min_severity.")
 }
 
+func ownEvents(dst *string, preset string) field {
+	return word("events", dst, []string{"brief", "all"}, nil, "brief: one message when a failure begins, one when it ends, and others only if a person is needed. all: every step. The default is "+preset+".")
+}
+
 const targetName = "Name of the target, in the log, in metrics and for \"haven notify test\"."
 
 func (e *Email) keys() []field {
@@ -128,6 +135,7 @@ func (e *Email) keys() []field {
 		line("subject", &e.Subject, "Template of the subject (Go's text/template). "+fieldsDoc),
 		file("body_file", &e.BodyFile, "File with a template for the message body. It has the same fields as subject."),
 		ownSeverity(&e.MinSeverity),
+		ownEvents(&e.Events, "brief"),
 	}
 }
 
@@ -145,6 +153,7 @@ func (s *SNMP) keys() []field {
 		word("privacy", &s.Privacy, []string{"aes128", "aes192", "aes256"}, nil, "Privacy protocol for v3. Only aes128 is standardised (RFC 3826); the others follow the variant that most managers use."),
 		secretFile("privacy_password_file", &s.PrivacyPasswordFile, "File with the privacy password, at least 8 characters. Required for v3."),
 		ownSeverity(&s.MinSeverity),
+		ownEvents(&s.Events, "all"),
 	}
 }
 
@@ -156,6 +165,7 @@ func (w *Webhook) keys() []field {
 		secretFile("secret_file", &w.SecretFile, "File with the HMAC-SHA256 key for signing requests. If it is not set, requests are not signed."),
 		file("ca_file", &w.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
 		ownSeverity(&w.MinSeverity),
+		ownEvents(&w.Events, "all"),
 	}
 }
 

@@ -138,6 +138,9 @@ func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
 func (s *State) endBoot(h *Host, c RegisterHost) {
 	h.PastBoots = keepLast(append(h.PastBoots, h.Boot), MaxPastBoots)
 	h.StaleCopies = nil
+	if s.Level >= FailuresLevel {
+		h.RebootedAt = c.At
+	}
 	proved := h.ProvedDead()
 	proof := haven.Proof{
 		Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(h.ID), At: c.At,
@@ -229,6 +232,9 @@ func (c LearnPower) apply(s *State, _ Position) error {
 	}
 	if c.GUID != "" {
 		h.Power.GUID = c.GUID
+	}
+	if s.Level >= restoreTrustLevel && c.Distrust != h.Power.Distrust {
+		h.Power.WrongTarget = c.WrongTarget
 	}
 	h.Power.Distrust = c.Distrust
 	return nil

@@ -33,6 +33,9 @@ func (c OpenIncident) apply(s *State, _ Position) error {
 	in := &Incident{
 		ID: c.ID, Host: c.Host, Boot: c.Boot, Step: haven.StepSuspected, Verdict: c.Verdict, OpenedAt: c.Entry.At, SuspectedAt: c.SuspectedAt,
 	}
+	if s.Level >= FailuresLevel {
+		in.Due = DueBoth
+	}
 	s.Incidents[c.ID] = in
 	h.Incident = c.ID
 	s.note(in, c.Entry)

@@ -70,6 +70,8 @@ type LearnPower struct {
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at,omitzero"`
 	Clears uint64    `json:"clears,omitempty"`
+	// WrongTarget is [PowerTrust.WrongTarget].
+	WrongTarget string `json:"wrong_target,omitempty" level:"4"`
 }
 
 // SetArmed switches recovery on or off.
@@ -334,6 +336,14 @@ func decodeOne(e envelope) (Command, error) {
 		return body[SetArmed](e)
 	case "set-maintenance":
 		return body[SetMaintenance](e)
+	case UpdateOutage{}.kind():
+		return body[UpdateOutage](e)
+	case RecordClusterOutage{}.kind():
+		return body[RecordClusterOutage](e)
+	case RecordSent{}.kind():
+		return body[RecordSent](e)
+	case RestoreTrust{}.kind():
+		return body[RestoreTrust](e)
 	case "record-decisions":
 		return body[RecordDecisions](e)
 	case "open-incident":

@@ -92,3 +92,35 @@ func (p PowerTrust) accept(guid string) PowerTrust {
 	}
 	return PowerTrust{GUID: guid, Cleared: p.Cleared + 1, Accepted: keepLast(accepted, maxAccepted), Storage: p.Storage}
 }
+
+const restoreTrustLevel = 4
+
+// RestoreTrust ends a distrust that a wrong address caused: the settings have changed since, and the
+// device at the present address shows the recorded GUID.
+type RestoreTrust struct {
+	Host        haven.HostID `json:"host"`
+	WrongTarget string       `json:"wrong_target"`
+}
+
+func (RestoreTrust) kind() string { return "restore-trust" }
+func (RestoreTrust) since() int   { return restoreTrustLevel }
+
+func (c RestoreTrust) applies(s *State) bool {
+	h := s.Hosts[c.Host]
+	return h != nil && c.WrongTarget != "" && h.Power.WrongTarget == c.WrongTarget
+}
+
+func (c RestoreTrust) apply(s *State, _ Position) error {
+	if c.applies(s) {
+		p := &s.Hosts[c.Host].Power
+		p.Distrust, p.WrongTarget = "", ""
+	}
+	return nil
+}
+
+func (c RestoreTrust) events(s *State) []Event {
+	if !c.applies(s) {
+		return nil
+	}
+	return one(Event{Kind: "hold-over", Host: c.Host, Text: "The fence device of " + string(c.Host) + " is trusted again: its address was corrected"})
+}

@@ -22,6 +22,17 @@ type Outage struct {
 	Host     haven.HostID     `json:"host"`
 	To       haven.HostID     `json:"to,omitempty"`
 	Incident haven.IncidentID `json:"incident,omitempty"`
+	// Boot is the one in which the VM ran, and Noticed is when it was freed.
+	Boot    haven.BootID `json:"boot,omitempty" level:"4"`
+	Noticed time.Time    `json:"noticed,omitzero" level:"4"`
+	// Dated is set if From is the VM's last sign of life. Otherwise it may have been down for longer.
+	Dated bool `json:"dated,omitempty" level:"4"`
+	Due   Due  `json:"due,omitempty" level:"4"`
+}
+
+// WithHost reports whether the VM went down because its host did.
+func (o Outage) WithHost() bool {
+	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence
 }
 
 // beginOutage records that a VM which ran is about to be freed.
@@ -30,7 +41,10 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 		return
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}
-	if why.By == FreedByProof || why.By == FreedByReboot || why.By == FreedByFence {
+	if s.Level >= FailuresLevel {
+		o.Boot, o.Noticed, o.Due = why.Boot, why.At, dueFor(why.By)
+	}
+	if o.WithHost() {
 		o.From = silentSince(s.Decisions, why, s.Incidents[incident])
 	}
 	if n := len(vm.Outages); n > 0 && o.From.Before(vm.Outages[n-1].Until) {
@@ -56,6 +70,17 @@ func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 		return since
 	}
 	return time.Time{}
+}
+
+// SilentSince returns when the host of an outage stopped showing activity or announced its shutdown,
+// by the verdicts up to a given time.
+func (s *State) SilentSince(o Outage, upTo time.Time) time.Time {
+	decisions := s.Decisions
+	for len(decisions) > 0 && decisions[len(decisions)-1].At.After(upTo) {
+		decisions = decisions[:len(decisions)-1]
+	}
+	why := Freed{Host: o.Host, Boot: o.Boot, At: o.Noticed}
+	return slices.MinFunc([]time.Time{silentSince(decisions, why, nil), silentSince(decisions, why, s.Incidents[o.Incident])}, time.Time.Compare)
 }
 
 // silentSince returns when a host whose VMs are being freed stopped showing activity. An

@@ -84,6 +84,11 @@ func revisionHistory() (all []happened) {
 		SetLockTests{Host: "b", Tests: LockTests{Boot: "b1", Owners: []string{"b"}, Mounts: []NFSMount{{Point: "/srv", Server: "10.0.0.9:2049", Address: "10.0.0.2", Minor: 2, Owner: "b", Problem: "no answer"}}, Steps: []StepTest{{Name: "nfs1", Passed: true}}}},
 		ReportGuard{Host: "b", Guard: Guard{Boot: "b1", Enforced: true, Problem: "none"}},
 		ClaimStart{Claim{VM: vm1, Name: "db", Host: "b", Boot: "b1", MemoryMiB: 64, VCPUs: 1, Writes: []haven.WritableDisk{{Name: "/d", ID: "d"}}, Firmware: true, Index: 1}},
+		LearnPower{Host: "b", Distrust: "its GUID changed", WrongTarget: "t"},
+		UpdateOutage{VM: vm1, Noticed: stamp, From: stamp, Dated: true, Due: DueEnd},
+		RecordClusterOutage{ClusterOutage{ID: "o1", From: stamp, BackAt: stamp, By: "b", ClosedAt: stamp, Boots: []HostBoot{{"a", "a1"}}, Due: DueBoth}},
+		RecordSent{Incident: "o1", Due: DueEnd, Alarms: []SentAlarm{{"action-required/a", stamp}}},
+		RestoreTrust{Host: "b", WrongTarget: "t"},
 		EndClaim{VM: vm1, Index: 1},
 		RefuseBoot{Host: "b", Impostor: Impostor{Boot: "x1", Concurrent: true}, Why: "it is a clone", At: stamp}) {
 		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})

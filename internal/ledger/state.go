@@ -57,6 +57,9 @@ type State struct {
 	Removed []Removed `json:"removed,omitempty"`
 	// Decisions are the latest changes of verdicts, the latest at the end.
 	Decisions []Decision `json:"decisions,omitempty"`
+	// ClusterOutages and SentAlarms are the latest ones, the latest at the end.
+	ClusterOutages []ClusterOutage `json:"cluster_outages,omitempty" level:"4"`
+	SentAlarms     []SentAlarm     `json:"sent_alarms,omitempty" level:"4"`
 	// Tokens are the bearer tokens by name, and Revoked the hashes of those that were
 	// revoked last.
 	Tokens  map[string]*Token `json:"tokens,omitempty"`
@@ -94,6 +97,8 @@ type Host struct {
 	// may register again: a late copy of an old registration must not end the
 	// present boot.
 	PastBoots []haven.BootID `json:"past_boots,omitempty"`
+	// RebootedAt is when the present boot replaced the last of them.
+	RebootedAt time.Time `json:"rebooted_at,omitzero" level:"4"`
 	// OffBoots are the latest boots that never registered and are confirmed off: the VMs that
 	// their last heartbeats list are gone.
 	OffBoots []haven.BootID `json:"off_boots,omitempty" level:"2"`
@@ -157,6 +162,9 @@ type PowerTrust struct {
 	// Distrust says why the BMC's reading is not a proof, until an operator
 	// clears it. Empty means that it is trusted on the usual conditions.
 	Distrust string `json:"distrust,omitempty"`
+	// WrongTarget is set if the distrusted device showed another GUID. It identifies the device's address
+	// in the settings of that time; see [RestoreTrust].
+	WrongTarget string `json:"wrong_target,omitempty" level:"4"`
 	// Cleared counts how often an operator cleared a distrust. Every agent that
 	// holds one of its own drops it when the count grows.
 	Cleared uint64 `json:"cleared,omitempty"`
@@ -355,6 +363,7 @@ type Incident struct {
 	Timeline []Entry `json:"timeline"`
 	// Dropped counts the lines that were dropped from the middle of the time line.
 	Dropped int `json:"dropped,omitempty"`
+	Due     Due `json:"due,omitempty" level:"4"`
 }
 
 // Open says whether the incident is not closed yet.

@@ -107,7 +107,7 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: ih.now.Add(-view.SuspectedFor),
 		Entry: ih.entry(view.Evidence, "%s: %s", plain.Verdict(view.Verdict), view.Explanation),
 	})
-	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
+	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	ih.applyVerdict(s, h, &ledger.Incident{ID: id, Host: h.ID, Boot: h.Boot, Step: haven.StepSuspected, Verdict: view.Verdict}, view)
 }
 
@@ -168,7 +168,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 			ID: in.ID, Verdict: view.Verdict, Step: ih.revertedStep(in, view),
 			Entry: ih.entry(view.Evidence, "now %s: %s", plain.Verdict(view.Verdict), view.Explanation),
 		})
-		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
+		ih.notice(Notice{Kind: "verdict-changed", Host: h.ID, Incident: in.ID, About: string(view.Verdict), Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
 	}
 	if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) || ih.proveByBoot(h, in, view) {
 		return

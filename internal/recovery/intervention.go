@@ -81,7 +81,9 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 const namedVMs = 10
 
 // Summary says which VMs wait, and why.
-func (iv Intervention) Summary() string {
+func (iv Intervention) Summary() string { return iv.title() + ". " + iv.Why }
+
+func (iv Intervention) title() string {
 	var names []string
 	for _, vm := range iv.VMs[:min(len(iv.VMs), namedVMs)] {
 		names = append(names, vm.Name)
@@ -92,13 +94,13 @@ func (iv Intervention) Summary() string {
 	}
 	switch one := len(iv.VMs) == 1; {
 	case one && iv.Down:
-		return fmt.Sprintf("1 VM is down: %s. %s", list, iv.Why)
+		return "1 VM is down: " + list
 	case iv.Down:
-		return fmt.Sprintf("%d VMs are down: %s. %s", len(iv.VMs), list, iv.Why)
+		return fmt.Sprintf("%d VMs are down: %s", len(iv.VMs), list)
 	case one:
-		return fmt.Sprintf("1 VM needs an operator: %s. %s", list, iv.Why)
+		return "1 VM needs an operator: " + list
 	}
-	return fmt.Sprintf("%d VMs need an operator: %s. %s", len(iv.VMs), list, iv.Why)
+	return fmt.Sprintf("%d VMs need an operator: %s", len(iv.VMs), list)
 }
 
 // KindActionRequired is the kind of the notice about an intervention.
@@ -131,9 +133,17 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 		settled := al.now.Sub(a.seen) >= announceAfter && al.now.Sub(al.firstStep) >= settleAfter
 		if settled && (a.sent.IsZero() || al.cfg.HoldAlarmEvery > 0 && al.now.Sub(a.sent) >= al.cfg.HoldAlarmEvery) {
 			a.sent = al.now
-			n.Text, n.Do = iv.Summary(), iv.Advice.String()
+			n.Title, n.Text, n.Do = "Action required: "+iv.title(), iv.Summary(), iv.Advice.String()
 			al.notice(n)
 		}
 		al.announced[key] = a
 	}
+}
+
+// hasIntervention reports whether one of the interventions is about a hold.
+func hasIntervention(all []Intervention, h Held) bool {
+	return slices.ContainsFunc(all, func(iv Intervention) bool {
+		return h.Of == HeldIncident && iv.Incident == incidentOf(h) || h.Of == HeldCluster && iv.Reason == h.Hold.Reason ||
+			h.Of == HeldVM && slices.ContainsFunc(iv.VMs, func(vm *ledger.VM) bool { return vm.ID == vmOf(h) })
+	})
 }

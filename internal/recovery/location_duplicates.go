@@ -110,7 +110,7 @@ func (vl *vmLocator) reportUnprotectedDuplicates(s *ledger.State) {
 			continue
 		}
 		vl.duplicateReported[id] = true
-		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: id, Host: at[0], Text: fmt.Sprintf(
+		vl.notice(Notice{Kind: "runs-twice", Alarm: true, VM: id, Host: at[0], Title: vl.nameOf(id, at) + " is running twice", Text: fmt.Sprintf(
 			"%s, which is not protected, is running on %s at the same time", vl.nameOf(id, at), plain.List(at))})
 	}
 }

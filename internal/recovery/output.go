@@ -111,4 +111,6 @@ type Notice struct {
 	Text  string
 	// Title and Do replace the standard title and advice of the kind. Optional.
 	Title, Do string
+	// Covered is set if an action-required notice is about the same problem.
+	Covered bool
 }

@@ -313,6 +313,7 @@ func (m *Machine) settle(g guest, result ledger.GuestResult, to, detail string) 
 
 func (m *Machine) announce(host haven.HostID, id haven.IncidentID, g *ledger.ManagedGuest, result ledger.GuestResult, detail string) {
 	n := recovery.Notice{Kind: "vm-started", Host: host, VM: g.VM, Incident: id, About: string(result), Text: fmt.Sprintf("%s: %s%s", g.Name, result, suffix(detail))}
+	n.Title = fmt.Sprintf("%s: %s", g.Name, result)
 	switch result {
 	case ledger.GuestRecovered, ledger.GuestResumed:
 	case ledger.GuestLeft, ledger.GuestFailed:

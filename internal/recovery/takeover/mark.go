@@ -65,7 +65,7 @@ func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 	if !tr.back.alarmed && m.reached(tr.back.since.Add(stuckAfter)) {
 		tr.back.alarmed = true
 		m.notice(recovery.Notice{
-			Kind: "held", Alarm: true, Host: h.ID, Incident: h.Takeover().Incident, About: "not-in-service",
+			Kind: "held", Alarm: true, Host: h.ID, Incident: h.Takeover().Incident, About: "not-in-service", Title: name + " is back, but not in service",
 			Text: fmt.Sprintf("%s is back, but not in service in %s%s", name, m.cfg().Type.Title(), suffix(cmp.Or(tr.problem, tr.jobFailure, clip(state.Detail)))),
 			Do:   "Check the cloud manager's log, and that its agent runs on the host",
 		})
@@ -82,6 +82,7 @@ func (m *Machine) handOverMark(h *ledger.Host) {
 	m.propose(ledger.ClearMark{Host: h.ID, After: h.Platform.Call.N, Entry: m.entry("%s", text)})
 	m.notice(recovery.Notice{
 		Kind: "held", Alarm: true, Host: h.ID, Incident: t.Incident, About: "marked-down", Text: text, Do: "Clear the mark in " + t.Manager.Title(),
+		Title: fmt.Sprintf("%s may still be marked down in %s", h.ID, t.Manager.Title()),
 	})
 }
 

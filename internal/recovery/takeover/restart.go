@@ -91,12 +91,14 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 	case count >= maxRestarts:
 		tr.ignored = true
 		n.Kind, n.Do = "vm-failed", "Find the cause, then start it in "+m.cfg().Type.Title()
+		n.Title = g.Name + " keeps crashing, and stays down"
 		n.Text = fmt.Sprintf("%s is down after %s within %s, and is not restarted again", g.Name, plain.Count(count, "restart"), plain.Duration(restartWindow))
 	case tr.sendFailed && restartDropped(h, vm): // It was announced with the first try.
 		m.restart(tr, h, key, name, listed)
 		return
 	default:
 		m.restart(tr, h, key, name, listed)
+		n.Title = g.Name + " crashed"
 		n.Text = fmt.Sprintf("%s crashed; %s is asked to restart it", g.Name, m.cfg().Type.Title())
 	}
 	m.notice(n)
@@ -149,7 +151,7 @@ func (m *Machine) reportUnsent(g guest) {
 	}
 	g.tr.alarmed = true
 	m.notice(recovery.Notice{
-		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.of.Incident, About: "resume",
+		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.of.Incident, About: "resume", Title: g.Name + " cannot be started yet",
 		Text: fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
 		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
 	})
