@@ -390,6 +390,8 @@ type Status struct {
 	// empty when none does.
 	Level   int    `json:"level,omitempty"`
 	Upgrade string `json:"upgrade,omitempty"`
+	// PlannedWork describes the roll or cluster shutdown that is in progress.
+	PlannedWork string `json:"planned_work,omitempty"`
 	// Policies are what is wrong with what was said of VMs, at most 20 of it.
 	Policies []string `json:"policies,omitempty"`
 	// Capacity is nil while the master does not know it, or does not watch it.

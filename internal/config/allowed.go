@@ -132,6 +132,15 @@ func (c *Config) AllowsDevice(v Device) error { return c.allowsAll(v.programs(""
 // AllowsLockRelease returns ErrProgramNotAllowed if this host must not run the step.
 func (c *Config) AllowsLockRelease(s LockRelease) error { return c.allowsAll(programAt("", s.Command)) }
 
+// AllowsCommand returns ErrProgramNotAllowed unless allowed_programs has a command line that an
+// operator asks this host to run.
+func (c *Config) AllowsCommand(argv []string) error {
+	if p := (Program{Argv: argv}); len(argv) == 0 || !c.lists(p) {
+		return fmt.Errorf("%q is %w", p, ErrProgramNotAllowed)
+	}
+	return nil
+}
+
 func (c *Config) allowsAll(programs []Program) error {
 	for _, p := range programs {
 		if !c.allows(p) {

@@ -37,6 +37,9 @@ func (c Found) apply(s *State, _ Position) error {
 	}
 	s.Cluster, s.Generation = c.Cluster, c.Generation
 	s.Invitations = nil // A restored copy may be older than their use.
+	// Nor may it reboot hosts or power them off.
+	s.interruptRoll(RollCancelled, "the ledger was restored", c.At)
+	s.endShutdown(c.At)
 	for _, h := range s.Hosts {
 		h.Released = ""
 		// A restored copy may be older than a disarm.

@@ -69,7 +69,7 @@ func decodeAboutClaim(e envelope) (Command, error) {
 	case ReportGuard{}.kind():
 		return body[ReportGuard](e)
 	}
-	return decodeAboutCut(e)
+	return decodeAboutRoll(e)
 }
 
 // Guarded reports whether a host, in its registered boot, starts no protected VM without the master.

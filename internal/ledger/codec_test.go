@@ -40,6 +40,13 @@ func everyCommand() []Command {
 		ReportGuard{Host: "a", Guard: Guard{Boot: "a1", Enforced: true}},
 		RemoveHost{Host: "a", Boot: "a1", Stopped: true, By: "op", At: stamp},
 		SetRemoval{Host: "a", On: true, Drain: true, Stopped: true, By: "op", Reason: "why", At: stamp},
+		BeginRoll{RollSpec{
+			ID: "r", By: "op", Reason: "why", At: stamp, Hosts: []haven.HostID{"a"}, Run: []string{"/p"}, Check: []string{"/c"}, Reboot: true,
+			Stop: []haven.VMID{vm1}, RunTimeout: 1, BootTimeout: 2, Accepted: []string{"x"},
+		}},
+		AdvanceRoll{"r", RollProgress{1, RollPaused, "a", RollRun, "a1", 1, stamp, "why", true, true, true}},
+		BeginShutdown{By: "op", Reason: "why", At: stamp, GuestTimeout: 1, StartWait: 2},
+		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
 		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", Clears: 1},
 		DeclareWatchdog{Host: "a", Boot: "a1", State: "sa", Incarnation: 1, Number: 7, Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}},
 		SetArmed{Armed: true, By: "op", Reason: "why", At: stamp},

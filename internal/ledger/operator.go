@@ -47,6 +47,8 @@ type Maintenance struct {
 	// Passengers says that VMs holds for those that are not protected, too. Who asked for
 	// the maintenance at level 1 did not ask for that (P4).
 	Passengers bool `json:"passengers,omitempty" level:"2"`
+	// For is the ID of the roll that set it, or "shutdown"; empty if an operator did.
+	For string `json:"for,omitempty" level:"4"`
 }
 
 // Covers says whether what the maintenance does with VMs is done with this one.
@@ -61,8 +63,11 @@ func (s *State) Kept(vm *VM) bool {
 	if h == nil || h.Maintenance == nil {
 		return false
 	}
+	if s.Shutdown.Active() {
+		return true
+	}
 	if vm.Freed.By == FreedByShutdown {
-		return h.Maintenance.VMs == MaintenanceShutdown && !h.Maintenance.LetGo
+		return (h.Maintenance.VMs == MaintenanceShutdown || s.MaintenanceOf(h, vm) == MaintenanceShutdown) && !h.Maintenance.LetGo
 	}
 	return vm.Freed.By == FreedByProof && h.Maintenance.Keeps != "" && h.Maintenance.Keeps == vm.Freed.Boot
 }
@@ -189,11 +194,13 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 			s.addAudit(Act{Action: ActConfirm, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})
 		}
 		h.letGo()
-		if m := h.Maintenance; m != nil && m.VMs == MaintenanceShutdown {
+		if m := h.Maintenance; m != nil && (m.VMs == MaintenanceShutdown || m.For != "") {
 			gone := *m
 			gone.LetGo = true
 			h.Maintenance = &gone
 		}
+	case s.checkMaintenanceFree(h) != nil:
+		return s.checkMaintenanceFree(h)
 	case !c.On && h.Removal != nil:
 		return reject("host %s is being removed: run 'haven host remove %[1]s --cancel' to keep it", c.Host)
 	case !c.On:

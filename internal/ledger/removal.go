@@ -46,6 +46,8 @@ func (c SetRemoval) apply(s *State, at Position) error {
 		return notRegistered(c.Host)
 	case c.By == "":
 		return reject("no operator is named")
+	case s.checkMaintenanceFree(h) != nil:
+		return s.checkMaintenanceFree(h)
 	case !c.On:
 		was := h.Removal
 		if h.Removal = nil; was == nil || was.WasInMaintenance {

@@ -71,6 +71,9 @@ type State struct {
 	Settings *Settings `json:"settings,omitempty" level:"3"`
 	// Claims are the starts by hand that are in progress; see [State.ClaimOn].
 	Claims map[haven.VMID]Claim `json:"claims,omitempty" level:"4"`
+	// Rollout is the latest roll, and Shutdown the latest cluster shutdown.
+	Rollout  *Rollout  `json:"rollout,omitempty" level:"4"`
+	Shutdown *Shutdown `json:"shutdown,omitempty" level:"4"`
 }
 
 // Host is what the ledger knows of one host.

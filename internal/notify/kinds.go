@@ -56,6 +56,13 @@ func adviceOf(reason string) string { return holds.Of(reason).Advice.String() }
 const ImpostorAdvice = "Stop havend and haven-helper on the refused machine. If it replaces {host}, make sure instead that the old machine is off, " +
 	"then run: haven fence confirm {host}"
 
+// The kinds of a roll and of a cluster shutdown.
+const (
+	KindRollPaused    = "roll-paused"
+	KindRollDone      = "roll-done"
+	KindClusterStarts = "cluster-starts"
+)
+
 // The kinds of the start guard.
 const (
 	KindAdmission      = "admission-warning"
@@ -259,6 +266,9 @@ func hostKinds() []Kind {
 		{KindWatchdogWorks, ClassHost, Info, false, "The watchdog of {host} works again", ""},
 
 		{KindOperator, ClassDecision, Warning, false, "{sentence}", ""},
+		{KindRollPaused, ClassDecision, Warning, false, "The roll is paused at {host}", "For what to do next, run: haven roll status"},
+		{KindRollDone, ClassDecision, Info, false, "The roll is done", ""},
+		{KindClusterStarts, ClassDecision, Info, false, "The cluster is starting its VMs after a shutdown", seeStatus},
 
 		{
 			KindDeviceBad, ClassDevice, Warning, true, "A fence device of {host} fails its test",

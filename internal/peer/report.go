@@ -204,6 +204,8 @@ type Ack struct {
 	Settings SettingsID `json:"settings,omitzero"`
 	// Drained says that the host is about to be removed, and must disarm its watchdog.
 	Drained bool `json:"drained,omitempty"`
+	// PowersOff says that a cluster shutdown is about to power the host off. It disarms its watchdog.
+	PowersOff bool `json:"powers_off,omitempty"`
 	// Slot is the agent's slot on stores with numbered slots, or 0 for none.
 	Slot uint16 `json:"slot,omitempty"`
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.

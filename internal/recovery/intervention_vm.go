@@ -45,7 +45,7 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 	case haven.HoldMaintenance: // VMs that the maintenance shut down are down on purpose.
 		return Intervention{
 			Host: from, Why: fmt.Sprintf("%s went off during its maintenance.", from),
-		}, s.Kept(vm) && vm.Freed.By == ledger.FreedByProof
+		}, s.Kept(vm) && vm.Freed.By == ledger.FreedByProof && !s.Shutdown.Active()
 	case haven.HoldNeedsOperator:
 		if vm.GaveUp == nil {
 			return Intervention{}, false

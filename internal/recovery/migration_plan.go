@@ -16,8 +16,10 @@ import (
 func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest, ok bool) {
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
-	empties := w.Covers(vm) && w.VMs == ledger.MaintenanceMigrate
+	empties := s.MaintenanceOf(h, vm) == ledger.MaintenanceMigrate
 	switch {
+	case s.Shutdown.Active():
+		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
 	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older request, maybe one that cannot be met, does not keep it here.
@@ -308,7 +310,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	if vm.Migration != nil {
 		n = vm.Migration.N + 1
 	}
-	returns := mg.cfg.Failback && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
+	returns := (mg.cfg.Failback || s.Rollout.Holds(s.Hosts[vm.Owner])) && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,

@@ -66,7 +66,10 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.Boots(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
-	if h.Maintenance.Covers(vm) && h.Maintenance.VMs == ledger.MaintenanceShutdown {
+	if s.Shutdown.Active() { // A VM that still runs when power has returned is left running.
+		return s.Shutdown.Phase != ledger.ShutdownStarting && !vm.Passenger && s.Shutdown.Boots[h.ID] == h.Boot, false
+	}
+	if s.MaintenanceOf(h, vm) == ledger.MaintenanceShutdown {
 		// Who asks for a move since wants that instead: a guest may not listen.
 		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
 	}
@@ -95,12 +98,12 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		maps.DeleteFunc(sh.requests, func(_ haven.VMID, asked *shutdownRequest) bool { return sh.reportedSince(asked) })
 		return
 	}
-	needed := sh.dependencies(s)
+	needed, notDue := sh.dependencies(s), sh.notDue(s)
 	for _, id := range sh.vmIDs {
 		vm := s.VMs[id]
 		yes, force := sh.mustShutDown(s, vm)
 		asked := sh.requests[id]
-		if !yes || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
+		if !yes || notDue[id] && !slices.Contains(sh.in.Hosts[vm.Owner].Released, id) || !sh.in.Hosts[vm.Owner].Connected || sh.migrations.beginsNow(id) {
 			if asked != nil && sh.reportedSince(asked) {
 				delete(sh.requests, id)
 			}
@@ -110,7 +113,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			asked = &shutdownRequest{first: sh.now}
 			sh.requests[id] = asked
 		}
-		if left := sh.cfg.ShutdownTimeout/2 - sh.now.Sub(asked.first); needed[id] && left > 0 {
+		if left := sh.cfg.ShutdownTimeout/2 - sh.now.Sub(asked.first); needed[id] && left > 0 && !s.Shutdown.Active() {
 			sh.wake(left)
 			continue
 		}
@@ -122,7 +125,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			sh.wake(left)
 			continue
 		}
-		if sh.begin(ShutDown{Host: vm.Owner, Boot: vm.OwnerBoot, VM: id, Epoch: vm.Epoch, Force: force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout}) {
+		if sh.begin(ShutDown{Host: vm.Owner, Boot: vm.OwnerBoot, VM: id, Epoch: vm.Epoch, Force: sh.guestsOverdue(s) || force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout}) {
 			asked.last = sh.now
 		}
 	}
@@ -136,11 +139,11 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 // anyHostDrains reports whether any host has planned work for which guests may have to shut down.
 func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	for id, h := range s.Hosts {
-		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
+		if h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceShutdown || s.Rollout.Holds(h) || sh.in.Hosts[id].Leave == haven.LeaveShutdown {
 			return true
 		}
 	}
-	return false
+	return s.Shutdown.Active()
 }
 
 // dependencies returns the VMs that another VM on the same host starts after, where both are to

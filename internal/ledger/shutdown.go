@@ -1,0 +1,156 @@
+package ledger
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// ShutdownPhase is how far a cluster shutdown has got.
+type ShutdownPhase string
+
+// The phases, in order.
+const (
+	ShutdownStopping    ShutdownPhase = "stopping"     // the VMs shut down
+	ShutdownPoweringOff ShutdownPhase = "powering-off" // the hosts power off, or are off
+	ShutdownStarting    ShutdownPhase = "starting"     // the VMs wait for the hosts to return
+	ShutdownOver        ShutdownPhase = "over"
+)
+
+// forShutdown is the Maintenance.For of a cluster shutdown.
+const forShutdown = "shutdown"
+
+// BeginShutdown starts a cluster shutdown. All hosts are in maintenance until it is over, so none is
+// fenced and no VM is started or migrated.
+type BeginShutdown struct {
+	By     string    `json:"by"`
+	Reason string    `json:"reason,omitempty"`
+	At     time.Time `json:"at"`
+	// GuestTimeout is the time for all guests together. StartWait is how long VMs wait for missing
+	// hosts when power has returned.
+	GuestTimeout time.Duration `json:"guest_timeout"`
+	StartWait    time.Duration `json:"start_wait"`
+}
+
+// Shutdown is the record of the latest 'haven cluster shutdown'.
+type Shutdown struct {
+	BeginShutdown
+	// Boots are those to be powered off. No later boot is, and no witness: it may be at another site.
+	Boots map[haven.HostID]haven.BootID `json:"boots"`
+	Phase ShutdownPhase                 `json:"phase"`
+	Since time.Time                     `json:"since"` // when the phase began
+}
+
+// AdvanceShutdown records the next phase of the shutdown that began at Begun.
+type AdvanceShutdown struct {
+	Begun time.Time     `json:"begun"`
+	From  ShutdownPhase `json:"from"`
+	To    ShutdownPhase `json:"to"`
+	At    time.Time     `json:"at"`
+}
+
+func (BeginShutdown) kind() string   { return "begin-shutdown" }
+func (AdvanceShutdown) kind() string { return "advance-shutdown" }
+func (BeginShutdown) since() int     { return RolloutLevel }
+func (AdvanceShutdown) since() int   { return RolloutLevel }
+
+// Active reports whether a shutdown keeps the VMs down. It may be nil.
+func (d *Shutdown) Active() bool { return d != nil && d.Phase != ShutdownOver }
+
+// PowersOff reports whether a host is to power off now. The shutdown may be nil.
+func (d *Shutdown) PowersOff(h *Host) bool {
+	return d != nil && d.Phase == ShutdownPoweringOff && h.Boot != "" && d.Boots[h.ID] == h.Boot
+}
+
+// RunningBoots returns the boots of the hypervisors that are not confirmed off.
+func (s *State) RunningBoots() map[haven.HostID]haven.BootID {
+	boots := map[haven.HostID]haven.BootID{}
+	for _, id := range s.MayHave() {
+		boots[id] = s.Hosts[id].Boot
+	}
+	return boots
+}
+
+// maintenance leaves unprotected VMs alone, so that they keep their autostart.
+func (d *Shutdown) maintenance() *Maintenance {
+	return &Maintenance{By: d.By, At: d.At, Reason: "cluster shutdown", VMs: MaintenanceShutdown, For: forShutdown}
+}
+
+func errShuttingDown() error {
+	return reject("a cluster shutdown is in progress; wait for its end, or run 'haven cluster start'")
+}
+
+// repeats reports whether the cluster is going down already. Each host's UPS monitor may ask.
+func (c BeginShutdown) repeats(d *Shutdown) bool {
+	return d != nil && (d.At.Equal(c.At) || d.Phase == ShutdownStopping || d.Phase == ShutdownPoweringOff)
+}
+
+func (c BeginShutdown) apply(s *State, _ Position) error {
+	switch {
+	case c.By == "":
+		return reject("no operator is named")
+	case c.repeats(s.Shutdown):
+		return nil
+	}
+	s.Shutdown = &Shutdown{BeginShutdown: c, Boots: s.RunningBoots(), Phase: ShutdownStopping, Since: c.At}
+	s.interruptRoll(RollPaused, "the cluster was shut down", c.At)
+	for _, h := range s.Hosts {
+		if h.Maintenance == nil {
+			h.Maintenance = s.Shutdown.maintenance()
+		}
+	}
+	return nil
+}
+
+func (c AdvanceShutdown) apply(s *State, _ Position) error {
+	order := []ShutdownPhase{ShutdownStopping, ShutdownPoweringOff, ShutdownStarting, ShutdownOver}
+	switch d := s.Shutdown; {
+	case d == nil || !d.At.Equal(c.Begun):
+		return reject("that cluster shutdown is not in progress")
+	case d.Phase == c.To:
+		return nil
+	case d.Phase != c.From || slices.Index(order, c.To) < slices.Index(order, c.From):
+		return reject("the cluster shutdown is in the phase %s now", d.Phase)
+	case c.To == ShutdownOver:
+		s.endShutdown(c.At)
+	default:
+		s.Shutdown = &Shutdown{BeginShutdown: d.BeginShutdown, Boots: d.Boots, Phase: c.To, Since: c.At}
+	}
+	return nil
+}
+
+// endShutdown lets the VMs start. A host that was in maintenance before stays in it.
+func (s *State) endShutdown(at time.Time) {
+	if d := s.Shutdown; d.Active() {
+		s.Shutdown = &Shutdown{BeginShutdown: d.BeginShutdown, Boots: d.Boots, Phase: ShutdownOver, Since: at}
+		for _, vm := range s.VMs {
+			if vm.Phase == PhaseFreed {
+				vm.Queued = at // The timeouts of start_after count from here.
+			}
+		}
+	}
+	for _, h := range s.Hosts {
+		if h.Maintenance != nil && h.Maintenance.For == forShutdown {
+			h.Maintenance = nil
+		}
+	}
+}
+
+func (c BeginShutdown) events(s *State) []Event {
+	if c.repeats(s.Shutdown) {
+		return nil
+	}
+	return operatorEvent(c.At, "", "", c.Reason, "%s began to shut the cluster down", c.By)
+}
+
+func (c AdvanceShutdown) events(s *State) []Event {
+	if s.Shutdown == nil || s.Shutdown.Phase != c.From {
+		return nil
+	}
+	return one(Event{Kind: "shutdown-progress", At: c.At, Text: map[ShutdownPhase]string{
+		ShutdownPoweringOff: "the hosts are powering off",
+		ShutdownStarting:    "the cluster is starting after its shutdown",
+		ShutdownOver:        "the cluster shutdown is over, and the VMs may start",
+	}[c.To]})
+}

@@ -1,0 +1,115 @@
+package recovery
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// DrainMove is what a drain would do with one VM. Without To or Obstacle, the VM is shut down.
+type DrainMove struct {
+	VM       *ledger.VM // a passenger if it is not protected
+	To       haven.HostID
+	Obstacle string
+	// Stoppable is set if Haven could shut the VM down instead.
+	Stoppable bool
+}
+
+// PlanDrain plans the migrations that would empty a host, with the planner that would make them.
+// The VMs in stop are not moved. Of an unprotected VM only the size is known.
+func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []haven.VMID) (moves []DrainMove) {
+	var pending []pendingMove
+	inv := in.Hosts[host].Inventory
+	for _, info := range inv.VMs {
+		vm, why := s.VMs[info.ID], ""
+		if vm == nil {
+			vm = &ledger.VM{ID: info.ID, Name: info.Name, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs, Owner: host, Passenger: true}
+			why = WhyNoPassenger(s, info)
+		} else if info.State == haven.VMPaused {
+			why = "it is paused"
+		}
+		switch {
+		case !info.State.Present() || vm.OnTheMove():
+		case why != "" || slices.Contains(stop, vm.ID):
+			moves = append(moves, DrainMove{VM: vm, Obstacle: why})
+		default:
+			pending = append(pending, pendingMove{vm: vm})
+		}
+	}
+	return append(moves, planAll(s, in, cfg, pending)...)
+}
+
+// PlanReturn plans the return of the VMs that left a host, as if its maintenance had ended.
+func PlanReturn(s *ledger.State, in Input, cfg Config, host haven.HostID) []DrainMove {
+	after, h := *s, *s.Hosts[host]
+	h.Maintenance, after.Hosts = nil, maps.Clone(s.Hosts)
+	after.Hosts[host] = &h
+	var pending []pendingMove
+	for _, id := range s.VMIDs() {
+		if vm := s.VMs[id]; AwayFrom(vm, host) {
+			pending = append(pending, pendingMove{vm, moveRequest{to: host}})
+		}
+	}
+	return planAll(&after, in, cfg, pending)
+}
+
+// AwayFrom reports whether a running VM has left a host for planned work, and is to return.
+func AwayFrom(vm *ledger.VM, host haven.HostID) bool {
+	return vm.Left != nil && vm.Left.Host == host && vm.Owner != host && vm.Runs()
+}
+
+// planAll plans migrations without a limit on how many run at once.
+func planAll(s *ledger.State, in Input, cfg Config, pending []pendingMove) (moves []DrainMove) {
+	if len(pending) == 0 {
+		return nil
+	}
+	cfg.MovesPerHost = len(pending)
+	for i, p := range dryRun(s, in, cfg).migrations.planMoves(s, pending, nil) {
+		m := DrainMove{VM: pending[i].vm, To: p.Host, Stoppable: true}
+		if p.Host == "" {
+			m.Obstacle = p.Why
+		}
+		moves = append(moves, m)
+	}
+	return moves
+}
+
+// OutOfTries reports whether a VM's latest migration failed, and is not tried again for its cause.
+func OutOfTries(vm *ledger.VM) bool {
+	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Errand)
+}
+
+// Drained returns the outlook after these moves, while the host takes no VMs.
+func (o Outlook) Drained(host haven.HostID, moves []DrainMove, overheadMiB uint64) Outlook {
+	o.Hosts, o.VMs = slices.Clone(o.Hosts), slices.Clone(o.VMs)
+	hosts, to := map[haven.HostID]*vmrestart.PlanHost{}, map[haven.VMID]haven.HostID{}
+	for i := range o.Hosts {
+		h := &o.Hosts[i]
+		if hosts[h.ID], h.Groups = h, map[vmrestart.PlanGroup]int{}; h.ID == host {
+			h.Refuses = "it is in maintenance"
+		}
+	}
+	for _, m := range moves {
+		if h := hosts[m.To]; h != nil {
+			to[m.VM.ID] = m.To
+			h.FreeMiB -= min(h.FreeMiB, m.VM.MemoryMiB+overheadMiB)
+			h.VCPUs += m.VM.VCPUs
+		}
+	}
+	o.VMs = slices.DeleteFunc(o.VMs, func(vm vmrestart.PlanVM) bool { return vm.Last == host && to[vm.ID] == "" })
+	for i := range o.VMs {
+		vm := &o.VMs[i]
+		if vm.Last == host {
+			vm.Last = to[vm.ID]
+		}
+		if h := hosts[vm.Last]; h != nil {
+			for _, g := range vm.Groups {
+				h.Groups[g]++
+			}
+		}
+	}
+	return o
+}

@@ -1,0 +1,82 @@
+package recovery
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// StopOrder returns the VMs that are to run, in groups that stop together. It is the reverse of the
+// order in which they start: low priorities first, and a VM before those that it starts after.
+func StopOrder(s *ledger.State, now time.Time) (groups [][]*ledger.VM) {
+	var vms []vmrestart.WaveVM
+	for _, vm := range s.VMs {
+		if p := s.PolicyOf(vm); vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+			vms = append(vms, vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: p.Priority, After: p.StartAfter, Phase: vmrestart.WaveQueued, Queued: now})
+		}
+	}
+	turns, waits := vmrestart.Waves(now, vms), map[haven.VMID][]vmrestart.WaveWait{}
+	for _, t := range turns {
+		waits[t.VM] = t.Waits
+	}
+	depths := map[haven.VMID]int{}
+	var depth func(haven.VMID) int
+	depth = func(id haven.VMID) int {
+		if depths[id] == 0 {
+			depths[id] = 1
+			for _, w := range waits[id] {
+				depths[id] = max(depth(w.On)+1, depths[id])
+			}
+		}
+		return depths[id]
+	}
+	type place struct{ rank, depth int }
+	at := map[place][]*ledger.VM{}
+	for _, t := range turns {
+		p := place{t.Priority.Rank(), depth(t.VM)}
+		at[p] = append(at[p], s.VMs[t.VM])
+	}
+	for _, p := range slices.SortedFunc(maps.Keys(at), func(a, b place) int { return cmp.Or(b.rank-a.rank, b.depth-a.depth) }) {
+		groups = append(groups, at[p])
+	}
+	return groups
+}
+
+// notDue returns the VMs whose turn in a cluster shutdown has not come. Each group has an equal
+// share of the time, so that a guest that ignores the request does not use up that of the others.
+func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
+	d := s.Shutdown
+	if !d.Active() || d.Phase != ledger.ShutdownStopping {
+		return nil
+	}
+	groups, waiting, busy := StopOrder(s, sh.now), map[haven.VMID]bool{}, false
+	for i, group := range groups {
+		waits := busy && sh.now.Sub(d.At) < d.GuestTimeout*time.Duration(i)/time.Duration(len(groups))
+		if !waits {
+			busy = false
+		}
+		for _, vm := range group {
+			waiting[vm.ID] = waits
+			busy = busy || MayStillRun(s, sh.in, vm)
+		}
+	}
+	return waiting
+}
+
+// MayStillRun reports whether a cluster shutdown should wait for a VM to stop.
+func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
+	verdict := in.Hosts[vm.Owner].Verdict
+	return vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger &&
+		s.Boots(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
+}
+
+// guestsOverdue reports whether the guests have had their time in a cluster shutdown.
+func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
+	d := s.Shutdown
+	return d.Active() && sh.now.Sub(d.At) >= d.GuestTimeout
+}
