@@ -140,6 +140,7 @@ var rights = map[string]string{
 	"GET /metrics":                          "host viewer operator admin local",
 	"GET /v1/whoami":                        "host viewer operator admin local",
 	"POST /v1/session":                      "nobody host viewer operator admin local",
+	"POST /v1/session/link":                 "host viewer operator admin local",
 	"DELETE /v1/session":                    "nobody host viewer operator admin local",
 	"GET /v1/invitations":                   "host viewer operator admin local",
 	"POST /v1/invitations":                  "admin local",

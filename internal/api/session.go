@@ -42,8 +42,8 @@ const (
 	// sessionIdle is after how long without a request a session ends. A page that is
 	// open asks all the time.
 	sessionIdle = 12 * time.Hour
-	// maxSessions bounds the sessions of one token; the one that was used longest ago
-	// gives way.
+	// maxSessions bounds the sessions of one token or one creator of links; the one that
+	// was used longest ago gives way.
 	maxSessions = 32
 	// maxTokenBytes bounds what is taken for a token.
 	maxTokenBytes = 256
@@ -56,12 +56,23 @@ type Sessions struct {
 	tokens Tokens
 
 	mu  sync.Mutex
-	all map[TokenHash]*session // by the hash of the cookie
+	all map[TokenHash]*session // by the hash of the cookie, or of a link's code
 }
 
 type session struct {
-	token TokenHash
+	token TokenHash // zero if it comes from a link that was made without a token
 	used  time.Time
+
+	// The rest is set only for login links and their sessions.
+	creator string
+	who     pki.Identity
+	until   time.Time
+	pending bool // the link has not been opened; its code is no cookie
+}
+
+func (s *session) expired(now time.Time) bool {
+	idle := now.Sub(s.used)
+	return idle > sessionIdle || s.pending && idle > linkLife || !s.until.IsZero() && now.After(s.until)
 }
 
 // NewSessions makes the sessions of an agent.
@@ -74,7 +85,7 @@ func (s *Sessions) Routes() []Route {
 	return []Route{
 		{
 			Pattern: "POST " + client.PathSession, Need: NeedNobody, MaxBytes: 1 << 10, Serve: s.login,
-			Summary: "Exchanges a bearer token for a browser session, and sets its cookie.", Body: client.Login{}, Answer: client.WhoAmI{},
+			Summary: "Exchanges a bearer token or the code of a login link for a browser session, and sets its cookie.", Body: client.Login{}, Answer: client.WhoAmI{},
 			Errors: []int{http.StatusUnauthorized, http.StatusConflict},
 		},
 		{
@@ -89,58 +100,72 @@ func (s *Sessions) identify(r *http.Request) (pki.Identity, Via, error) {
 	if s == nil {
 		return pki.Identity{}, "", notKnown("no certificate")
 	}
-	var hash TokenHash
+	var one session
 	via := ViaToken
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, secret, _ := strings.Cut(header, " ")
 		if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > maxTokenBytes {
 			return pki.Identity{}, "", notKnown("the Authorization header must be: Bearer TOKEN")
 		}
-		hash = HashToken(secret)
+		one.token = HashToken(secret)
 	} else {
 		cookie, err := r.Cookie(sessionCookie)
 		if err != nil {
 			return pki.Identity{}, "", notKnown("send a client certificate or a bearer token")
 		}
 		var known bool
-		if hash, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
+		if one, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
 			return pki.Identity{}, "", notKnown("the session has expired; sign in again")
 		}
-		via = ViaSession
+		if via = ViaSession; one.creator != "" {
+			via = viaLink
+		}
 	}
-	who, err := s.ask(r.Context(), hash)
+	who, err := s.ask(r.Context(), one)
 	return who, via, err
 }
 
-func (s *Sessions) ask(ctx context.Context, hash TokenHash) (pki.Identity, error) {
-	t, err := s.tokens.Token(ctx, hash)
+// ask returns a session's user, unless its token is no longer valid.
+func (s *Sessions) ask(ctx context.Context, one session) (pki.Identity, error) {
+	if one.creator != "" && one.token == (TokenHash{}) {
+		return one.who, nil
+	}
+	t, err := s.tokens.Token(ctx, one.token)
 	switch {
 	case unknownToken(err):
 		return pki.Identity{}, notKnown("the token is unknown, revoked or expired")
 	case err != nil:
 		return pki.Identity{}, fmt.Errorf("cannot verify the token: %w", err)
+	case one.creator != "":
+		return one.who, nil
 	}
 	return pki.Identity{Role: t.Role, Name: t.Name}, nil
 }
 
-// login begins a session for whoever has a token.
+// login begins a session for whoever has a token or a login link.
 func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 	var q client.Login
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
+	one := session{token: HashToken(q.Token)}
+	if q.Link != "" { // An opened link is used up, also by a browser that does not need it.
+		var err error
+		if one, err = s.redeem(q.Link, c.At); err != nil {
+			return nil, err
+		}
+	}
 	if c.Via == ViaCertificate || c.Via == ViaLocal {
 		return nil, problem(http.StatusConflict, "refused", "you are already authenticated by your "+string(c.Via)+", so a token would be ignored")
 	}
-	if q.Token == "" || len(q.Token) > maxTokenBytes {
+	if q.Token == "" && q.Link == "" || len(q.Token) > maxTokenBytes {
 		return nil, notKnown("this is not a valid token")
 	}
-	hash := HashToken(q.Token)
-	who, err := s.ask(ctx, hash)
+	who, err := s.ask(ctx, one)
 	if err != nil {
 		return nil, err
 	}
-	c.setCookie(s.begin(hash, time.Now()), 0)
+	c.setCookie(s.begin(one, time.Now()), 0)
 	return client.WhoAmI{Name: who.Name, Role: string(who.Role), Via: string(ViaSession)}, nil
 }
 
@@ -161,7 +186,7 @@ func (c *Call) setCookie(value string, age int) {
 }
 
 // begin makes a session and returns its cookie.
-func (s *Sessions) begin(token TokenHash, now time.Time) string {
+func (s *Sessions) begin(one session, now time.Time) string {
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // it never fails: without randomness the program ends
 	cookie := base64.RawURLEncoding.EncodeToString(secret)
@@ -170,30 +195,30 @@ func (s *Sessions) begin(token TokenHash, now time.Time) string {
 	var same []TokenHash
 	for id, old := range s.all {
 		switch {
-		case now.Sub(old.used) > sessionIdle:
+		case old.expired(now):
 			delete(s.all, id)
-		case old.token == token:
+		case old.token == one.token && old.creator == one.creator:
 			same = append(same, id)
 		}
 	}
 	if len(same) >= maxSessions {
 		delete(s.all, slices.MinFunc(same, func(a, b TokenHash) int { return s.all[a].used.Compare(s.all[b].used) }))
 	}
-	s.all[HashToken(cookie)] = &session{token: token, used: now}
+	one.used = now
+	s.all[HashToken(cookie)] = &one
 	return cookie
 }
 
-// resume finds the token of a session that goes on.
-func (s *Sessions) resume(id TokenHash, now time.Time) (TokenHash, bool) {
+// resume finds a session that goes on.
+func (s *Sessions) resume(id TokenHash, now time.Time) (session, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	one := s.all[id]
-	if one == nil || now.Sub(one.used) > sessionIdle {
-		delete(s.all, id)
-		return TokenHash{}, false
+	if one == nil || one.pending || one.expired(now) {
+		return session{}, false
 	}
 	one.used = now
-	return one.token, true
+	return *one, true
 }
 
 func (s *Sessions) end(id TokenHash) {

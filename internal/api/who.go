@@ -24,7 +24,7 @@ type Via string
 const (
 	ViaCertificate Via = "certificate"
 	ViaToken       Via = "token"   // in the header Authorization
-	ViaSession     Via = "session" // a browser's cookie, got for a token
+	ViaSession     Via = "session" // a browser's cookie, got for a token or a login link
 	ViaLocal       Via = "local"   // the local socket
 )
 
@@ -81,6 +81,8 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 		c.By, c.Remote = ByLocal, ""
 	case ViaToken, ViaSession:
 		c.By += " (token)" // it may have the name of somebody who has a certificate
+	case viaLink:
+		c.By, c.Via = c.By+" (link)", ViaSession
 	case ViaCertificate:
 	}
 	if who.IsHost() {

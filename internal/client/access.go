@@ -24,6 +24,27 @@ type WhoAmI struct {
 // Login begins a browser's session.
 type Login struct {
 	Token string `json:"token"`
+	// Link is the code of a LoginLink. With it, Token is ignored.
+	Link string `json:"link,omitempty"`
+}
+
+// PathLoginLink takes a LinkRequest.
+const PathLoginLink = PathSession + "/link"
+
+// LinkRequest asks for a LoginLink.
+type LinkRequest struct {
+	// Role defaults to the caller's, and cannot exceed it.
+	Role string `json:"role,omitempty"`
+	// By is a name for the audit log. It counts only from an admin.
+	By string `json:"by,omitempty"`
+}
+
+// LoginLink logs in to one agent's dashboard once, before Until.
+type LoginLink struct {
+	URL   string    `json:"url"`
+	Name  string    `json:"name"`
+	Role  string    `json:"role"`
+	Until time.Time `json:"until"`
 }
 
 // PathTokens is where bearer tokens are listed and made, and one of them revoked.

@@ -226,6 +226,7 @@ func canned(dir, posted string) []api.Route {
 	}
 	act("notify/test", api.NeedOperator)
 	act("tokens", api.NeedAdmin)
+	act("session/link", api.NeedViewer)
 	act("tokens/{name}/revoke", api.NeedAdmin)
 	act("arm", api.NeedOperator)
 	act("disarm", api.NeedOperator)

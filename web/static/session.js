@@ -23,11 +23,29 @@ let refused = "";
 // loginForm asks for a token. The browser gets a cookie for it, and keeps the token nowhere.
 export function loginForm() {
   return el("form", { id: "login", "data-key": "login" },
-    el("p", null, "Log in with an API token. An administrator creates one with ", el("code", null, "haven token create"), ". A client certificate works too."),
+    el("p", null, "Run ", el("code", null, "haven dashboard"), " as root on a host, and open the link that it prints."),
+    el("p", { class: "dim" }, "Or log in with a token from ", el("code", null, "haven token create"), ". A client certificate works too."),
     el("label", { for: "token" }, "Token"),
     el("input", { id: "token", name: "token", type: "password", required: true, autocomplete: "current-password", spellcheck: "false" }),
     el("p", { role: "alert", id: "login-error", class: "bad" }, refused),
     el("button", { type: "submit", class: "first" }, "Log in"));
+}
+
+/** @param {{token?: string, link?: string}} credential */
+async function login(credential) {
+  await act("/v1/session", credential);
+  refused = "";
+  await Promise.all([learnWho(), read("/v1/status")]);
+  refresh();
+}
+
+/** useLink logs in if the address is a link from "haven dashboard", and first takes its code out of the tab's history. */
+export async function useLink() {
+  const link = /^#login=(.*)/.exec(location.hash)?.[1];
+  if (!link) return;
+  history.replaceState(null, "", `${location.pathname}${location.search}#/`);
+  await login({ link }).catch((error) => { refused = `Not logged in: ${error.message}`; });
+  dispatchEvent(new Event("redraw"));
 }
 
 document.addEventListener("submit", async (event) => {
@@ -36,10 +54,8 @@ document.addEventListener("submit", async (event) => {
   const field = document.getElementById("token");
   const said = document.getElementById("login-error");
   try {
-    await act("/v1/session", { token: field.value.trim() });
-    field.value = refused = "";
-    await Promise.all([learnWho(), read("/v1/status")]);
-    refresh();
+    await login({ token: field.value.trim() });
+    field.value = "";
   } catch (error) {
     refused = `Not logged in: ${error.message}`;
     said.textContent = refused;

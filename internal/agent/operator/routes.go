@@ -197,6 +197,7 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 func (ap *API) accessRoutes() []api.Route {
 	return append(ap.Sessions.Routes(), []api.Route{
 		api.WhoAmI(),
+		ap.loginLinkRoute(),
 		listBy("name", view(client.PathTokens, "Lists the API tokens, without their secrets.", []client.Token{},
 			ap.audit.atMaster(ap.commands.listTokens))),
 		{

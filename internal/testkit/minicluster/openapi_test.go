@@ -105,6 +105,7 @@ var asked = map[string]string{
 	"POST /v1/vms/{vm}/retry":             ``,
 	"POST /v1/vms/{vm}/start":             ``,
 	"POST /v1/vms/{vm}/migrate":           `{"by":"alice","to":"nowhere"}`,
+	"POST /v1/session/link":               `{}`,
 	"POST /v1/session":                    `{"token":"x"}`,
 	"POST /v1/config":                     `{"by":"alice","set":{"fencing.limit.count":"3"}}`,
 	"POST /v1/config/rollback":            `{"by":"alice","version":1}`,
