@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -178,8 +179,9 @@ func (a *app) showTreatment(v client.VMDetail) {
 	}
 	a.printf("\n")
 	t := newTable("FIELD", "VALUE", "FROM")
-	for _, f := range policyWords(v.Policy.Policy) {
-		t.row([]string{f[0], orDash(f[1]), string(v.Policy.From[f[0]])})
+	configured := policyWords(v.Configured)
+	for i, f := range policyWords(v.Policy.Policy) {
+		t.row([]string{f[0], orDash(cmp.Or(f[1], configured[i][1])), string(v.Policy.From[f[0]])})
 	}
 	a.show(t)
 	for _, p := range v.Problems {

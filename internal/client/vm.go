@@ -33,6 +33,8 @@ type VMDetail struct {
 	Policy haven.EffectivePolicy `json:"policy"`
 	Needs  haven.VMNeeds         `json:"needs,omitzero"`
 	Wish   *VMWish               `json:"wish,omitempty"`
+	// Configured has the values that the settings give to the fields that Policy leaves empty.
+	Configured haven.Policy `json:"configured,omitzero"`
 	// Problems are what is wrong with the policy.
 	Problems []string `json:"problems,omitempty"`
 	// Summary describes its state.

@@ -98,6 +98,8 @@ func (s *suite) recovery(t *testing.T) {
 	if !eval[bool](p, `window.same === true`) {
 		t.Error("the page was loaded again")
 	}
+	p = s.open(t, s.admin.URL)
+	p.until("a page that is opened now shows the failure's events", says(".events", name))
 
 	host.BMC.SetFaults(func(f *ipmitest.Faults) { f.Dead = false })
 	if err := host.PowerOn(); err != nil {

@@ -189,7 +189,7 @@ func (s *suite) mapStates(t *testing.T) {
 	}
 	p.until("nothing of the failed host is green", has(0, card("kvm-002")+" :is(.good, .is-good)"))
 	p.until("the top of the page names the problem", says("#sentence b", "kvm-002 failed."))
-	p.until("it has the next step", says("#next", "Check that it is off, then run: haven fence confirm kvm-002"))
+	p.until("it has the next step", says("#next", "Check that it is off, then choose: Confirm that it is off … or run haven fence confirm kvm-002"))
 	p.until("and its button", has(1, `#next [data-do="confirm-dead"][data-host="kvm-002"]`))
 	p.accessible()
 	for _, dark := range []bool{false, true} {
@@ -251,7 +251,7 @@ func (s *suite) mapOfOlderMaster(t *testing.T) {
 	api.set("/v1/status", client.Status{Armed: true, ActionRequired: []client.ActionRequired{
 		{Host: "kvm-002", Summary: "1 VM is down.", Advice: "If it is off, run", Command: "haven fence confirm kvm-002", Step: "confirm-off", VMs: []client.NamedVM{}},
 	}})
-	p.until("the next step is there all the same", says("#next", "If it is off, run: haven fence confirm kvm-002")+" && "+has(1, `#next [data-do="confirm-dead"]`))
+	p.until("the next step is there all the same", says("#next", "If it is off, choose: Confirm that it is off … or run haven fence confirm kvm-002")+" && "+has(1, `#next [data-do="confirm-dead"]`))
 	p.until("the missing map is explained", says("#view", "once the master is upgraded"))
 	p.view("#/hosts", "Hosts")
 	p.until("the list of hosts works", says("tbody", "failed")+" && "+says(`[data-label="BMC"]`, "unknown"))

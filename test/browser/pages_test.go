@@ -30,13 +30,18 @@ func (s *suite) pages(t *testing.T) {
 		{"#/capacity", "Capacity", "if any 1 host failed"},
 		{"#/capacity?fail=" + host, "Capacity", "would start elsewhere"},
 		{"#/fencing", "Fencing", "passed"},
-		{"#/raft", "Raft", "leader"},
+		{"#/raft", "Internals", "leader"},
+		{"#/roll", "Rolling update", "one host at a time"},
+		{"#/rebalance", "Rebalance", "only on request"},
 		{"#/audit", "Audit", "No operator has changed anything yet."},
 	}
 	for _, v := range views {
 		p.view(v.address, v.title)
 		p.until(v.address+" shows "+v.shows, says("#view", v.shows))
 		p.accessible()
+		if term := eval[string](p, `/\b(raft|term|epoch|leader)\b/i.exec(document.body.innerText)?.[0] ?? ""`); term != "" && v.address != "#/raft" {
+			t.Errorf("%s shows the word %q", v.address, term)
+		}
 		for _, size := range []struct {
 			name          string
 			width, height int64

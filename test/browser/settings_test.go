@@ -62,7 +62,7 @@ func (s *suite) clusterSettings(t *testing.T) {
 	s.stored(t, map[string]string{"fencing.action": "reboot", "fencing.limit.count": "5", "fencing.limit.window": "2h"})
 
 	p.fill("fencing.limit.count", "7")
-	p.view("#/raft", "Raft")
+	p.view("#/raft", "Internals")
 	p.view("#/settings", "Settings")
 	p.until("an edit outlasts another view", holds("fencing.limit.count", "7"))
 	p.press(`[data-draft="discard"]`)

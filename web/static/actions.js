@@ -1,5 +1,6 @@
 // What operators can do, with the consequences named before it is done.
 
+import { askToAddHost, askToUninvite } from "./add-host.js";
 import { act, failure, knownAt, read, value } from "./api.js";
 import { ask, tell } from "./dialog.js";
 import { testResult } from "./device-test.js";
@@ -7,6 +8,8 @@ import { el } from "./dom.js";
 import { runDrill } from "./drills.js";
 import { label } from "./format.js";
 import { askPolicy, askProtection } from "./policy.js";
+import { askToRebalance, askToStopRebalancing } from "./rebalance.js";
+import { askToControlRoll, askToPlanRoll, askToStartRoll, discardPlan } from "./roll-dialogs.js";
 import { logout, may } from "./session.js";
 import { age, plural } from "./words.js";
 
@@ -184,18 +187,31 @@ const ACTIONS = {
   drill: { role: "operator", label: "Run a drill", run: ({ host }) => runDrill(host) },
   policy: { role: "operator", label: "Change policy …", run: ({ vm }) => askPolicy(vm) },
   protection: { role: "operator", label: "Protection …", run: ({ vm }) => askProtection(vm) },
+  "add-host": { role: "admin", label: "Add a host …", run: askToAddHost },
+  uninvite: { role: "admin", label: "Revoke …", run: ({ host }) => askToUninvite(host) },
+  rebalance: { role: "operator", label: "Rebalance …", first: true, run: askToRebalance },
+  "rebalance-cancel": { role: "operator", label: "Stop rebalancing …", run: askToStopRebalancing },
+  "roll-plan": { role: "admin", label: "Plan a roll …", run: askToPlanRoll },
+  "roll-edit": { role: "admin", label: "Change the plan …", run: askToPlanRoll },
+  "roll-discard": { role: "admin", label: "Discard the plan", run: discardPlan },
+  "roll-start": { role: "admin", label: "Start the roll …", first: true, run: askToStartRoll },
+  "roll-pause": { role: "operator", label: "Pause …", run: () => askToControlRoll("pause") },
+  "roll-resume": { role: "admin", label: "Resume …", first: true, run: () => askToControlRoll("resume") },
+  "roll-skip": { role: "admin", label: "Skip this step …", run: () => askToControlRoll("skip") },
+  "roll-cancel": { role: "admin", label: "End the roll …", danger: true, run: () => askToControlRoll("cancel") },
+  "roll-confirm": { role: "admin", label: "Confirm the upgrade …", first: true, run: () => askToControlRoll("confirm") },
   logout: { role: "viewer", label: "Log out", run: logout },
 };
 
 // Acts that undo each other share a button, so that the focus stays on it.
-const PAIRS = { arm: "disarm", "maintenance-end": "maintenance", "power-on": "power-off", "migrate-cancel": "migrate" };
+const PAIRS = { arm: "disarm", "maintenance-end": "maintenance", "power-on": "power-off", "migrate-cancel": "migrate", "roll-resume": "roll-pause", "rebalance-cancel": "rebalance" };
 
 // button makes the button of an action, or nothing for those who may not.
 export function button(name, names = {}) {
   const action = ACTIONS[name];
   if (!may(action.role)) return null;
   const data = Object.fromEntries(Object.entries(names).map(([key, text]) => ["data-" + key, text]));
-  return el("button", { type: "button", "data-do": name, "data-key": PAIRS[name] || name, class: action.danger ? "danger" : null, ...data }, action.label);
+  return el("button", { type: "button", "data-do": name, "data-key": PAIRS[name] || name, class: action.danger ? "danger" : action.first && "first", ...data }, action.label);
 }
 
 document.addEventListener("click", (event) => {

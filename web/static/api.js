@@ -4,6 +4,7 @@ const ANSWER_MS = 8000;   // an answer to a question that takes longer is none
 const ACT_MS = 25000;     // power commands take their time
 const QUIET_MS = 25000;   // the stream says something every 15 s, if only that it lives
 const GATHER_MS = 60;     // events come in flocks
+const KEPT_EVENTS = 50;   // also how many past ones a new page asks for
 
 // answers has what was answered to each path: value, tag, at, error.
 const answers = new Map();
@@ -95,13 +96,13 @@ function take(event) {
     return;
   }
   if (touched) {
-    touched.add("/v1/status");
+    touched.add("/v1/status").add("/v1/roll").add("/v1/rebalance");
     for (const part of ["host", "vm", "incident"]) if (event[part]) touched.add(`/v1/${part}s`);
     if (!event.host && !event.vm && !event.incident) touched.add("/v1/");
     if (event.incident || event.host) touched.add("/v1/vms").add("/v1/hosts").add("/v1/incidents");
   }
   live.events.unshift(event);
-  live.events.length = Math.min(live.events.length, 50);
+  live.events.length = Math.min(live.events.length, KEPT_EVENTS);
   wake();
 }
 
@@ -118,7 +119,7 @@ export async function listen(changed) {
     const stop = new AbortController();
     let quiet = setTimeout(() => stop.abort(), QUIET_MS);
     try {
-      const response = await fetch("/v1/events", { cache: "no-store", signal: stop.signal, headers: last ? { "Last-Event-ID": last } : {} });
+      const response = await fetch("/v1/events?latest=" + KEPT_EVENTS, { cache: "no-store", signal: stop.signal, headers: last ? { "Last-Event-ID": last } : {} });
       if (response.status === 404) {
         become("none");
         return;

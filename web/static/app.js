@@ -1,7 +1,7 @@
 // The page: which view is shown, what it needs from the API, and how fresh that is.
 
 import { failure, follow, knownAt, listen, live, refresh, value } from "./api.js";
-import { firstProblem, nextStep } from "./banner.js";
+import { firstProblem, nextStep, plannedWork } from "./banner.js";
 import { about, capacity, fencing, raft } from "./cluster.js";
 import { isDemo, demoNeeds } from "./demo.js";
 import { el, show } from "./dom.js";
@@ -12,7 +12,9 @@ import { hosts } from "./hosts.js";
 import { incidents } from "./incidents.js";
 import { overview } from "./overview.js";
 import { readiness } from "./readiness.js";
-import { learnWho, loginForm, me, unknown } from "./session.js";
+import { rebalance } from "./rebalance.js";
+import { roll } from "./roll.js";
+import { learnWho, loginForm, me, unknown, useLink } from "./session.js";
 import { settings } from "./settings.js";
 import { stores } from "./stores.js";
 import { vms } from "./vms.js";
@@ -27,7 +29,7 @@ const HIDDEN_MS = 20000;
 const MS_PER_VM = 0.75;   // the answers of a large cluster are large, so it is polled less often
 const OLD_MS = 12000;     // what is older is said to be old
 
-const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings };
+const VIEWS = { "": overview, hosts, vms, incidents, downtime, readiness, drills, capacity, stores, fencing, raft, audit, settings, roll, rebalance };
 const STATUS = "/v1/status";
 
 /** @type {(text: string) => string} A mistyped address must not stop the page. */
@@ -100,6 +102,7 @@ function renderHead(s) {
     show($("sentence"), "Log in to see the state of the cluster.");
     show($("about"));
     show($("next"));
+    show($("planned"));
     $("health").className = "";
   }
   if (!s) return;
@@ -108,6 +111,7 @@ function renderHead(s) {
   $("health").className = tone;
   show($("sentence"), el("span", { class: "word " + tone }, problem && [el("b", null, problem.title + "."), " "], s.sentence));
   show($("next"), nextStep(s));
+  show($("planned"), plannedWork(s, here().name));
   show($("about"), about(s));
 }
 
@@ -136,6 +140,7 @@ function placeNow() {
 }
 
 function moved() {
+  useLink(); // A link that is pasted into an open page does not load it again.
   since = Date.now();
   if (place !== placeNow()) {
     place = placeNow();
@@ -172,6 +177,7 @@ document.addEventListener("input", (event) => {
 });
 
 async function begin() {
+  await useLink();
   place = placeNow();
   while (!me()) {
     if (!unknown()) await learnWho(); // else the login does

@@ -2,6 +2,7 @@
 // The next step, with its button: at the top of every page, and under each problem on the overview.
 
 import { el, link } from "./dom.js";
+import { orRun, withButton } from "./format.js";
 import { stepButton } from "./required.js";
 
 /**
@@ -22,6 +23,9 @@ import { stepButton } from "./required.js";
  * @property {boolean} healthy
  * @property {boolean} armed
  * @property {Summary[]} [summaries] most urgent first
+ * @property {string} [planned_work]
+ * @property {string} [rebalance]
+ * @property {boolean} [no_notifications]
  * @property {number} [summaries_omitted]
  * @property {import("./required.js").ActionRequired[]} [action_required]
  * @property {import("./readiness.js").Readiness} [readiness]
@@ -44,13 +48,14 @@ export const firstProblem = (status) => (status.healthy ? undefined : summariesO
 /**
  * @param {Summary} summary
  * @param {Status} status
- * @returns {unknown[]} the step as text, as a command and as a button
+ * @returns {unknown[]} the step with its button, or else with its command
  */
 function step(summary, status) {
   const { command } = summary;
   if (!command) return [summary.next];
   const action = status.action_required?.find((a) => a.command === command);
-  return [summary.next, " ", el("code", null, command), " ", summary.step && stepButton(action || summary)];
+  const button = summary.step && stepButton(action || summary);
+  return button ? [withButton(summary.next), " ", button, " ", orRun(command)] : [summary.next, " ", el("code", null, command)];
 }
 
 /**
@@ -75,3 +80,13 @@ export function nextStep(status) {
   const fix = status.readiness?.problems?.find((p) => p.level === "blocking" && p.fix)?.fix;
   return fix && !status.healthy ? [label, fix, " ", link("readiness", "Show all problems")] : undefined;
 }
+
+/**
+ * @param {Status} status
+ * @param {string} view the one that is shown, which needs no line about itself
+ * @returns {unknown[]} a line each for a roll or shutdown, and for rebalancing
+ */
+export const plannedWork = ({ planned_work: work, rebalance }, view) => [
+  work && view !== "roll" && el("p", null, work, " ", /\broll\b/i.test(work) && link("roll", "Show the roll")),
+  rebalance && view !== "rebalance" && el("p", null, rebalance, " ", link("rebalance", "Show the migrations")),
+];

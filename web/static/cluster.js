@@ -8,7 +8,7 @@ import { duration, loading } from "./format.js";
 import { deviceTable } from "./hosts.js";
 import { priorityRank } from "./policy-labels.js";
 import { table } from "./table.js";
-import { age, memory, plural, term, when } from "./words.js";
+import { age, memory, plural, when } from "./words.js";
 
 // ---- capacity ----
 
@@ -51,7 +51,7 @@ function plan(hosts) {
   const starting = p.vms.length - p.left - held;
   return el("div", { "data-key": "plan" },
     p.problem && el("p", { class: "note bad" }, `No VM would restart: ${p.vms[0]?.held_why || p.problem.detail}. The plan below assumes that this is fixed.`, p.problem.fix && ` ${p.problem.fix}`),
-    !p.problem && p.no_majority && el("p", { class: "note warn" }, `No VM would restart: ${p.no_majority}. The plan below applies only with a quorum.`),
+    !p.problem && p.no_majority && el("p", { class: "note warn" }, `No VM would restart: ${p.no_majority}. The plan below applies only while the cluster has a master.`),
     !p.problem && el("p", null, p.vms.length === 0 ? `No protected VM runs on ${p.hosts.join(", ")}.` : `${plural(starting, "VM")} would start elsewhere` + (held ? `, ${held} would be held` : "") + (p.left ? `, and ${p.left} would find no host.` : ".") +
       ` Confirming that the host is off takes about ${duration(p.off_proved_ms)} after a power loss, or ${duration(p.fenced_ms)} if Haven must power it off.` +
       (starting > 0 ? ` The restarts take another ${duration(p.all_ms)}.` : "")),
@@ -88,7 +88,7 @@ export const fencing = {
 // ---- Raft ----
 
 export const raft = {
-  title: "Raft",
+  title: "Internals",
   needs: () => ["/v1/raft", "/v1/members"],
   render: () => {
     const r = value("/v1/raft");
@@ -107,4 +107,4 @@ export const raft = {
   },
 };
 
-export const about = (s) => `Cluster ${s.cluster}, master ${s.master || "unknown"}, term ${term(s.term)}, served by ${s.self}`;
+export const about = (s) => `Cluster ${s.cluster}, master ${s.master || "unknown"}, served by ${s.self}`;

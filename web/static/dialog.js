@@ -4,7 +4,7 @@ import { refresh } from "./api.js";
 import { el, show } from "./dom.js";
 
 // ask opens the dialog for an act:
-//   title, says (what follows, each a line), fields, submit (the button), danger,
+//   title, says (what follows, each a line), fields, more (fields that are folded away), submit (the button), danger,
 //   typed (a name that must be typed), send (sends the values), done (what is said then).
 // When send returns an element, that is shown instead.
 export function ask(what) {
@@ -14,6 +14,7 @@ export function ask(what) {
     el("h2", { id: "ask-title" }, what.title),
     el("div", { id: "ask-says" }, what.says.filter(Boolean).map((text) => el("p", null, text))),
     (what.fields || []).map(fieldOf),
+    what.more && el("details", { open: what.more.some((field) => field.value) }, el("summary", null, "More options"), what.more.map(fieldOf)),
     what.typed && fieldOf({ name: "typed", label: `Type ${what.typed} to confirm`, required: true, code: true }),
     el("p", { role: "alert", id: "ask-error", class: "bad" }),
     el("div", { class: "buttons" },
@@ -50,7 +51,8 @@ async function submit(dialog, form, what) {
       return;
     }
     if (shown) dialog.close();
-    tell(answer instanceof Node || typeof answer === "string" ? answer : what.done);
+    const result = answer instanceof Node || typeof answer === "string" ? answer : what.done;
+    if (result) tell(result);
   } catch (error) {
     if (!form.isConnected) {
       tell(`${what.title} Not done: ${error.message}`, "bad");
@@ -82,10 +84,10 @@ function fieldOf(field) {
       el("select", common, field.options.map(([value, text]) => el("option", { value, selected: value === (field.value || "") }, text))), hint);
   }
   if (field.tick) {
-    return el("p", { class: "field tick" }, el("input", { ...common, type: "checkbox", value: "yes" }), el("label", { for: id }, field.label), hint);
+    return el("p", { class: "field tick" }, el("input", { ...common, type: "checkbox", value: "yes", checked: field.value === "yes" }), el("label", { for: id }, field.label), hint);
   }
   return el("p", { class: "field" }, el("label", { for: id }, field.label),
-    el("input", { ...common, type: field.number ? "number" : "text", min: field.min, max: field.max, value: field.value, maxlength: 1000, autocomplete: "off", spellcheck: "false", class: field.code ? "mono" : null }), hint);
+    el("input", { ...common, type: field.number ? "number" : field.secret ? "password" : "text", min: field.min, max: field.max, value: field.value, maxlength: 1000, autocomplete: field.secret ? "new-password" : "off", spellcheck: "false", class: field.code ? "mono" : null }), hint);
 }
 
 let said = 0;

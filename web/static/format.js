@@ -1,6 +1,6 @@
 // Durations, host lists, states and commands as the views show them.
 
-import { failure } from "./api.js";
+import { failure, value } from "./api.js";
 import { el, word } from "./dom.js";
 import { plural, tone } from "./words.js";
 
@@ -40,9 +40,15 @@ export function hostNames(hosts = []) {
   return hosts.length === 0 ? "cluster" : hosts.slice(0, NAMED_HOSTS).join(", ") + more;
 }
 
-/** @type {(command: string, button: HTMLElement | null | false) => HTMLElement} A command to copy, and the button that does the same. */
-export const commandWithButton = (command, button) =>
-  el("div", { class: "next-step" }, el("code", { class: "command" }, command), button && [el("span", { class: "dim" }, "or"), button]);
+/** @type {(advice: string) => string} The agent's advice ends in "run:", which does not fit a button. */
+export const withButton = (advice) => advice.replace(/\b(r|R)un:$/, (_, r) => (r === "r" ? "choose:" : "Choose:"));
+
+/** @type {(command: string) => HTMLElement} The command that does the same as the button before it. */
+export const orRun = (command) => el("span", { class: "or-run" }, "or run ", el("code", null, command));
+
+/** @type {(advice: string, command: string, button: HTMLElement | null | false) => unknown[]} Advice with its button, or else with its command. */
+export const adviceWithStep = (advice, command, button) =>
+  [button ? withButton(advice) : advice, el("div", { class: "next-step" }, button ? [button, orRun(command)] : el("code", { class: "command" }, command))];
 
 /**
  * @param {string} path
@@ -51,4 +57,17 @@ export const commandWithButton = (command, button) =>
 export function loading(path) {
   const error = failure(path);
   return el("p", { class: error ? "note warn" : "dim" }, error ? `Cannot load this view: ${error.message}` : "Loading …");
+}
+
+/**
+ * fromMaster renders an answer that only a master of this version has. It stays during an election.
+ * @template T
+ * @param {string} path
+ * @param {(answer: T) => unknown} render
+ */
+export function fromMaster(path, render) {
+  const error = failure(path);
+  if (error?.status === 404) return el("p", { class: "note warn" }, "This view appears once the master is upgraded.");
+  if (!value(path)) return loading(path);
+  return [error && el("p", { class: "note warn", "data-key": "old" }, `This is the last known state: ${error.message}`), render(value(path))];
 }

@@ -1,6 +1,7 @@
 // Hosts: both paths, helper, power, verdict, and the evidence for it.
 
 import { button } from "./actions.js";
+import { INVITATIONS, invitedHosts } from "./add-host.js";
 import { failure, value } from "./api.js";
 import { paragraphs } from "./banner.js";
 import { testResult } from "./device-test.js";
@@ -81,8 +82,8 @@ const decisions = (id) => `/v1/hosts/${encodeURIComponent(id)}/decisions`;
 
 export const hosts = {
   title: "Hosts",
-  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id)])] : ["/v1/hosts", MAP]),
-  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? hostTable(value("/v1/hosts")) : el("p", { class: "dim" }, "Loading …")),
+  needs: (id, query) => (id ? ["/v1/hosts", ...(onFencingTab(query) ? settingsNeeds(id) : [MAP, decisions(id)])] : ["/v1/hosts", MAP, INVITATIONS]),
+  render: (id, query) => (id ? tabs(id, onFencingTab(query)) : value("/v1/hosts") ? [el("div", { class: "buttons" }, button("add-host")), hostTable(value("/v1/hosts")), invitedHosts()] : el("p", { class: "dim" }, "Loading …")),
 };
 
 /** @type {(query: URLSearchParams) => boolean} */

@@ -6,7 +6,7 @@ import { SEVERITY_TONES, firstProblem, paragraphs, summariesOf } from "./banner.
 import { el, link, word } from "./dom.js";
 import { VM_TONES, hostState, isDark, mapAddress, vmState } from "./map-model.js";
 import { vmList, whatIfSection } from "./whatif.js";
-import { clock, plural } from "./words.js";
+import { plural, when } from "./words.js";
 
 /** @typedef {import("./banner.js").Status} Status */
 /** @typedef {import("./map-model.js").MapHost} MapHost */
@@ -51,10 +51,11 @@ export function newsPanel(status) {
     Boolean(status.summaries_omitted) && el("p", { "data-key": "more" }, link("incidents", `${plural(status.summaries_omitted, "more problem")}`)),
     el("div", { class: "card tip", "data-key": "tip" }, el("h3", null, "What if a host failed?"),
       el("p", { class: "dim" }, "Select a host to see where its VMs would restart, and how soon. Nothing is changed.")),
+    status.no_notifications && el("p", { class: "dim", "data-key": "notify" }, "Nobody is notified of failures. ", link("settings", "Add a recipient")),
     live.events.length > 0 && el("div", { class: "card recent", "data-key": "events" }, el("h3", null, "Recent events"),
       el("ol", { class: "events" }, live.events.slice(0, MOST_EVENTS).map(eventLine))));
 }
 
 /** @type {(event: {id?: string, at?: string, kind: string, message?: string, text?: string}) => HTMLElement} */
 const eventLine = (event) => el("li", { "data-key": event.id || `${event.at} ${event.text}` },
-  el("span", { class: "mono dim" }, event.at ? clock(event.at) : ""), " ", el("span", null, event.message || event.text || event.kind));
+  el("span", { class: "mono dim" }, event.at ? when(event.at) : ""), " ", el("span", null, event.message || event.text || event.kind));

@@ -11,7 +11,7 @@ const CHOICES = {
 };
 
 /** @type {Record<string, string>} */
-const SOURCES = { default: "default", metadata: "from the VM's definition", ledger: "set by an operator", obstacle: "the VM is tied to its host" };
+const SOURCES = { default: "default", settings: "from Haven's settings", metadata: "from the VM's definition", ledger: "set by an operator", obstacle: "the VM is tied to its host" };
 
 /** @type {(field: string, choice?: string) => string} */
 export const choiceText = (field, choice = "") => CHOICES[field][choice] || choice;

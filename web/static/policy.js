@@ -31,6 +31,12 @@ const LISTS = {
 // unsaid tells what counts for a field that has no value.
 export const unsaid = (name) => ({ allowed_hosts: "Any host", preferred_hosts: "No preference", groups: "None", start_after: "No other VM" })[name] || "As in Haven's configuration";
 
+/** @param {{policy?: object, configured?: object}} vm The fields that its policy leaves open get the values of the settings. */
+export function policyInForce({ policy = {}, configured = {} }) {
+  const inherited = Object.keys(configured).filter((name) => !policy[name]);
+  return { ...configured, ...policy, from: { ...policy.from, ...Object.fromEntries(inherited.map((name) => [name, "settings"])) } };
+}
+
 // policyWords tells a policy's fields in words: name, value.
 export function policyWords(policy) {
   return [
@@ -47,7 +53,7 @@ export async function askPolicy(vm) {
   const detail = value(vmPath(vm));
   if (!detail) return;
   const said = (detail.wish || {}).policy || {};
-  const counts = detail.policy || {};
+  const counts = policyInForce(detail);
   const now = (name, text) => `Now: ${text || unsaid(name)} (${sourceText((counts.from || {})[name])})`;
   const words = Object.fromEntries(policyWords(counts).map(([name, , text]) => [name, text]));
   const list = (name) => (said[name] ? said[name].map(LISTS[name][2]).join(", ") || "none" : "");

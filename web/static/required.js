@@ -2,7 +2,7 @@
 
 import { button } from "./actions.js";
 import { el } from "./dom.js";
-import { commandWithButton } from "./format.js";
+import { adviceWithStep } from "./format.js";
 
 /**
  * @typedef {object} ActionRequired
@@ -38,6 +38,5 @@ export function stepButton({ step = "", host = "", vms }) {
 export function actionsRequired(list, buttons = true) {
   return (list || []).map((a) => el("div", { class: "note bad required", "data-key": ["required", a.reason, a.host, a.command].join(" ") },
     el("p", null, el("b", null, "Action required. "), a.summary),
-    el("p", null, a.advice, ":"),
-    commandWithButton(a.command, buttons && stepButton(a))));
+    adviceWithStep(a.advice + ":", a.command, buttons && stepButton(a))));
 }

@@ -1,7 +1,7 @@
 // A summary: what happened, which VMs are affected, and what to do, with the button for it.
 
 import { el } from "./dom.js";
-import { commandWithButton } from "./format.js";
+import { adviceWithStep } from "./format.js";
 import { actionsRequired, stepButton } from "./required.js";
 
 /**
@@ -43,8 +43,8 @@ export function sentences(summary, required = []) {
     el("dl", { class: "sentences", "data-key": "sentences" },
       line("What happened", null, summary.happened),
       summary.affected && line("Affected VMs", null, summary.affected),
-      line("What to do", summary.severity === "critical" ? "required" : null, summary.next,
-        command && commandWithButton(command, stepButton(own || summary)))),
+      line("What to do", summary.severity === "critical" ? "required" : null,
+        command ? adviceWithStep(summary.next, command, stepButton(own || summary)) : summary.next)),
     ...actionsRequired(required.filter((a) => a.command !== command && a.step !== "confirm-off")),
   ];
 }

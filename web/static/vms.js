@@ -6,7 +6,7 @@ import { dim, el, facts, link, section, word } from "./dom.js";
 import { downtimePath, outagesSection } from "./downtime.js";
 import { failoverText } from "./failover.js";
 import { duration, label, loading, stateWord } from "./format.js";
-import { policyWords, unsaid, vmPath } from "./policy.js";
+import { policyInForce, policyWords, unsaid, vmPath } from "./policy.js";
 import { priorityRank, sourceText } from "./policy-labels.js";
 import { vmReadiness } from "./readiness.js";
 import { sentences, severityOf } from "./summary.js";
@@ -68,7 +68,7 @@ function one(id) {
   const vm = value(vmPath(id));
   if (!vm) return loading(vmPath(id));
   const move = vm.migration;
-  const policy = vm.policy || {};
+  const policy = policyInForce(vm);
   return [
     el("p", { class: "lead" }, health(vm), vm.owner && [" on ", link("hosts/" + vm.owner, vm.owner)], vm.protected ? ", protected" : vm.recovered_by ? `, protected by ${vm.recovered_by}` : `, not protected: ${vm.why || vm.not_protected || ""}`),
     el("div", { class: "buttons", role: "group", "aria-label": "Actions for " + vm.name },
@@ -77,7 +77,7 @@ function one(id) {
     vm.summary && vm.summary.severity !== "ok" && el("div", { class: "incident " + severityOf(vm.summary).tone, "data-key": "summary" }, sentences(vm.summary)),
     remarks(vm).map((text) => el("p", { class: "note " + (troubled(vm) ? "warn" : ""), "data-key": text }, text)),
     (vm.problems || []).map((text) => el("p", { class: "note warn", "data-key": text }, "Policy problem: " + text)),
-    facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus], ["Epoch", vm.epoch], ["Latest start", vm.order],
+    facts(["UUID", vm.vm], ["Memory", memory(vm.memory_mib)], ["vCPUs", vm.vcpus],
       ["Incident", vm.incident && link("incidents/" + vm.incident, "Show the incident")],
       ["Failover", vm.readiness ? vmReadiness(vm.readiness) : vm.failover], ["UEFI and TPM state replicated", vm.firmware_saved && when(vm.firmware_saved)],
       ["Tied to its host", (vm.obstacles || []).map((o) => o.why).join("; ")]),

@@ -31,8 +31,6 @@ export function memory(mib) {
   return mib >= 10240 ? `${Math.round(mib / 1024)} GiB` : mib >= 1024 ? `${(mib / 1024).toFixed(1)} GiB` : `${mib} MiB`;
 }
 
-export const term = (t) => (t ? `${t.generation}.${t.term}` : "unknown");
-
 // TONES say how good a word is. Each tone has a shape of its own besides its colour.
 const TONES = {
   good: "healthy alive on running owned yes started done moved plan armed recovered resumed",

@@ -90,7 +90,7 @@ func (vw *Views) VM(name string) (any, error) {
 		return nil, err
 	}
 	vm = vw.d.Planner.WithReadiness([]client.VM{vm})[0]
-	out := client.VMDetail{VM: vm}
+	out := client.VMDetail{VM: vm, Configured: configuredPolicy(vw.d.Config.Current(), vm.Owner)}
 	vw.read(func(r *reading) {
 		s := r.s
 		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))

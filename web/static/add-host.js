@@ -1,0 +1,72 @@
+// Adding a host: its invitation, the command that joins it, and the hosts that have not joined yet.
+
+import { button } from "./actions.js";
+import { act, value } from "./api.js";
+import { ask } from "./dialog.js";
+import { el, section, word } from "./dom.js";
+import { table } from "./table.js";
+import { when } from "./words.js";
+
+/** @typedef {{host: string, state: string, by: string, until: string}} Invitation */
+/** @typedef {Invitation & {token: string, replaced: boolean, signer: boolean, tested?: string[], warnings?: string[]}} NewInvitation */
+
+export const INVITATIONS = "/v1/invitations";
+
+const FORCE = "Invite it even if its BMC fails the test";
+
+export function askToAddHost() {
+  ask({
+    title: "Add a host", submit: "Create the join command",
+    says: ["Haven tests the host's BMC, and gives you one command to run on the host. Install Haven and mount the shared storage there first."],
+    fields: [
+      { name: "host", label: "Host name", required: true },
+      { name: "kind", label: "Kind of host", options: [["", "Runs VMs, and has a BMC"], ["none", "Runs VMs, and has no BMC"], ["witness", "Witness, which runs no VMs"]] },
+      { name: "bmc", label: "BMC address" },
+      { name: "zone", label: "Zone, such as its rack (optional)" },
+    ],
+    more: [
+      { name: "user", label: "BMC user", hint: "Empty for the cluster's." },
+      { name: "password", label: "BMC password", hint: "Empty for the cluster's.", secret: true },
+      { name: "address", label: "Management address", hint: "If empty, it is found when the host joins." },
+      { name: "force", tick: true, label: FORCE },
+    ],
+    send: invite,
+  });
+}
+
+/** @param {Record<string, string>} v the dialog's fields */
+async function invite(v) {
+  const bmc = v.bmc.trim();
+  if (!v.kind && !bmc) throw new Error("Enter the BMC's address, or choose another kind of host.");
+  if (v.kind && bmc) throw new Error("This kind of host has no BMC. Clear the address, or choose another kind.");
+  return joinCommand(await act(INVITATIONS, {
+    host: v.host.trim().toLowerCase(), witness: v.kind === "witness", zone: v.zone.trim(), address: v.address.trim(),
+    bmc: v.kind === "none" ? "none" : bmc, bmc_user: v.user.trim(), bmc_password: v.password, force: v.force === "yes",
+  }).catch((error) => {
+    throw new Error(error.message.replace("use --force", `select “${FORCE}” under “More options”`));
+  }));
+}
+
+/** @type {(i: NewInvitation) => HTMLElement} The token is kept nowhere but in this element. */
+const joinCommand = (i) => el("div", { class: "stack" },
+  (i.warnings || []).map((text) => el("p", { class: "note warn" }, text)),
+  (i.tested || []).map((device) => el("p", null, word(`Fence device ${device} passed its test.`, "good"))),
+  i.replaced && el("p", null, `The earlier command for ${i.host} no longer works.`),
+  !i.signer && el("p", { class: "note warn" }, "This cluster has no signer, so the host needs a certificate from your CA; see ", el("code", null, "haven join --help"), "."),
+  el("p", null, `Run this as root on ${i.host}. It works once, until ${when(i.until)}, and is not shown again.`),
+  el("code", { class: "command" }, "haven join " + i.token));
+
+/** @param {string} host */
+export function askToUninvite(host) {
+  ask({
+    title: `Revoke the invitation of ${host}?`, submit: "Revoke", says: ["Its join command stops working."],
+    send: () => act(`${INVITATIONS}/${encodeURIComponent(host)}/revoke`, {}), done: `The invitation of ${host} is revoked.`,
+  });
+}
+
+/** @returns {HTMLElement | false} */
+export function invitedHosts() {
+  const open = /** @type {Invitation[]} */ (value(INVITATIONS) || []).filter((i) => i.state === "open");
+  return open.length > 0 && section("Invited", table("Hosts that have not joined yet", ["Host", "Invited by", "Can join until", "Action"],
+    open.map((i) => ({ key: i.host, cells: [i.host, i.by, when(i.until), button("uninvite", { host: i.host })] }))));
+}
