@@ -35,6 +35,7 @@ type planner struct {
 	steps    int    // spent on repairs
 	roomy    uint64 // the most memory free on one host, at the last repair
 	repaired bool
+	silent   bool // placements have no Hold and no Why
 }
 
 func newPlanner(vms []PlanVM, hosts []PlanHost, limits PlanLimits) *planner {
@@ -392,6 +393,11 @@ func (p *planner) change(v, h, by int) {
 // settle puts a VM on a host and says why.
 func (p *planner) settle(v, h int, note string) {
 	host := &p.hosts[h]
+	if p.silent {
+		p.put(v, h)
+		p.placed[v].Host = host.ID
+		return
+	}
 	why := fmt.Sprintf("%d MiB free, %s running, %d starting", host.FreeMiB, plain.Count(host.Running, "VM"), host.Starting)
 	if i := slices.IndexFunc(p.member[v], func(g int) bool { return !p.groups[g].Strict && p.against(g, h) > 0 }); i >= 0 {
 		why += "; against the preferred rule of group " + clip(p.groups[p.member[v][i]].Name)
@@ -441,6 +447,9 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 
 // unplaced says why there is no host for a VM.
 func (p *planner) unplaced(v int) Placement {
+	if p.silent {
+		return Placement{}
+	}
 	worst := free
 	var why []string
 	var others [busy + 1]int
