@@ -68,7 +68,7 @@ clean: ## remove what was built
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
-MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages migrations
+MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
