@@ -86,6 +86,7 @@ var ranks = map[string]int{
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
 	"internal/diskid":                 2, // do two VMs write to the same disk?
+	"internal/usage":                  2, // measured CPU and memory use
 	"internal/departures":             2, // outgoing migrations, for the agent and the helper
 	"internal/sys/imagechain":         2, // overlays and backing files of disk images
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
@@ -136,6 +137,7 @@ var ranks = map[string]int{
 	"internal/agent/membership":   28,
 	"internal/agent/join":         28,
 	"internal/agent/overview":     28,
+	"internal/agent/rebalance":    28,
 	"internal/agent/telemetry":    28,
 	"internal/agent":              30,
 	"internal/agent/system":       31,

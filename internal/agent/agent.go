@@ -27,6 +27,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/readmit"
+	"github.com/haven-ha/haven/internal/agent/rebalance"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
@@ -85,6 +86,7 @@ type Agent struct {
 	telemetry *telemetry.Metrics
 
 	membership *membership.Keeper
+	rebalance  *rebalance.Balancer
 }
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.

@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
+	"github.com/haven-ha/haven/internal/usage"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -83,6 +84,8 @@ type Deps struct {
 	Needs vms.Needs
 	// VMStorage tests the storage that holds the disks of VMs. The agent runs it. Optional.
 	VMStorage *storagewatch.Watcher
+	// Usage reads the CPU and memory counters of the host and its VMs. Optional.
+	Usage func(context.Context) (usage.Counters, error)
 	// WritableDisks identifies the disks to which a VM writes. Optional.
 	WritableDisks vms.WritableDisksFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.

@@ -116,6 +116,7 @@ func (a *Agent) assemble() {
 	a.membership = a.newMembership()
 	a.operator.API.Add(a.settings.Routes()...)
 	a.operator.API.Add(a.newOverview().Routes()...)
+	a.rebalance = a.newRebalance()
 	a.join = a.newJoin()
 	a.telemetry = a.newTelemetry()
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/overview"
+	"github.com/haven-ha/haven/internal/agent/rebalance"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -168,6 +169,7 @@ func apiRoutes() []api.Route {
 	routes := operator.New(operator.Deps{Peers: peer.New("", nil)}).API
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
+	routes.Add(rebalance.New(rebalance.Deps{}).Routes()...)
 	routes.Add(join.New(join.Deps{}).Routes()...)
 	routes.Add(overview.New(overview.Deps{}).Routes()...)
 	return routes.Routes()

@@ -39,6 +39,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("certificate expiry", infallible(a.telemetry.RunCertificateWatch))
 	part("stores", infallible(a.heartbeat.Run))
 	a.runMembershipParts(part)
+	a.runRebalanceParts(part)
 	a.runVMParts(part)
 	a.runFencingParts(part)
 	part("departures", infallible(a.watch.RestoreDepartures(a.d.Departures, a.log)))

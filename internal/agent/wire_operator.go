@@ -37,6 +37,7 @@ func (a *Agent) newViews() *views.Views {
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Master: a.master.Reconciler, Planner: a.planner, Power: a.power, Reporter: a.report,
 		SelfCheck: a.detect.SelfCheck, Platform: a.platform,
+		Rebalance: func() string { return a.rebalance.Summary() },
 	})
 }
 

@@ -92,4 +92,7 @@ func (a *app) showSurvival(c client.Capacity) {
 		t.row([]string{plain.Join(l.Hosts), fmt.Sprint(l.Count), memory(l.MissingMiB)}, notes...)
 	}
 	a.show(t)
+	if c.Worst[0].MissingMiB > 0 {
+		a.printf("\nTo see whether migrations would make room, run: haven rebalance\n")
+	}
 }

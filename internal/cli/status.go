@@ -79,6 +79,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	if c := st.Capacity; c != nil {
 		a.field("Capacity", c.Sentence)
 	}
+	if st.Rebalance != "" {
+		a.field("Rebalance", st.Rebalance+" For details, run: haven rebalance")
+	}
 	if p := st.PowerDowns; p.Used > 0 {
 		a.field("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
 	}

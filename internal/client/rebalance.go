@@ -22,6 +22,8 @@ type Rebalance struct {
 	Moves []RebalanceMove `json:"moves,omitempty"`
 	// Remaining are the problems that Moves do not solve.
 	Remaining []string `json:"remaining,omitempty"`
+	// Load names the busiest host, and those that are not measured.
+	Load string `json:"load,omitempty"`
 	// Blocked is why no migration can be proposed or begun now.
 	Blocked string        `json:"blocked,omitempty"`
 	Run     *RebalanceRun `json:"run,omitempty"`

@@ -18,6 +18,8 @@ type Migration struct {
 
 	Network   netip.Prefix `json:",omitzero"`
 	Bandwidth int64        `json:",omitzero"` // bytes a second from one host; 0 is no limit
+
+	Rebalance RebalanceMode `json:",omitzero"`
 }
 
 const (
@@ -29,6 +31,9 @@ const (
 // the same fingerprint during an upgrade.
 func (m *Migration) fingerprinted() Migration {
 	out := *m
+	if out.Rebalance == RebalanceSuggest {
+		out.Rebalance = ""
+	}
 	if out.FailbackDelay == defaultFailbackDelay {
 		out.FailbackDelay = 0
 	}
@@ -49,6 +54,7 @@ func (m *Migration) keys() []field {
 		boolean("failback_after_failure", &m.FailbackAfterFailure, "Migrate VMs that a host failure displaced back to their preferred hosts, or to their previous host if they have none. A VM's failback policy overrides this."),
 		duration("failback_delay", &m.FailbackDelay, 10*time.Second, 7*24*time.Hour, "How long a host must be healthy and accept VMs before VMs that a failure displaced migrate to it."),
 		integer("failback_max", &m.FailbackMax, 1, 256, "Number of VMs in the whole cluster that migrate back after a failure at the same time. They also count towards max_per_host and max_total."),
+		m.rebalanceKey(),
 	}
 }
 

@@ -47,7 +47,7 @@ func Default(p Profile) *Config {
 		},
 		Restart: Restart{Protect: "all", MaxStartsInFlight: 4, ReleaseNFSLocks: true, MaxStartsTotal: 64, MemoryReserveMiB: 512, MemoryOverheadMiB: 64, MemoryPercent: 100, HostFailures: 1, StartGuard: GuardWarn, Admission: GuardWarn},
 
-		Migration: Migration{PerHost: 2, Total: 8, Timeout: time.Hour, FailbackDelay: defaultFailbackDelay, FailbackMax: defaultFailbackMax},
+		Migration: Migration{PerHost: 2, Total: 8, Timeout: time.Hour, FailbackDelay: defaultFailbackDelay, FailbackMax: defaultFailbackMax, Rebalance: RebalanceSuggest},
 
 		Response: defaultResponse(), Holds: Holds{AlarmAfter: time.Minute, RepeatEvery: 10 * time.Minute},
 

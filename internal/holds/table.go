@@ -29,7 +29,7 @@ var table = map[string]Row{
 		Title: "no host has enough capacity", Vague: true,
 		Ends:   "enough free memory on a host",
 		Advice: Advice{"Make room on another host, or bring one back. To see what each host lacks, run", "haven vms"},
-		Before: Before{"no-capacity", "no other host has room for {detail}", "Free memory or add a host. For details: haven plan --fail {host}"},
+		Before: Before{"no-capacity", "no other host has room for {detail}", "Try 'haven rebalance', free memory or add a host. For details: haven plan --fail {host}"},
 		Manual: Manual{"VM", "No host has enough memory or vCPUs.", "Free some, or bring a host back."},
 	},
 	haven.HoldPlatform: {

@@ -139,6 +139,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	s.auditFailback(vm, OutcomeDone, "")
+	s.endRebalanceMove(vm, c.Host, "", c.At)
 	vm.movedTo(c.Host, c.At)
 	vm.endOutage(c.Host, c.At)
 	s.runsOn(vm, c.Host)
@@ -232,6 +233,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 		vm.displace(c.At)
 	}
 	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")
+	s.endRebalanceMove(vm, "", "its host failed during the migration", c.At)
 	vm.endMove(MoveLost, s.text(textNeverArrived), c.At)
 	vm.Move = nil // who wanted it elsewhere sees where it is now
 	if vm.Left != nil && vm.Left.Host == o.Target {

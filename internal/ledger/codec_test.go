@@ -76,6 +76,9 @@ func everyCommand() []Command {
 		EndMigration{VM: vm1, N: 1, Result: MoveFailed, Detail: "why", Absent: []Absence{not("b", "b1")}, At: stamp},
 		DeferMigration{VM: vm1, Epoch: 1, Errand: Errand{Cause: MoveShutdown, Since: stamp, By: "op", Reason: "why"}, Detail: "why", At: stamp},
 		AskMove{VM: vm1, Cancel: true, Wish: MoveWish{To: "b", By: "op", Reason: "why", At: stamp}},
+		BeginRebalance{N: 1, By: "op", At: stamp, Moves: []RebalanceMove{{VM: vm1, Name: "one", MemoryMiB: 512, From: "a", To: "b", Goal: "load", Why: "why"}}},
+		ApproveRebalance{N: 1, Term: haven.Term{Generation: 1, Term: 2}, At: stamp},
+		StopRebalance{N: 1, Why: "why", At: stamp},
 		FreeVM{VM: vm1, Epoch: 3, Host: "a", Boot: "a1", Detail: "crashed", At: stamp},
 		BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{
 			N: 1, Epoch: 3, Host: "a", Do: TreatReset, For: haven.HoldGuestHung, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp, EndedAt: stamp, Failed: true, Detail: "why",

@@ -446,6 +446,12 @@ func decodeAboutVM(e envelope) (Command, error) {
 		return body[DeferMigration](e)
 	case "ask-move":
 		return body[AskMove](e)
+	case "begin-rebalance":
+		return body[BeginRebalance](e)
+	case "approve-rebalance":
+		return body[ApproveRebalance](e)
+	case "stop-rebalance":
+		return body[StopRebalance](e)
 	case "begin-remedy":
 		return body[BeginRemedy](e)
 	case "end-remedy":

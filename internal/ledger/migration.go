@@ -215,6 +215,7 @@ func (c EndMigration) apply(s *State, _ Position) error {
 		return err
 	}
 	s.auditFailback(vm, OutcomeFailed, c.Detail)
+	s.endRebalanceMove(vm, "", c.Detail, c.At)
 	vm.endMove(c.Result, c.Detail, c.At)
 	return nil
 }
@@ -313,6 +314,7 @@ func (c AskMove) apply(s *State, _ Position) error {
 		return reject("no operator is named")
 	case c.Cancel:
 		vm.Move, vm.Displaced = nil, nil
+		s.cancelRebalanceOf(vm, c.Wish)
 		return nil
 	case c.carriedOut(vm):
 		return nil // it is in the log twice

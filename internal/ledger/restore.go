@@ -64,6 +64,7 @@ func (s *State) Renew(r Renewal) error {
 		return errors.New("renew ledger: no operator is named")
 	}
 	s.endIncidents(r)
+	s.Rebalance = nil // Its moves were planned for another state.
 	generation := max(s.Generation, r.Seen)
 	firmware := s.backupFirmware()
 	if p := r.Present; p != nil {

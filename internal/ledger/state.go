@@ -74,6 +74,8 @@ type State struct {
 	// Rollout is the latest roll, and Shutdown the latest cluster shutdown.
 	Rollout  *Rollout  `json:"rollout,omitempty" level:"4"`
 	Shutdown *Shutdown `json:"shutdown,omitempty" level:"4"`
+	// Rebalance is the latest run.
+	Rebalance *Rebalance `json:"rebalance,omitempty" level:"4"`
 }
 
 // Host is what the ledger knows of one host.

@@ -203,7 +203,7 @@ func vmKinds() []Kind {
 		{"runs-twice", ClassVM, Critical, true, "{subject} is running twice", adviceOf(haven.HoldRunsTwice)},
 		{
 			KindCapacityLost, ClassVM, Warning, true, "Not all VMs could be restarted after a host failure",
-			"Free memory or add a host. For details, run: haven capacity",
+			"Try 'haven rebalance', free memory or add a host. For details, run: haven capacity",
 		},
 		{KindCapacityBack, ClassVM, Info, false, "There is enough capacity for a failover again", ""},
 		{

@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/usage"
 )
 
 // Identity identifies an agent. The same host may return with another boot ID or data directory.
@@ -37,6 +38,8 @@ type Report struct {
 	InventorySHA string           `json:"inventory_sha"`
 	Inventory    *haven.Inventory `json:"inventory,omitempty"`
 	Load         haven.HostLoad   `json:"load"`
+	// Usage is sent once for each measurement.
+	Usage *usage.Report `json:"usage,omitempty"`
 	// OffersSHA is the digest of the host's capabilities, or empty while they are unknown. Offers is
 	// sent like Inventory.
 	OffersSHA string            `json:"offers_sha,omitempty"`

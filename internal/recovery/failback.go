@@ -39,13 +39,22 @@ func displacedByFailure(vm *ledger.VM) bool {
 // track notes which hosts are stable, once per step.
 func (fp *failbackPlanner) track(s *ledger.State) {
 	for id, h := range s.Hosts {
-		view := fp.in.Hosts[id]
-		trackSince(fp.stableSince, id, view.Verdict == haven.VerdictHealthy && refuses(s, h, view) == "", fp.now)
+		trackSince(fp.stableSince, id, isStable(s, h, fp.in.Hosts[id]), fp.now)
 	}
-	fp.calm = true
+	fp.calm = noOpenIncident(s)
+}
+
+func isStable(s *ledger.State, h *ledger.Host, view HostView) bool {
+	return view.Verdict == haven.VerdictHealthy && refuses(s, h, view) == ""
+}
+
+func noOpenIncident(s *ledger.State) bool {
 	for _, in := range s.Incidents {
-		fp.calm = fp.calm && !in.Open()
+		if in.Open() {
+			return false
+		}
 	}
+	return true
 }
 
 // failbackHosts returns the hosts to which a displaced VM is to return: its preferred hosts, or else

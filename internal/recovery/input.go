@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/usage"
 )
 
 // Input is all that the machine may know when it decides.
@@ -53,6 +54,8 @@ type HostView struct {
 	// under way for long.
 	Inventory haven.Inventory
 	Load      haven.HostLoad
+	// Usage is its measured load, or nil. It is never modified.
+	Usage *usage.Report
 	// Offers is what the host says that it has for VMs.
 	Offers haven.HostOffers
 	// Unmet holds the needs of VMs that the host was found not to meet. It is never modified.

@@ -218,6 +218,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 	case ledger.MoveShutdown:
 		view := mg.in.Hosts[mig.From]
 		return view.Connected && view.Leave == haven.LeaveNone
+	case ledger.MoveRebalance:
+		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil
 	case ledger.MoveBack:
 		return vm.Left == nil
 	case ledger.MoveFailback:

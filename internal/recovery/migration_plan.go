@@ -29,6 +29,9 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, to: vm.Left.Host}, true
 	}
+	if want, ok := mg.rebalanceRequest(s, vm); ok {
+		return want, true
+	}
 	return mg.failbacks.request(s, vm)
 }
 
@@ -44,9 +47,9 @@ func (r moveRequest) accepts(host haven.HostID) bool {
 	return (r.to == "" || r.to == host) && (r.among == nil || slices.Contains(r.among, host))
 }
 
-// rank sorts failbacks after the migrations that are needed.
+// rank sorts failbacks and rebalancing after the migrations that are needed.
 func (r moveRequest) rank() int {
-	if r.Cause == ledger.MoveFailback {
+	if r.Cause == ledger.MoveFailback || r.Cause == ledger.MoveRebalance {
 		return 1
 	}
 	return 0
@@ -315,7 +318,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,
 	}})
-	if l.want.Cause == ledger.MoveFailback {
+	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance {
 		p.Why = l.want.Reason
 	}
 	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})

@@ -3,7 +3,9 @@ package libvirt
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -110,4 +112,16 @@ func countCPUs(path string) (int, error) {
 		return 0, fmt.Errorf("count processors: %s names none", path)
 	}
 	return n, nil
+}
+
+// VMProcesses returns the VM of each process that the latest inventory found, by process ID.
+func (c *Client) VMProcesses(ctx context.Context) (map[int]haven.VMID, error) {
+	var found map[int]haven.VMID
+	if _, err := c.procs.inTurn(ctx, func() ([]haven.VMID, error) {
+		found = maps.Clone(c.procs.last.vms)
+		return nil, nil
+	}); err != nil {
+		return nil, err
+	}
+	return found, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/usage"
 )
 
 // HostReport is the latest report of one host.
@@ -18,6 +19,7 @@ type HostReport struct {
 	inventorySHA    string
 	Capabilities    haven.HostOffers // also not repeated in every report
 	capabilitiesSHA string
+	usageAt         time.Time // when Usage arrived
 }
 
 // AddReport stores a host's report. Known reports whether the store has the inventory and capabilities
@@ -47,6 +49,10 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 		h.Capabilities, h.capabilitiesSHA = *r.Offers, r.OffersSHA
 	}
 	h.Inventory, h.Offers = nil, nil
+	h.usageAt = at
+	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
+		h.Usage, h.usageAt = old.Usage, old.usageAt
+	}
 	e.reports[r.Host] = h
 	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.OffersSHA
 	return known, news || !known

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/usage"
 )
 
 // Timings for reading this host's VMs.
@@ -38,6 +40,7 @@ type Watcher struct {
 	boot haven.BootID
 
 	writers *Writers // nil unless TrackWriters was called
+	usage   atomic.Pointer[usage.Report]
 
 	mu      sync.Mutex
 	latest  haven.Inventory

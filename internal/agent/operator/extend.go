@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"time"
 
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -25,6 +26,11 @@ func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
 // AtMaster returns a handler that answers at the master, or here with stale set if no master answers.
 func (au *Audit) AtMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return au.atMaster(serve)
+}
+
+// AtMasterWithin is AtMaster for an answer that may take the master longer.
+func (au *Audit) AtMasterWithin(timeout time.Duration, serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
+	return au.atMasterWithin(timeout, serve)
 }
 
 // Commit commits commands, with the audit entry of the request that ctx belongs to, if any.

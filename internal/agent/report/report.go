@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/usage"
 )
 
 // Timeout bounds one report. It equals the time after which a silent host is suspected, so a lost
@@ -77,6 +78,7 @@ type reporter struct {
 	// sentTo is the master that has sentSHA and sentOffers; empty if that is not certain.
 	sentTo              haven.HostID
 	sentSHA, sentOffers string
+	sentUsage           *usage.Report
 	protected           evidence.ProtectedList // of the last answer
 	// began is a time before the last report was built; asked is its watchdog declaration.
 	began time.Duration
@@ -126,6 +128,10 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 		rep.Offers = &offers
 	}
 	rep.ProtectedSHA = r.protected.SHA
+	used := r.rp.d.Inventory.Usage()
+	if r.sentTo != master || r.sentUsage != used {
+		rep.Usage = used
+	}
 	ack, err := r.rp.deliver(ctx, master, rep, r.line.Report)
 	if err != nil {
 		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
@@ -133,7 +139,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 		}
 		return peer.Ack{}, err
 	}
-	r.sentTo, r.sentSHA, r.sentOffers = master, sha, name
+	r.sentTo, r.sentSHA, r.sentOffers, r.sentUsage = master, sha, name, used
 	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
 		ack.Protected = r.protected.VMs
 	}

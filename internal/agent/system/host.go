@@ -202,6 +202,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
+	d.Usage = usageReader(virt)
 	d.Dormant = virt.Dormant
 	dir := cfg.DataDir
 	if cfg.API.Socket != "" {

@@ -42,6 +42,9 @@ type Deps struct {
 	Power      *power.Devices
 	Reporter   *report.Reporter
 	SelfCheck  *detect.SelfCheck
+
+	// Rebalance returns the status's sentence about rebalancing. It is called only once all parts exist.
+	Rebalance func() string
 }
 
 // Views answers the operator's read requests.

@@ -72,6 +72,7 @@ func (vw *Views) Status() client.Status {
 	})
 	st.Timers = vw.timers(j, time.Now())
 	st.Certificates = vw.endingCertificates(time.Now())
+	st.Rebalance = vw.d.Rebalance()
 	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil {
 		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.QuorumWarning()}
 	}

@@ -139,6 +139,8 @@ func clusterAction(route, name string, d details) action {
 		"roll/confirm":        {"confirm", "confirmed", "the upgrade"},
 		"cluster/shutdown":    {"shut", "shut", "the cluster down"},
 		"cluster/start":       {"end", "ended", "the cluster shutdown"},
+		"rebalance":           {"start", "started", "a rebalance"},
+		"rebalance/cancel":    {"cancel", "cancelled", "the rebalance"},
 		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},
 		"tokens/revoke":       {"revoke", "revoked", token},
 		"keys/install":        {"install", "installed", "a gossip key"},

@@ -43,6 +43,9 @@ func Sentence(e Entry) string {
 	if vm, ok := strings.CutPrefix(e.By, "failback of "); ok && strings.HasPrefix(e.What, "migrate from ") {
 		by, a = "Haven", action{"migrate", "migrated", vm + " back" + strings.TrimPrefix(e.What, "migrate")}
 	}
+	if vm, ok := strings.CutPrefix(e.By, "rebalance of "); ok && strings.HasPrefix(e.What, "migrate from ") {
+		by, a = "Haven", action{"migrate", "migrated", vm + strings.TrimPrefix(e.What, "migrate") + " in a rebalance"}
+	}
 	verb := a.past
 	switch e.Outcome {
 	case "refused", "failed":

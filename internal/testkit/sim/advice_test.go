@@ -165,7 +165,7 @@ func (d *desk) expect(line string, want int, patterns ...string) string {
 }
 
 var (
-	onlyShows = regexp.MustCompile(`^haven (status|hosts|vms|vm show|explain|incidents|capacity|plan|doctor|raft$|config show|fence (status|test|blink))`)
+	onlyShows = regexp.MustCompile(`^haven (status|hosts|vms|vm show|explain|incidents|capacity|plan|rebalance$|doctor|raft$|config show|fence (status|test|blink))`)
 	// needsPerson matches what must not run unless someone answers its questions.
 	needsPerson = regexp.MustCompile(`^haven (fence confirm|fence off|host release|config set-password)`)
 	// notSimulated matches commands that work on real files, which test/cli runs, and the bare names of commands.

@@ -1,0 +1,16 @@
+package config
+
+// RebalanceMode is what Haven does by itself about VMs that would be better off on other hosts.
+type RebalanceMode string
+
+// The modes.
+const (
+	RebalanceOff     RebalanceMode = "off"
+	RebalanceSuggest RebalanceMode = "suggest"
+	RebalanceAuto    RebalanceMode = "auto"
+)
+
+func (m *Migration) rebalanceKey() field {
+	return word("rebalance", &m.Rebalance, []RebalanceMode{RebalanceOff, RebalanceSuggest, RebalanceAuto}, nil,
+		"What to do if live migrations would make a host failure survivable, repair a placement rule or relieve a host. suggest shows that in the status, and auto makes them. The command haven rebalance works in every mode.")
+}

@@ -1,0 +1,120 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Planning a rebalance takes too long for a step of the machine. So a loop of its own checks each
+// move against the failover plan and approves it in the ledger, and the migrator then makes it.
+
+const (
+	// approvalLasts is how long after its check a move may begin.
+	approvalLasts = 5 * time.Second
+	// rebalancePatience is how long a run waits for its next move to begin.
+	rebalancePatience = 5 * time.Minute
+	// failbackLead lets a failback that is due begin before an automatic run.
+	failbackLead = time.Minute
+	// stoppedPause is how long no automatic run follows one that failed or was cancelled.
+	stoppedPause = time.Hour
+)
+
+// CheckQuiet returns why the cluster is too unsettled for a rebalance.
+func CheckQuiet(s *ledger.State) error {
+	switch {
+	case s.Disarm != nil:
+		return errors.New("recovery is disarmed")
+	case s.PlannedWork():
+		return errors.New("a roll or a cluster shutdown is in progress")
+	case !noOpenIncident(s):
+		return errors.New("an incident is open")
+	}
+	for _, vm := range s.VMs {
+		if vm.OnTheMove() || vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.Hold.Reason == "" {
+			return errors.New("a VM is starting or migrating")
+		}
+	}
+	return movesAllowed(s)
+}
+
+// approved reports whether this master has just checked the next move of a run.
+func approved(r *ledger.Rebalance, in Input) bool {
+	return r.ApprovedIn == in.Term && in.Now.Sub(r.ApprovedAt).Abs() < approvalLasts
+}
+
+// rebalanceRequest returns the move of a rebalance that a VM is to make now, if any.
+func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
+	r := s.Rebalance
+	next := r.Next()
+	if next == nil || next.VM != vm.ID || next.From != vm.Owner || !approved(r, mg.in) || CheckQuiet(s) != nil {
+		return moveRequest{}, false
+	}
+	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why}, to: next.To}, true
+}
+
+// RebalanceClock has the waits of one master. A new master counts from its own start, with the zero value.
+type RebalanceClock struct {
+	stable     []haven.HostID
+	quietSince time.Time
+
+	waitsFor     [3]int // run, move and attempt
+	waitingSince time.Time
+}
+
+// AutoDue reports whether an automatic run may begin. As for a failback, the hosts must have been
+// stable for FailbackDelay. It must be called every few seconds.
+func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
+	quiet := CheckQuiet(s) == nil && s.Rebalance.Next() == nil
+	var stable []haven.HostID
+	for _, id := range s.HostIDs() {
+		if quiet = quiet && s.Hosts[id].Maintenance == nil; isStable(s, s.Hosts[id], in.Hosts[id]) {
+			stable = append(stable, id)
+		}
+	}
+	if !quiet || c.quietSince.IsZero() || !slices.Equal(stable, c.stable) {
+		c.stable, c.quietSince = stable, in.Now
+	}
+	if r := s.Rebalance; r != nil && r.Stopped != "" && in.Now.Sub(r.EndedAt) < stoppedPause {
+		return false
+	}
+	return s.Level >= ledger.RebalanceLevel && in.Now.Sub(c.quietSince) >= cfg.FailbackDelay+failbackLead
+}
+
+// Step says what a run needs now: a check of its next move, or to be stopped, and why. obstacle is
+// the result of the latest check. auto is whether automatic runs are still wanted.
+func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle string) (check bool, stop string) {
+	r := s.Rebalance
+	next := r.Next()
+	if next == nil {
+		return false, ""
+	}
+	vm, last := s.VMs[next.VM], ledger.Migration{}
+	if vm != nil && r.Caused(vm.Migration) {
+		last = *vm.Migration
+	}
+	switch {
+	case r.By == "" && !auto:
+		return false, "migration.rebalance is no longer auto"
+	case last.N > 0 && last.Result == "":
+		return false, ""
+	case s.PlannedWork():
+		return false, "a roll or a cluster shutdown has begun"
+	case vm == nil || vm.Owner != next.From || vm.Desired != ledger.DesiredRunning:
+		return false, fmt.Sprintf("%s is no longer a protected VM that runs on %s", next.Name, next.From)
+	case last.Tries >= moveTries:
+		return false, fmt.Sprintf("%s could not migrate to %s in %d attempts: %s", next.Name, next.To, last.Tries, last.Detail)
+	}
+	if now := [3]int{r.N, r.Done, last.Tries}; c.waitsFor != now {
+		c.waitsFor, c.waitingSince = now, in.Now
+	}
+	if in.Now.Sub(c.waitingSince) >= rebalancePatience {
+		return false, fmt.Sprintf("%s could not migrate to %s: %s", next.Name, next.To, cmp.Or(obstacle, last.Detail, "the migration did not begin"))
+	}
+	return !approved(r, in), ""
+}

@@ -1,0 +1,106 @@
+package recovery
+
+import (
+	"cmp"
+	"maps"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// RebalanceCooldown is how long after a migration a VM is moved neither automatically nor for load.
+	RebalanceCooldown = 6 * time.Hour
+	// rebalanceRetry is how long proposals do without a VM whose migration in a rebalance failed.
+	rebalanceRetry = 10 * time.Minute
+	// availablePercent is the share of a host's memory that should stay unused.
+	availablePercent = 10
+)
+
+// Balance adds the hosts' load, and which VMs may move, to an outlook of the same state and input.
+func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
+	b := vmrestart.Balance{Limits: o.Limits, Failures: failures}
+	for _, h := range o.Hosts {
+		b.Hosts = append(b.Hosts, balanceHost(h, in.Hosts[h.ID], cfg))
+	}
+	lacking := hostsLacking(in)
+	for _, want := range o.VMs {
+		vm := s.VMs[want.ID]
+		if lacks := withStorage(unmetBy(vm, lacking, in), vm, lacking, in); len(lacks) > 0 {
+			maps.Copy(lacks, want.Lacks)
+			want.Lacks = lacks
+		}
+		v := vmrestart.BalanceVM{PlanVM: want, Fixed: !mayRebalance(s, in, cfg, vm), NoFailback: s.PolicyOfMove(vm).Failback == haven.FailbackOff}
+		if last := vm.Migration; last != nil {
+			v.MovedRecently = in.Now.Sub(last.BegunAt) < RebalanceCooldown
+		}
+		if u := in.Hosts[vm.Owner].Usage; u != nil {
+			v.MilliCPU = u.VMs[vm.ID]
+		}
+		b.VMs = append(b.VMs, v)
+	}
+	return b
+}
+
+// mayRebalance reports whether a VM can migrate, and nothing else has plans for it.
+func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
+	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	_, treated := vm.Treated()
+	if vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning || vm.Hold.Reason != "" || treated ||
+		vm.OnTheMove() || vm.Move != nil || vm.Left != nil && s.Hosts[vm.Left.Host] != nil || RebalanceFailed(s, vm, in.Now) {
+		return false
+	}
+	if len(failbackHosts(s, vm, cfg)) > 0 {
+		givenUp, _ := failbackHistory(vm)
+		return givenUp
+	}
+	return true
+}
+
+// RebalanceFailed reports whether a VM is left out because a rebalance has just failed to migrate it.
+func RebalanceFailed(s *ledger.State, vm *ledger.VM, now time.Time) bool {
+	last := vm.Migration
+	if last == nil || last.Errand.Cause != ledger.MoveRebalance || s.Rebalance.Caused(last) && s.Rebalance.Next() != nil {
+		return false
+	}
+	return last.Result == ledger.MoveFailed && now.Sub(last.EndedAt) < rebalanceRetry
+}
+
+func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.BalanceHost {
+	h := vmrestart.BalanceHost{PlanHost: plan}
+	h.LoadPercent = 0
+	h.LastResort = h.LastResort || !view.Inventory.Complete
+	u, used, measured, present := view.Usage, cfg.ReserveMiB, 0, 0
+	for _, info := range view.Inventory.VMs {
+		if !info.State.Present() {
+			continue
+		}
+		used += info.MemoryMiB + cfg.OverheadMiB
+		if present++; u == nil {
+			continue
+		}
+		if milli, ok := u.VMs[info.ID]; ok {
+			h.MilliCPU, measured = h.MilliCPU+milli, measured+1
+		}
+	}
+	if h.FreeMiB == 0 {
+		h.OvercommitMiB = used - min(used, view.Load.MemoryMiB*cmp.Or(cfg.MemoryPercent, 100)/100)
+	}
+	if u == nil || h.CPUs == 0 {
+		return h
+	}
+	// Pressure with plenty of unused memory comes from a cgroup's limit, which no migration relieves.
+	spare := int64(u.AvailableMiB) - int64(view.Load.MemoryMiB*availablePercent/100)
+	h.MemoryPressure = u.MemoryPressure && spare < 0
+	if h.Measured = measured == present && measured == len(u.VMs); !h.Measured {
+		return h // A VM has come or gone since.
+	}
+	// The sum is of the VMs that are there now. The host's own mean includes those that have left.
+	h.MilliCPU, h.SpareMiB = h.MilliCPU+u.Other, spare
+	if h.CPUPressure = u.Full && min(h.MilliCPU, u.Mean, u.Latest) > h.CPUs*10*vmrestart.OverloadedPercent; !h.CPUPressure {
+		h.MilliCPU = max(h.MilliCPU, u.Latest)
+	}
+	return h
+}

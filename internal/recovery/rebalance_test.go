@@ -1,0 +1,112 @@
+package recovery
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/usage"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// quietPair is the hosts a and b, with one VM that runs on a and prefers b.
+type quietPair struct {
+	s   *ledger.State
+	in  Input
+	cfg Config
+	vm  *ledger.VM
+}
+
+func newQuietPair() *quietPair {
+	p := &quietPair{
+		s: ledger.New("c"), cfg: Config{FailbackDelay: 10 * time.Minute},
+		in: Input{Now: time.Unix(1e9, 0), Term: haven.Term{Generation: 1, Term: 1}, Hosts: map[haven.HostID]HostView{}},
+		vm: &ledger.VM{ID: "vm", Name: "vm", Owner: "a", MemoryMiB: 100, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning},
+	}
+	p.s.Level, p.s.VMs["vm"], p.vm.Facts.Policy.PreferredHosts = ledger.Newest, p.vm, []haven.HostID{"b"}
+	for id, vms := range map[haven.HostID][]haven.VMInfo{"a": {{ID: "vm", State: haven.VMRunning, MemoryMiB: 100}}, "b": nil} {
+		p.s.Hosts[id] = &ledger.Host{ID: id, Boot: "boot", Generation: p.s.Generation}
+		p.in.Hosts[id] = HostView{
+			Verdict: haven.VerdictHealthy, Connected: true, Inventory: haven.Inventory{Complete: true, VMs: vms},
+			Load: haven.HostLoad{MemoryMiB: 1000, MemoryFreeMiB: 900, CPUs: 1},
+		}
+	}
+	return p
+}
+
+// onlyUnchanged checks that something holds for a new pair, and not after any of the changes.
+func onlyUnchanged(t *testing.T, holds func(p *quietPair, change func()) bool, changes map[string]func(*quietPair)) {
+	t.Helper()
+	changes["unchanged"] = func(*quietPair) {}
+	for name, change := range changes {
+		p := newQuietPair()
+		if got := holds(p, func() { change(p) }); got != (name == "unchanged") {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestRebalanceLeavesAlone(t *testing.T) {
+	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+		change()
+		return len(vmrestart.Rebalance(Look(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
+	}, map[string]func(*quietPair){
+		"a pending failback":    func(p *quietPair) { p.vm.Displaced, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true },
+		"failback is off":       func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
+		"a pending return":      func(p *quietPair) { p.vm.Left = &ledger.Departure{Host: "b"} },
+		"an operator's request": func(p *quietPair) { p.vm.Move = &ledger.MoveWish{} },
+		"paused":                func(p *quietPair) { p.in.Hosts["a"].Inventory.VMs[0].State = haven.VMPaused },
+		"target in maintenance": func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
+	})
+}
+
+func TestRebalanceRequest(t *testing.T) {
+	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+		p.s.Rebalance = &ledger.Rebalance{N: 1, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}, ApprovedIn: p.in.Term, ApprovedAt: p.in.Now}
+		change()
+		want, ok := dryRun(p.s, p.in, p.cfg).migrations.requestFor(p.s, p.vm)
+		return ok && want.to == "b"
+	}, map[string]func(*quietPair){
+		"another term": func(p *quietPair) { p.in.Term.Term++ },
+		"an old check": func(p *quietPair) { p.in.Now = p.in.Now.Add(approvalLasts) },
+		"cancelled":    func(p *quietPair) { p.s.Rebalance.Stopped = "cancelled" },
+		"an incident":  func(p *quietPair) { p.s.Incidents["i"] = &ledger.Incident{} },
+		"a roll":       func(p *quietPair) { p.s.Rollout = &ledger.Rollout{State: ledger.RollPaused} },
+	})
+}
+
+func TestRebalanceAutoDue(t *testing.T) {
+	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+		var c RebalanceClock
+		c.AutoDue(p.s, p.in, p.cfg)
+		p.in.Now = p.in.Now.Add(p.cfg.FailbackDelay + failbackLead)
+		change()
+		return c.AutoDue(p.s, p.in, p.cfg)
+	}, map[string]func(*quietPair){
+		"failback goes first": func(p *quietPair) { p.in.Now = p.in.Now.Add(-failbackLead) },
+		"a host has gone":     func(p *quietPair) { delete(p.in.Hosts, "b") },
+		"a migration":         func(p *quietPair) { p.vm.Migrating = true },
+		"disarmed":            func(p *quietPair) { p.s.Disarm = &ledger.Disarm{} },
+		"older agents":        func(p *quietPair) { p.s.Level = ledger.RebalanceLevel - 1 },
+		"a cancelled run": func(p *quietPair) {
+			p.s.Rebalance = &ledger.Rebalance{Stopped: "cancelled", EndedAt: p.in.Now.Add(-stoppedPause / 2)}
+		},
+	})
+}
+
+func TestRebalanceOverload(t *testing.T) {
+	onlyUnchanged(t, func(p *quietPair, change func()) bool {
+		view := p.in.Hosts["a"]
+		view.Usage = &usage.Report{Full: true, Mean: 900, Latest: 900, Other: 400, VMs: map[haven.VMID]int{"vm": 500}}
+		p.in.Hosts["a"] = view
+		change()
+		return Look(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1).Hosts[0].CPUPressure
+	}, map[string]func(*quietPair){
+		"a restarted agent":    func(p *quietPair) { p.in.Hosts["a"].Usage.Full = false },
+		"a peak":               func(p *quietPair) { p.in.Hosts["a"].Usage.Mean = 800 },
+		"the load has ended":   func(p *quietPair) { p.in.Hosts["a"].Usage.Latest = 100 },
+		"a VM has just left":   func(p *quietPair) { p.in.Hosts["a"].Usage.VMs["gone"] = 100 },
+		"the busy VM has left": func(p *quietPair) { p.in.Hosts["a"].Usage.VMs["vm"] = 100 },
+	})
+}
