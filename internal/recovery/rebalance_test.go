@@ -72,7 +72,9 @@ func TestRebalanceRequest(t *testing.T) {
 		"an old check": func(p *quietPair) { p.in.Now = p.in.Now.Add(approvalLasts) },
 		"cancelled":    func(p *quietPair) { p.s.Rebalance.Stopped = "cancelled" },
 		"an incident":  func(p *quietPair) { p.s.Incidents["i"] = &ledger.Incident{} },
-		"a roll":       func(p *quietPair) { p.s.Rollout = &ledger.Rollout{State: ledger.RollPaused} },
+		"a roll": func(p *quietPair) {
+			p.s.Rollout = &ledger.Rollout{RollProgress: ledger.RollProgress{State: ledger.RollPaused}}
+		},
 	})
 }
 
