@@ -24,7 +24,7 @@ var ranks = map[string]int{
 
 	"internal/holds": -1,
 
-	"internal/sys/fileform": 0, // encodings of text and PEM files, for config and pki
+	"internal/sys/fileform": 0, // encodings of text and PEM files
 
 	"internal/version": 0, "internal/natural": 0, "internal/suggest": 0, "internal/sys/stdflag": 1,
 
@@ -98,7 +98,7 @@ var ranks = map[string]int{
 	"internal/agent/master/hostcheck": 6, // which hosts meet the needs of which VMs
 
 	"internal/enroll": 4, // join tokens, and the client of a host that joins
-	"internal/setup":  8, // haven init and haven join
+	"internal/setup":  8, // haven init, join and reset
 
 	"internal/peer": 7, // the protocol between agents
 	"internal/hook": 7, // what libvirt runs before a start
@@ -161,7 +161,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileform", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{

@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 func (a *app) configSetPassword() *cobra.Command {
@@ -128,7 +129,7 @@ func (a *app) secretFrom(ctx context.Context, what, file string) (config.Secret,
 	case "-":
 		const most = 8192 // More than a secret may have, so that the cluster refuses what is cut.
 		data, err := io.ReadAll(io.LimitReader(a.Stdin, most))
-		text := strings.TrimRight(string(data), "\r\n")
+		text := strings.TrimRight(string(fileform.Text(data)), "\r\n")
 		if err == nil && text == "" {
 			err = errors.New("standard input is empty; expected the secret there")
 		}

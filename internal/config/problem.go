@@ -135,7 +135,7 @@ type source struct {
 type pos struct{ line, column int }
 
 func newSource(name string, data []byte) *source {
-	text := string(fileform.Text(data))
+	text := string(fileform.YAML(data))
 	return &source{name: name, lines: strings.Split(text, "\n"), at: map[string]pos{}, excerpts: map[int]string{}}
 }
 

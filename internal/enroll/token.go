@@ -20,6 +20,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // tokenPrefix lets people and scanners recognise a join token. Its digit is the format's version.
@@ -119,5 +120,6 @@ func ReadToken(arg, file string, stdin io.Reader) (Token, error) {
 	if err != nil {
 		return Token{}, fmt.Errorf("read join token: %w", err)
 	}
+	data = fileform.Text(data)
 	return ParseToken(string(data[max(0, bytes.Index(data, []byte(tokenPrefix))):]))
 }

@@ -27,6 +27,7 @@ func TestReadToken(t *testing.T) {
 	for name, in := range map[string][3]string{
 		"argument": {text}, "wrapped by a terminal": {text[:60] + "\n " + text[60:]}, "stdin": {"-", "", text + "\n"},
 		"file with the command": {"", file}, "stdin as the file": {"", "-", text},
+		"UTF-16, from PowerShell": {"-", "", "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"},
 	} {
 		if got, err := ReadToken(in[0], in[1], strings.NewReader(in[2])); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %v, %v", name, got, err)

@@ -169,7 +169,7 @@ func TestCloudStackConfig(t *testing.T) {
 	for want, change := range map[string]func(*cloudstack.Config){
 		"":                    func(*cloudstack.Config) {},
 		"unknown authority":   func(c *cloudstack.Config) { c.CA = nil },
-		"no PEM certificate":  func(c *cloudstack.Config) { c.CA = []byte("text") },
+		"no certificate":      func(c *cloudstack.Config) { c.CA = []byte("text") },
 		"check the keys":      func(c *cloudstack.Config) { c.SecretKey = "wrong" },
 		"and a secret key":    func(c *cloudstack.Config) { c.SecretKey = "\n" },
 		"ends in /client/api": func(c *cloudstack.Config) { c.URL = server.URL + "/client" },

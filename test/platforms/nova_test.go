@@ -322,6 +322,7 @@ func TestCloudsYAML(t *testing.T) {
 	entry := func(auth, more string) string { return "clouds: {lab: {auth: {" + auth + "}, " + more + "}}" }
 	tests := []struct{ clouds, secure, cloud, want string }{
 		{clouds: entry(whole, "interface: internal, identity_api_version: 3"), secure: "# empty\n"},
+		{clouds: "%YAML 1.2\n---\n" + entry(whole, ""), secure: "%YAML 1.2\n---\n"},
 		{clouds: entry(user+", default_domain: default, project_name: admin", "")},
 		{clouds: entry(user+", user_domain_id: default, user_domain_name: Default, project_id: '1', project_name: admin", "")},
 		{clouds: entry(strings.Replace(whole, "secret", "old", 1), ""), secure: entry("password: secret", "")},

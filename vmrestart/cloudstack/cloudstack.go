@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/internal/rest"
 )
@@ -68,8 +69,8 @@ func New(cfg Config) (*Client, error) {
 	conf := &tls.Config{}
 	if len(cfg.CA) > 0 {
 		conf.RootCAs = x509.NewCertPool()
-		if !conf.RootCAs.AppendCertsFromPEM(cfg.CA) {
-			return nil, errors.New("the CA file for CloudStack has no PEM certificate")
+		if err := fileform.AddRoots(conf.RootCAs, cfg.CA); err != nil {
+			return nil, fmt.Errorf("the CA file for CloudStack: %w", err)
 		}
 	}
 	c.rest = rest.New(cfg.Dial, conf)

@@ -16,6 +16,7 @@ import (
 	"github.com/gophercloud/gophercloud/v2/openstack/config/clouds"
 	"gopkg.in/yaml.v2"
 
+	"github.com/haven-ha/haven/internal/sys/fileform"
 	"github.com/haven-ha/haven/vmrestart/internal/rest"
 )
 
@@ -30,6 +31,7 @@ type account struct {
 }
 
 func readAccount(cfg Config) (account, error) {
+	cfg.Clouds, cfg.Secure = fileform.YAML(cfg.Clouds), fileform.YAML(cfg.Secure)
 	entries, err := readEntries("clouds.yaml", cfg.Clouds)
 	if err != nil {
 		return account{}, err

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
 // markedKey is a gossip key with its state in a rotation.
@@ -45,7 +46,7 @@ func (f keyFile) Load() ([]markedKey, error) {
 		return nil, fmt.Errorf("load gossip keys: %w", err)
 	}
 	marks, mark := map[string]client.KeyMark{}, client.KeyMark("")
-	for line := range strings.Lines(string(data)) {
+	for line := range strings.Lines(string(fileform.Text(data))) {
 		line = strings.TrimSpace(line)
 		if m, ok := strings.CutPrefix(line, markPrefix); ok {
 			mark = client.KeyMark(m)

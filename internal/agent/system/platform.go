@@ -67,6 +67,9 @@ func openCloudStack(p config.Platform, stack netx.Stack, secrets *config.Secrets
 		if cfg.CA, err = config.LoadPlatformFile(p.CAFile, false); err != nil {
 			return nil, fmt.Errorf("read platform.ca_file: %w", err)
 		}
+		if len(cfg.CA) == 0 { // The client would trust the system's CAs instead.
+			return nil, fmt.Errorf("platform.ca_file %s is empty", p.CAFile)
+		}
 	}
 	client, err := cloudstack.New(cfg)
 	if err != nil {
