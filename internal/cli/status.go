@@ -88,6 +88,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	if st.Upgrade != "" {
 		a.field("Upgrade", st.Upgrade)
 	}
+	if st.NoNotifications {
+		a.field("Notify", "no target is set; see docs/monitoring.md")
+	}
 	for _, p := range st.Policies {
 		a.field("Policy", p)
 	}

@@ -394,6 +394,8 @@ type Status struct {
 	PlannedWork string `json:"planned_work,omitempty"`
 	// Policies are what is wrong with what was said of VMs, at most 20 of it.
 	Policies []string `json:"policies,omitempty"`
+	// NoNotifications means that no notification target is set.
+	NoNotifications bool `json:"no_notifications,omitempty"`
 	// Capacity is nil while the master does not know it, or does not watch it.
 	Capacity *CapacityBrief `json:"capacity,omitempty"`
 	// Rebalance is a sentence while migrations are suggested, or are being made.

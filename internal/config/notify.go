@@ -88,6 +88,9 @@ func defaultNotify() Notify {
 
 var severities = []string{"info", "warning", "critical"}
 
+// HasTarget reports whether notifications go anywhere.
+func (n *Notify) HasTarget() bool { return len(n.Email)+len(n.SNMP)+len(n.Webhook) > 0 }
+
 func (n *Notify) keys() []field {
 	return []field{
 		word("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
@@ -183,7 +186,7 @@ func machine(key string, dst *string, doc string) field {
 				return
 			}
 			if _, err := netip.ParseAddr(text); err != nil && (len(text) > 253 || !machinePattern.MatchString(text)) {
-				d.bad(n, path, "is neither a name nor an address", "write it without port and brackets, such as mail.example.org or 10.0.0.25")
+				d.bad(n, path, "is neither a name nor an address", "write it in ASCII, without port, brackets or final dot, such as mail.example.org or 10.0.0.25")
 				return
 			}
 			*dst = text

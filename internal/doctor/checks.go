@@ -38,6 +38,7 @@ func checks() []check {
 		{"power-loss", checkPowerLoss},
 		{"capacity", checkCapacity},
 		{"failover", checkFailover},
+		{"notify", each(checkNotifications)},
 		{"versions", checkVersions},
 		{"space", each(checkSpace)},
 	}

@@ -29,7 +29,7 @@ func healthy() *Seen {
 	for _, h := range hosts {
 		f := Facts{
 			Host: h.Host, Version: "v1", Agent: true, GossipKey: "k1",
-			Config:       Config{Shared: map[string]string{"detection": "1", "hosts": "2"}, Hosts: hosts},
+			Config:       Config{Shared: map[string]string{"detection": "1", "hosts": "2"}, Hosts: hosts, Notifies: haven.Yes},
 			Clock:        Clock{Synchronised: haven.Yes},
 			Certificates: []Certificate{{File: "/etc/haven/host.pem", Of: string(h.Host), Ends: now.Add(300 * 24 * time.Hour)}},
 			Data:         Volume{Path: "/var/lib/haven", FreeMiB: 90000, TotalMiB: 100000},
@@ -183,6 +183,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"old version", func(s *Seen) { one(s).Version = "v0" }, "warn versions [] v0 on kvm-02"},
 		{"old QEMU", func(s *Seen) { one(s).VMs.QEMU = "6.2.0" }, "warn versions [] QEMU: 6.2 on kvm-02; 7.2 on kvm-01"},
 		{"old libvirt", func(s *Seen) { one(s).VMs.Libvirt = "8.10.0" }, "warn versions [] libvirt: 8.10 on kvm-02"},
+		{"nobody is notified", func(s *Seen) { one(s).Config.Notifies = haven.No }, "warn notify [kvm-02] no notification target"},
 		{"disk nearly full", func(s *Seen) { one(s).Data.FreeMiB = 900 }, "warn space [kvm-02] 900 MiB"},
 		{"disk full", func(s *Seen) { one(s).Data.FreeMiB = 20 }, "fail space [kvm-02] 20 MiB"},
 		{"disk hangs", func(s *Seen) { one(s).Data.Error = "a disk hangs" }, "fail space [kvm-02] a disk hangs"},

@@ -51,6 +51,8 @@ type Config struct {
 	// Shared has a fingerprint of each part that must be the same on all hosts.
 	Shared map[string]string `json:"shared,omitempty"`
 	Hosts  []Member          `json:"hosts,omitempty"`
+	// Notifies is whether a notification target is set; unknown from an older agent.
+	Notifies haven.Tri `json:"notifies,omitzero"`
 	// Foreign is the host's configured address when no interface of the host has it.
 	Foreign string `json:"foreign,omitempty"`
 }

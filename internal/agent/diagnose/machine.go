@@ -151,6 +151,7 @@ func problemsOf(all []config.Problem) (out []doctor.Problem) {
 // shareConfig fills in the settings that must be the same on all hosts.
 func shareConfig(c *doctor.Config, cfg *config.Config) {
 	c.Shared, c.Managed, c.Settings.Version = cfg.Shared(), cfg.Managed(), cfg.Version()
+	c.Notifies = haven.TriOf(cfg.Notify.HasTarget())
 	for _, id := range cfg.HostIDs() {
 		h, _ := cfg.Host(id)
 		c.Hosts = append(c.Hosts, doctor.Member{Host: id, Role: h.Role, Zone: h.Zone})

@@ -34,7 +34,7 @@ func (vw *Views) Status() client.Status {
 	master, _ := vw.d.Consensus.Master()
 	st := client.Status{
 		Cluster: vw.d.Config.Current().Cluster, Self: vw.d.Host, Master: master, Term: vw.d.Consensus.Term(), Version: vw.d.Version, Armed: true,
-		Hosts: len(vw.d.Config.Current().Hosts), Stale: !vw.d.Consensus.IsMaster(),
+		Hosts: len(vw.d.Config.Current().Hosts), Stale: !vw.d.Consensus.IsMaster(), NoNotifications: !vw.d.Config.Current().Notify.HasTarget(),
 	}
 	j := vw.d.Detector.Latest()
 	if j != nil {
