@@ -143,6 +143,8 @@ func (c *childServer) operate(ctx context.Context, req request, resp *response) 
 		var id Identity
 		id, err = c.store.Init(ctx, *req.Init)
 		resp.Identity = &id
+	case opDelete:
+		err = deleteStore(ctx, c.store, req.Store)
 	case opCheck:
 		var r CheckReport
 		r, err = c.store.Check(ctx)

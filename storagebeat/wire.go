@@ -36,6 +36,7 @@ const (
 	opIdentify op = "identify"
 	opImages   op = "images"
 	opReach    op = "reach"
+	opDelete   op = "delete"
 )
 
 type request struct {
@@ -49,6 +50,7 @@ type request struct {
 	Write  bool           `json:"write,omitempty"`  // of a reach
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
 	Init   *InitOptions   `json:"init,omitempty"`
+	Store  *Identity      `json:"store,omitempty"` // to delete
 	// Within is what is left of the deadline.
 	Within time.Duration `json:"within_ns"`
 
