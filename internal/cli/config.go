@@ -20,8 +20,8 @@ import (
 )
 
 func (a *app) config() *cobra.Command {
-	return group("config", "Show, change and check the configuration", "  haven config show\n  haven config set fencing.action=reboot\n  haven config set-password\n  haven config check",
-		a.configShow(), a.configSet(), a.configSetPassword(), a.configUnset(), a.configApply(), a.configDiff(), a.configHistory(), a.configRollback(),
+	return group("config", "Show, change and check the configuration", "  haven config show\n  haven config edit\n  haven config set fencing.action=reboot\n  haven config set-password\n  haven config check",
+		a.configShow(), a.configEdit(), a.configSet(), a.configSetPassword(), a.configUnset(), a.configApply(), a.configDiff(), a.configHistory(), a.configRollback(),
 		a.configAdopt(), a.configCheck())
 }
 
