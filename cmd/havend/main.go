@@ -79,11 +79,19 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) == 3 && args[0] == libvirtHook {
 		return runHook(args[1], args[2], os.Stdin, stderr)
 	}
+	if len(args) == 3 && args[0] == service.ReleaseArg {
+		return exitCode(system.ReleaseVMs(context.Background(), service.Release(args[1]), args[2], stdout), stderr)
+	}
 	if len(args) > 0 && args[0] == holdWatchdog {
 		stop := make(chan os.Signal, 1)
 		signal.Notify(stop, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 		return exitCode(fdhold.RunService(os.Getenv, stop, stderr), stderr)
 	}
+	return runFlags(args, stdout, stderr)
+}
+
+// runFlags handles a command line without a hidden argument.
+func runFlags(args []string, stdout, stderr io.Writer) int {
 	flags := flag.NewFlagSet("havend", flag.ContinueOnError)
 	path := flags.String("config", "/etc/haven/haven.yaml", "configuration `file` of the cluster")
 	name := flags.String("host", "", "`name` of this host in the hosts section (default: its hostname)")
@@ -93,7 +101,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	gate := flags.String("boot-gate", "", "stop libvirt from autostarting the protected VMs listed in the agent's data `directory`, and exit; runs at boot, before libvirt")
 	unfence := flags.Bool("unfence", false, "restore this host's storage access through fence devices such as fence_scsi, and exit; runs once per boot, before VMs start")
 	kdumpToken := flags.Bool("kdump-token", false, "print the kernel parameter that lets a crash kernel report this boot's crash, and exit")
-	giveBack := flags.Bool("give-back", false, "restore libvirt's autostart of this host's VMs, and exit; use it when the host leaves Haven permanently")
+	giveBack := flags.Bool("give-back", false, "restore libvirt's autostart of this host's VMs, and exit; only for a cluster that has ended, and part of 'haven reset'")
 	recoverBy := flags.String("recover-quorum", "", "make this host the only voter after most voters are permanently lost; stop the agent first, and give your `name` for the audit log; asks for confirmation")
 	drop := flags.String("drop-hosts", "", "remove these comma-separated `hosts` from this host's copy of the settings after all voters are lost; stop the agent first")
 	allow := flags.String("allow-start", "", "override the start guard for the next start of the VM with this `UUID` on this host, and exit; needs no agent or master, and is audited")

@@ -19,17 +19,28 @@ import (
 
 func (a *app) raftSnapshot() *cobra.Command {
 	return group("snapshot", "Save, inspect and restore ledger backups",
-		"  haven raft snapshot save /root/haven.backup\n  haven raft snapshot inspect /root/haven.backup", a.snapshotSave(), a.snapshotInspect(), a.snapshotRestore())
+		"  haven raft snapshot inspect /root/haven.backup", asSnapshot("save", a.backup()), a.snapshotInspect(), asSnapshot("restore", a.restore()))
 }
 
-func (a *app) snapshotSave() *cobra.Command {
+// asSnapshot gives a top-level command its name below 'haven raft snapshot'.
+func asSnapshot(verb string, cmd *cobra.Command) *cobra.Command {
+	name := cmd.Name()
+	cmd.Use, cmd.Short, cmd.Long = verb+" FILE", "The same as the top-level command "+name, ""
+	cmd.Example = strings.ReplaceAll(cmd.Example, " "+name+" ", " raft snapshot "+verb+" ")
+	return cmd
+}
+
+func (a *app) backup() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Save the ledger to a file", Args: cobra.ExactArgs(1),
+		Use: "backup FILE", Short: "Save the cluster's state and settings to a file", Args: cobra.ExactArgs(1),
 		Long: `Save the master's ledger: hosts, VMs with their definitions and policies, and
 incidents. Definitions can contain secrets such as console passwords, so the
 file is readable only by its owner. An existing file is overwritten only with
---replace. Needs the admin role.`,
-		Example: "  haven raft snapshot save /root/haven.backup\n  haven raft snapshot save /var/backups/haven.backup --replace",
+--replace. Needs the admin role.
+
+Keep a copy of the gossip key too: it decrypts the backup's passwords and TPM
+states. 'haven raft snapshot inspect' verifies a backup or shows its settings.`,
+		Example: "  haven backup /root/haven.backup\n  haven backup /var/backups/haven.backup --replace",
 	}
 	to := a.target(cmd)
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file")
@@ -119,19 +130,19 @@ func (a *app) showBackup(path string, h backup.Header) error {
 	return nil
 }
 
-func (a *app) snapshotRestore() *cobra.Command {
+func (a *app) restore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the ledger with a backup", Args: cobra.ExactArgs(1),
+		Use: "restore FILE", Short: "Replace the cluster's state with a backup", Args: cobra.ExactArgs(1),
 		Long: `Replace the running cluster's ledger with a backup. Policies, incidents and
 other records since the backup are lost. No VM is stopped. None is started until
 every host has reported, is confirmed off or is released, because VMs may have
-moved.
+moved. The present settings stay; 'haven config rollback' restores earlier ones.
 
 The command shows the backup and asks for the cluster's name, unless you pass
 --yes. It is refused while VMs are being started or migrated, unless you pass
 --force. Needs the admin role and a master; if most voters are lost, see
 docs/disaster-recovery.md.`,
-		Example: "  haven raft snapshot restore /root/haven.backup --reason \"all policies were deleted\"",
+		Example: "  haven restore /root/haven.backup --reason \"all policies were deleted\"",
 	}
 	f := a.actAsking(cmd, "Reason for the restore", true)
 	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")

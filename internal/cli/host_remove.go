@@ -76,7 +76,7 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 		if err := a.followRemoval(ctx, f.target, host); err != nil {
 			return err
 		}
-		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself."
+		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself; 'haven reset' there cleans up."
 	} else if !hasSettings(s) {
 		text = host + " is removed from the ledger. Now delete it from haven.yaml on every host."
 	}

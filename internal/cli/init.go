@@ -34,7 +34,7 @@ says otherwise.
 
 It is safe to repeat: it finishes an interrupted run, starts services that are
 stopped, and says whether it changed anything. It refuses values that differ
-from the cluster's; 'haven config set' changes those.`,
+from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 		Example: `  haven init
   haven init --cluster prod --store /mnt/nfs1
   haven init --cluster prod --store /mnt/nfs1 --bmc none -o json

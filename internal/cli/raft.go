@@ -12,7 +12,7 @@ func (a *app) raft() *cobra.Command {
 	// Without a further verb it shows the voters, which is what one wants mostly.
 	cmd := a.raftView(&cobra.Command{
 		Use: "raft", Short: "Manage Raft voters and ledger backups",
-		Example: "  haven raft\n  haven raft transfer kvm-02\n  haven raft snapshot save /root/haven.backup",
+		Example: "  haven raft\n  haven raft transfer kvm-02",
 	})
 	cmd.AddCommand(a.raftPeers(), a.raftTransfer(), a.raftRemove(), a.raftSnapshot())
 	return cmd

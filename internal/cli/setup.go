@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/setup"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // Paths that the packages and libvirt use.
@@ -60,7 +61,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 		if err := (setup.Systemd{}).Usable(ctx); err != nil {
 			return nil, address, err
 		}
-		h.Services = setup.Systemd{}
+		h.Services, h.WatchdogFile = setup.Systemd{}, service.WatchdogFile
 	}
 	if _, err := os.Stat(config.Default(config.ProfileNormal).Libvirt.Socket); err != nil && h.LibvirtSocket == "" {
 		if _, err := os.Stat(virtqemudSocket); err == nil {
@@ -152,6 +153,9 @@ func (a *app) showSetup(headline string, r setup.Result) {
 			a.field("Recovery", recoveryText(*st))
 			a.showReadiness(st.Readiness)
 		}
+	}
+	if r.NoNotifications {
+		a.field("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/monitoring.md")
 	}
 	for _, w := range r.Warnings {
 		a.field("Warning", w)

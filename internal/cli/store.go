@@ -22,8 +22,8 @@ import (
 const storeTimeout = 15 * time.Second
 
 func (a *app) store() *cobra.Command {
-	return group("store", "Create and inspect heartbeat stores",
-		"  haven store init nfs1\n  haven store check nfs1", a.storeInit(), a.storeCheck(), a.storeDump())
+	return group("store", "Add, remove and inspect heartbeat stores",
+		"  haven store add /mnt/nfs2\n  haven store check nfs2", a.storeAdd(), a.storeRemove(), a.storeDelete(), a.storeInit(), a.storeCheck(), a.storeDump())
 }
 
 // storeFlags say how a store is reached.
@@ -40,16 +40,18 @@ func (a *app) storeFlags(cmd *cobra.Command) *storeFlags {
 	cmd.Flags().StringVar(&f.kind, "type", "", "`kind` of a store given by its path or pool: dir, block or rados (default: block below /dev, else dir)")
 	oneOf(cmd, "type", storagebeat.TypeDir, storagebeat.TypeBlock, storagebeat.TypeRados)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", storeTimeout, "give up after this `time`")
-	cmd.ValidArgsFunction = func(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		var names []cobra.Completion
-		if c := a.readConfig(); c != nil {
-			for _, s := range c.Heartbeat.Stores {
-				names = append(names, cobra.CompletionWithDesc(s.Name, s.Place()))
-			}
-		}
-		return names, cobra.ShellCompDirectiveDefault
-	}
+	cmd.ValidArgsFunction = a.completeStores
 	return f
+}
+
+func (a *app) completeStores(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	var names []cobra.Completion
+	if c := a.readConfig(); c != nil {
+		for _, s := range c.Heartbeat.Stores {
+			names = append(names, cobra.CompletionWithDesc(s.Name, s.Place()))
+		}
+	}
+	return names, cobra.ShellCompDirectiveDefault
 }
 
 // place is one store as the command line names it.
@@ -98,18 +100,21 @@ func (f *storeFlags) find(arg string) (place, error) {
 	case err != nil:
 		return place{}, fmt.Errorf("cannot look up store %s: %w", arg, err)
 	case c.Managed():
-		return place{}, fmt.Errorf("the cluster's settings have no store %s; to prepare a new one, give its path%s", arg, storeHint(arg, known))
+		return place{}, fmt.Errorf("the cluster's settings have no store %s; 'haven store add' creates one%s", arg, storeHint(arg, known))
 	}
 	return place{}, fmt.Errorf("there is no store %s in %s%s", arg, f.a.configPath, storeHint(arg, known))
 }
 
 // storeHint suggests a configured store, or says how to name another.
 func storeHint(name string, known []config.Store) string {
-	var names []string
-	for _, s := range known {
+	return cmp.Or(suggest.Hint(name, storeNames(known)), "; a path begins with /, and a pool needs --type rados")
+}
+
+func storeNames(stores []config.Store) (names []string) {
+	for _, s := range stores {
 		names = append(names, s.Name)
 	}
-	return cmp.Or(suggest.Hint(name, names), "; a path begins with /, and a pool needs --type rados")
+	return names
 }
 
 // kindOf says what kind of store a path means.
@@ -163,7 +168,8 @@ func (a *app) storeInit() *cobra.Command {
 		Use: "init NAME|PATH", Short: "Create a store in a directory, block device or Ceph pool", Args: cobra.ExactArgs(1),
 		Long: `Create a store by writing its identity, without which no agent uses it. Run this
 once, on any host that has the storage. A directory is created if its parent
-exists. For Ceph, configure the store first and give its name here.
+exists. For Ceph, configure the store first and give its name here. It changes
+no setting; for a new store, 'haven store add' does both.
 
 Existing data is replaced only if you name it. For a store, pass --replace with
 its cluster's name. For another non-empty directory, pass --replace with its

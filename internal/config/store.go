@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 
@@ -40,6 +41,37 @@ func (s Store) Options() map[string]string {
 		}
 	}
 	return o
+}
+
+// fields returns the store's values by their keys.
+func (s *Store) fields() map[string]*string {
+	return map[string]*string{
+		"name": &s.Name, "type": &s.Type, "path": &s.Path, "pool": &s.Pool, "namespace": &s.Namespace, "ceph_conf": &s.CephConf, "ceph_user": &s.CephUser,
+	}
+}
+
+const storesKey = "heartbeat.stores"
+
+// Stores returns the stores in their order.
+func (s Settings) Stores() []Store {
+	stores := make([]Store, len(s.entryNames(storesKey)))
+	for i := range stores {
+		for key, value := range stores[i].fields() {
+			*value = s[fmt.Sprintf("%s.%d.%s", storesKey, i, key)]
+		}
+	}
+	return stores
+}
+
+// WithStore returns the settings with a further store. As with Set, the whole is not checked.
+func (s Settings) WithStore(store Store) (_ Settings, err error) {
+	index, fields := len(s.entryNames(storesKey)), store.fields()
+	for _, key := range sorted(fields) {
+		if value := *fields[key]; value != "" && err == nil {
+			s, err = s.Set(fmt.Sprintf("%s.%d.%s", storesKey, index, key), value)
+		}
+	}
+	return s, err
 }
 
 const (

@@ -272,7 +272,7 @@ func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
 	}
 	advice := p.advice(s.managed())
 	if !hasStore {
-		advice += " It also needs a store (heartbeat.stores)."
+		advice += " It also needs a store ('haven store add')."
 	}
 	return advice
 }

@@ -82,7 +82,7 @@ func stores(f Facts) (all []finding) {
 			return nil
 		}
 		return []finding{{
-			cause: client.CauseNoStore, level: client.LevelWarning, fix: "Add a store under heartbeat.stores",
+			cause: client.CauseNoStore, level: client.LevelWarning, fix: "Add a store with 'haven store add'",
 			detail: "no heartbeat store is configured, so a hung host is fenced only if its VMs' disks are seen to be idle",
 		}}
 	}

@@ -153,7 +153,7 @@ var table = map[string]Row{
 		Ends:   "an operator; for a VM 'haven vm retry', or a host that joins",
 		Advice: Advice{details, showHost},
 		ForVM:  Advice{details, showVM},
-		Before: Before{"no-store", "without a heartbeat store its VMs' disks must be seen to be idle, which is not possible: {detail}", "Add a store under heartbeat.stores"},
+		Before: Before{"no-store", "without a heartbeat store its VMs' disks must be seen to be idle, which is not possible: {detail}", "Add a store with 'haven store add'"},
 		Manual: Manual{"Host, VM", "Host: there is no store, and its disk activity is unknown. VM: it failed or hung too often, left the cluster, or exists only in a restored backup.", "Host: confirm it if it is off. VM: fix the cause, then run `haven vm retry`, or `haven vm unprotect` to drop it."},
 	},
 	haven.HoldNoDevice: {

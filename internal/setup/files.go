@@ -171,7 +171,7 @@ func (l layout) lock() (unlock func(), err error) {
 	}
 	if err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		unlock()
-		return nil, fmt.Errorf("another 'haven init' or 'haven join' is running on this host: lock %s: %w", dir, err)
+		return nil, fmt.Errorf("another 'haven init', 'haven join' or 'haven reset' is running on this host: lock %s: %w", dir, err)
 	}
 	for _, parent := range []string{dir, l.dataDir} {
 		entries, _ := os.ReadDir(parent) // Leftovers do no harm.
@@ -193,6 +193,8 @@ const pendingFile = "setup-pending.json"
 type pending struct {
 	Command string `json:"command"` // init or join; empty while init has touched only the store
 	Cluster string `json:"cluster"`
+	// Store is the one that init creates, for a reset to delete.
+	Store config.Store `json:"store,omitzero"`
 }
 
 // readPending returns the zero value if no run was interrupted.
@@ -226,7 +228,7 @@ func (l layout) clusterData() ([]string, error) {
 	entries, err := os.ReadDir(l.dataDir)
 	var paths []string
 	for _, e := range entries {
-		kept := []string{"taken-over.json", "set-aside", "lost+found", pendingFile, removedFile}
+		kept := []string{takenFile, asideDir, "lost+found", pendingFile, removedFile}
 		if !slices.Contains(kept, e.Name()) && !strings.HasPrefix(e.Name(), formerPrefix) {
 			paths = append(paths, l.data(e.Name()))
 		}
@@ -242,7 +244,7 @@ func (l layout) refuseLeftovers(more ...string) error {
 	}
 	found = append(found, slices.DeleteFunc(append(l.hostFiles(), more...), func(p string) bool { return !exists(p) })...)
 	if len(found) > 0 {
-		return fmt.Errorf("this host has files of an earlier installation, which are not overwritten: %s. Move them away if it has left that cluster", strings.Join(found, ", "))
+		return fmt.Errorf("this host has files of an earlier installation, which are not overwritten: %s. Run 'haven reset', or move them away", strings.Join(found, ", "))
 	}
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 )
 
 const (
@@ -12,31 +14,46 @@ const (
 	removedFile = "removed"
 	// formerPrefix begins the names of the directories that hold a former cluster's files.
 	formerPrefix = "former-"
+	// takenFile is the boot gate's list of VMs, and asideDir has the definitions that Haven replaced.
+	takenFile, asideDir = "taken-over.json", "set-aside"
 )
 
 // removed reports whether this host knows that it was removed from its cluster.
 func (l layout) removed() bool { return exists(l.data(removedFile)) }
 
-// retire stops the services of a host that was removed from its cluster, and moves that
-// cluster's files into subdirectories. The marker goes last, so the next run finishes an
-// interrupted one.
+// retire stops the services of an earlier installation, which may run although its files were
+// deleted, and moves the files that it has left aside.
 func (h *Host) retire(ctx context.Context, more ...string) error {
 	l := h.layout()
-	if err := h.stopServices(ctx); err != nil {
+	if err := h.stopServices(ctx); err != nil || !l.removed() && l.refuseLeftovers(more...) == nil {
 		return err
 	}
+	dirs, err := h.moveAside(more...)
+	if err == nil {
+		h.Progress("Moved the files of the earlier installation to " + strings.Join(dirs, " and ") + ".")
+	}
+	return err
+}
+
+// moveAside moves a cluster's files into new subdirectories, and returns those. The configuration,
+// which names the data directory, and the marker go last, so the next run finishes an interrupted one.
+func (h *Host) moveAside(more ...string) (dirs []string, err error) {
+	l := h.layout()
 	if !l.removed() {
 		if err := writeFile(l.data(removedFile), nil, 0o600); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	data, err := l.clusterData()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	name := formerPrefix + h.Now().UTC().Format("20060102-150405")
-	paths := append(append(l.hostFiles(), more...), data...)
-	for _, path := range append(paths, l.data(removedFile)) {
+	stamp := formerPrefix + h.Now().UTC().Format("20060102-150405")
+	name := stamp
+	for n := 2; exists(l.file(name)) || exists(l.data(name)); n++ {
+		name = fmt.Sprintf("%s-%d", stamp, n)
+	}
+	for _, path := range slices.Backward(slices.Concat([]string{l.data(removedFile)}, l.hostFiles(), more, data)) {
 		if !exists(path) {
 			continue
 		}
@@ -45,9 +62,10 @@ func (h *Host) retire(ctx context.Context, more ...string) error {
 			err = os.Rename(path, filepath.Join(dir, filepath.Base(path)))
 		}
 		if err != nil {
-			return fmt.Errorf("cannot move the previous cluster's files aside: %w", err)
+			return nil, fmt.Errorf("cannot move the previous cluster's files aside: %w", err)
 		}
+		dirs = append(dirs, dir)
 	}
-	h.Progress(fmt.Sprintf("Moved the files of the earlier installation to %s and %s.", l.file(name), l.data(name)))
-	return nil
+	slices.Sort(dirs)
+	return slices.Compact(dirs), nil
 }

@@ -1,8 +1,8 @@
 // Package setup makes this machine the first host of a new cluster, or a member of an
-// existing one. It checks the machine, writes the keys, the local configuration and the
+// existing one, and undoes that. It checks the machine, writes the keys, the local configuration and the
 // settings cache, starts the services and waits for the result.
 //
-// Both operations can be repeated. The local configuration is written last, and the
+// All operations can be repeated. The local configuration is written last, and the
 // services do not start without it, so an interrupted run never leaves an agent with half
 // of its files.
 package setup
@@ -38,6 +38,8 @@ type Host struct {
 	StoreChild []string
 	// Services is nil if the operator starts the services.
 	Services Services
+	// WatchdogFile is where the agent records whether the watchdog is armed.
+	WatchdogFile string
 	// Examine looks at this machine with a configuration, as havend --examine does.
 	Examine func(ctx context.Context, configPath string) (doctor.Seen, error)
 	// Get reads a document from the local agent's API.
@@ -55,6 +57,8 @@ type Services interface {
 	Start(ctx context.Context, unit string) error
 	// Stop disables a unit and stops it.
 	Stop(ctx context.Context, unit string) error
+	// StopWatchdogHolder ends the service that keeps the watchdog open, which must be disarmed.
+	StopWatchdogHolder(ctx context.Context) error
 }
 
 // Result describes the host after Init or Join.
@@ -74,6 +78,8 @@ type Result struct {
 	// PowerLoss proposes a proof for the loss of a host together with its BMC.
 	PowerLoss string   `json:"power_loss,omitempty"`
 	Warnings  []string `json:"warnings,omitempty"`
+	// NoNotifications means that no notification target is set.
+	NoNotifications bool `json:"no_notifications,omitempty"`
 	// Status is nil if the services were not started.
 	Status *client.Status `json:"status,omitempty"`
 }
@@ -82,6 +88,7 @@ type Result struct {
 func (r *Result) describe(cfg *config.Config, id haven.HostID) {
 	self := cfg.Hosts[id]
 	r.Cluster, r.Host, r.Role, r.Address, r.Action = cfg.Cluster, id, self.Role, self.Address, self.Fencing.Action
+	r.NoNotifications = !cfg.Notify.HasTarget()
 	if bmc := self.Fencing.Devices[bmcDevice]; bmc.Address.IsValid() {
 		r.BMC = bmc.Address.String()
 	}

@@ -58,7 +58,7 @@ func (h *Host) Init(ctx context.Context, p Plan) (r Result, err error) {
 	switch {
 	case err != nil:
 	case was.Command == "join":
-		err = fmt.Errorf("this host has not finished joining cluster %s; repeat 'haven join'", was.Cluster)
+		err = fmt.Errorf("this host has not finished joining cluster %s; repeat 'haven join', or undo it with 'haven reset'", was.Cluster)
 	case h.Installed():
 		err = h.compare(p, &r)
 	default:
@@ -131,12 +131,18 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 // the operator may have replaced them.
 func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, was pending, f *findings) error {
 	l := h.layout()
-	if l.removed() || was.Command != "" && l.refuseLeftovers(l.file(caKeyFile)) != nil {
+	if l.removed() || was.Command != "" || h.running(ctx, agentUnit) {
 		if err := h.retire(ctx, l.file(caKeyFile)); err != nil {
 			return err
 		}
+	} else if err := h.stopServices(ctx); err != nil { // A helper outlives its files.
+		return err
 	}
-	if err := l.writePending(pending{Cluster: c.cluster}); err != nil {
+	record := pending{Cluster: c.cluster}
+	if all := c.config.Heartbeat.Stores; len(all) > 0 {
+		record.Store = all[0]
+	}
+	if err := l.writePending(record); err != nil {
 		return err
 	}
 	for _, s := range stores {
@@ -144,7 +150,8 @@ func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store,
 			return err
 		}
 	}
-	if err := l.writePending(pending{Command: "init", Cluster: c.cluster}); err != nil {
+	record.Command = "init"
+	if err := l.writePending(record); err != nil {
 		return err
 	}
 	if err := writeFile(l.file(caKeyFile), c.pki.CA.Key, 0o600); err != nil {

@@ -18,11 +18,11 @@ func (h *Host) installed(cluster string) (*config.Config, haven.HostID, error) {
 	switch {
 	case errors.Is(err, config.ErrNoSettings), errors.Is(err, config.ErrCacheDamaged):
 		return nil, "", fmt.Errorf("%s belongs to a cluster whose settings this host has lost. If other hosts of it run, 'systemctl start havend' "+
-			"fetches them. To start over, move %s and the keys beside it away", h.Config, h.Config)
+			"fetches them. To start over, run 'haven reset'", h.Config)
 	case err != nil:
 		return nil, "", fmt.Errorf("this host has a configuration already, which is not overwritten and cannot be used: %w", err)
 	case cluster != "" && cfg.Cluster != cluster:
-		return nil, "", fmt.Errorf("this host is a member of cluster %s, not %s; first remove it with 'haven host remove'", cfg.Cluster, cluster)
+		return nil, "", fmt.Errorf("this host is a member of cluster %s, not %s; run 'haven reset', and repeat this command", cfg.Cluster, cluster)
 	case !cfg.Managed():
 		return nil, "", fmt.Errorf("this host is a member of cluster %s, which is configured in %s; 'haven config adopt' moves its settings into the ledger", cfg.Cluster, h.Config)
 	}

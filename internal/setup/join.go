@@ -65,13 +65,12 @@ func (h *Host) Join(ctx context.Context, in Invitation) (Result, error) {
 	switch {
 	case err != nil:
 	case was.Command != "" && was != j.pending():
-		err = fmt.Errorf("'haven %s' for cluster %s was interrupted on this host; repeat it, or delete %s and the keys beside %s",
-			was.Command, was.Cluster, j.dataDir, j.config)
+		err = fmt.Errorf("'haven %s' for cluster %s was interrupted on this host; repeat it, or undo it with 'haven reset'", was.Command, was.Cluster)
 	case h.Installed():
 		err = j.repeat(ctx, was.Command != "")
 	case was.Command == "" && !j.removed():
 		if err = j.refuseLeftovers(); err == nil {
-			err = j.enter(ctx, false)
+			err = j.enter(ctx, true)
 		}
 	default:
 		err = j.enter(ctx, j.removed())
@@ -88,7 +87,7 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 		return err
 	}
 	if ca, err := os.ReadFile(cfg.API.CAFile); err == nil && j.Token.Pin.Find(ca) == nil {
-		return fmt.Errorf("this host is a member of another cluster that is also called %s; first remove it with 'haven host remove'", cfg.Cluster)
+		return fmt.Errorf("this host is a member of another cluster that is also called %s; run 'haven reset', and repeat this command", cfg.Cluster)
 	}
 	if j.applicant.Key, err = os.ReadFile(cfg.API.KeyFile); err != nil {
 		return fmt.Errorf("cannot read this host's key: %w", err)
@@ -132,7 +131,7 @@ func (j *joining) preview(ctx context.Context) (enroll.Preview, error) {
 	return j.cluster.Preview(ctx, j.applicant)
 }
 
-// enter checks this host and joins. former says that it has the files of an ended membership.
+// enter checks this host and joins. former says that any files and services are those of an ended membership.
 func (j *joining) enter(ctx context.Context, former bool) error {
 	if err := j.chooseKey(); err != nil {
 		return err

@@ -74,7 +74,7 @@ func (c *inviter) beat() {
 	wg.Go(func() {
 		err := c.first.withStore(c.store, "prod", func(child *storagebeat.Child) error {
 			contents, err := child.ReadAll(ctx)
-			b := storagebeat.Beat{Store: contents.Identity.ID, Host: "kvm-01", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Interval: time.Second}
+			b := storagebeat.Beat{Store: contents.Identity.ID, Host: "kvm-01", Writer: storagebeat.WriterAgent, Boot: "boot", State: "state", Incarnation: 1, Interval: 20 * time.Second}
 			for tick := time.Tick(50 * time.Millisecond); err == nil; <-tick {
 				b.Sequence++
 				raw := storagebeat.RawBeat{Host: b.Host, Writer: b.Writer}

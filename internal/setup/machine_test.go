@@ -73,6 +73,8 @@ func (m *machine) Stop(_ context.Context, unit string) error {
 	return nil
 }
 
+func (m *machine) StopWatchdogHolder(ctx context.Context) error { return m.Stop(ctx, "holder") }
+
 func (m *machine) units() []string { return slices.Sorted(maps.Keys(m.running)) }
 
 func (m *machine) havend(_ context.Context, path string) (doctor.Seen, error) {

@@ -2,18 +2,22 @@ package setup
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 const (
-	agentUnit  = "havend.service"
-	helperUnit = "haven-helper.service"
+	agentUnit   = "havend.service"
+	helperUnit  = "haven-helper.service"
+	unfenceUnit = "haven-unfence.service"
 )
 
 // startServices starts the units that a host of this role needs, unless they run.
@@ -44,8 +48,38 @@ func (h *Host) stopServices(ctx context.Context) (err error) {
 		if failed := h.Services.Stop(ctx, unit); failed != nil {
 			err = errors.Join(err, fmt.Errorf("cannot stop %s: %w", unit, failed))
 		}
+		if unit == agentUnit && h.watchdogArmed() {
+			return errors.Join(err, h.feedWatchdog(ctx))
+		}
 	}
 	return err
+}
+
+func (h *Host) running(ctx context.Context, unit string) bool {
+	return h.Services != nil && h.Services.Running(ctx, unit)
+}
+
+// watchdogArmed reports whether an agent has left the watchdog armed. It disarms it when it stops,
+// but only after the master or a store has recorded that (P2).
+func (h *Host) watchdogArmed() bool {
+	boot, _ := service.BootID("") // No agent runs without one.
+	// This is a part of watchdog.Record, whose package the CLI must not link. "auto" means that no device was found.
+	var left struct {
+		Boot   haven.BootID `json:"boot"`
+		Armed  bool         `json:"armed"`
+		Device string       `json:"device"`
+	}
+	data, err := os.ReadFile(h.WatchdogFile)
+	return err == nil && json.Unmarshal(data, &left) == nil && left.Boot == boot && left.Armed && left.Device != "auto"
+}
+
+// feedWatchdog starts the agent again before the watchdog fires, and returns the refusal.
+func (h *Host) feedWatchdog(ctx context.Context) error {
+	if err := h.Services.Start(context.WithoutCancel(ctx), agentUnit); err != nil {
+		return fmt.Errorf("the watchdog is still armed, and will REBOOT this host, because the agent does not start again: %w", err)
+	}
+	return UnsafeError{errors.New("the watchdog is still armed and would reboot this host, so the agent was started again. " +
+		"It needs a master or a store to disarm it: check 'haven status', and repeat this command")}
 }
 
 // Systemd manages the services with systemctl.
@@ -78,6 +112,16 @@ func (Systemd) Start(ctx context.Context, unit string) error {
 // Stop implements Services.
 func (Systemd) Stop(ctx context.Context, unit string) error {
 	return errors.Join(systemctl(ctx, "stop", unit), systemctl(ctx, "disable", unit))
+}
+
+// StopWatchdogHolder implements Services. The service refuses "systemctl stop", and exits at a signal.
+func (Systemd) StopWatchdogHolder(ctx context.Context) (err error) {
+	for _, step := range [][2]string{{"stop", "haven-watchdog.socket"}, {"kill", "haven-watchdog.service"}} {
+		if systemctl(ctx, "is-active", step[1]) == nil {
+			err = errors.Join(err, systemctl(ctx, step[:]...))
+		}
+	}
+	return err
 }
 
 func systemctl(ctx context.Context, args ...string) error {

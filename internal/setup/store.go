@@ -18,9 +18,9 @@ import (
 const (
 	// storeTimeout is generous: a slow NFS server needs seconds for a first mount.
 	storeTimeout = 15 * time.Second
-	// storeDir is the store's directory on shared storage. It is below the mount point, so
+	// StoreDir is the store's directory on shared storage. It is below the mount point, so
 	// that agents notice when nothing is mounted.
-	storeDir = ".haven"
+	StoreDir = ".haven"
 )
 
 // storeAt describes the store for a mount point or a block device.
@@ -31,8 +31,8 @@ func storeAt(path string) (config.Store, error) {
 	s := config.Store{Type: storagebeat.TypeBlock, Path: filepath.Clean(path)}
 	named := s.Path
 	if !strings.HasPrefix(s.Path, "/dev/") {
-		named = strings.TrimSuffix(s.Path, "/"+storeDir)
-		s.Type, s.Path = storagebeat.TypeDir, filepath.Join("/", named, storeDir)
+		named = strings.TrimSuffix(s.Path, "/"+StoreDir)
+		s.Type, s.Path = storagebeat.TypeDir, filepath.Join("/", named, StoreDir)
 	}
 	if s.Name = strings.ToLower(filepath.Base(named)); !regexp.MustCompile(`^[a-z][a-z0-9-]{0,18}[a-z0-9]$`).MatchString(s.Name) {
 		s.Name = "store1"
@@ -51,26 +51,38 @@ func (h *Host) withStore(s config.Store, cluster string, do func(*storagebeat.Ch
 	return errors.Join(do(child), child.Close())
 }
 
-// checkNewStore checks that a store can be created. It reports whether the interrupted run
-// that is resumed has created it already.
-func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, cluster string, resumed bool) (created bool) {
-	var found storagebeat.Contents
-	err := h.withStore(s, "", func(c *storagebeat.Child) (err error) {
+func (h *Host) readStore(ctx context.Context, s config.Store) (found storagebeat.Contents, err error) {
+	err = h.withStore(s, "", func(c *storagebeat.Child) (err error) {
 		found, err = c.ReadAll(ctx)
 		return err
 	})
+	return found, err
+}
+
+// checkMounted checks that the parent of a store's directory exists.
+func checkMounted(s config.Store) error {
+	if info, err := os.Stat(filepath.Dir(s.Path)); s.Type == storagebeat.TypeDir && (err != nil || !info.IsDir()) {
+		return fmt.Errorf("%s is not a directory; mount the shared storage there", filepath.Dir(s.Path))
+	}
+	return nil
+}
+
+// checkNewStore checks that a store can be created. It reports whether the interrupted run
+// that is resumed has created it already.
+func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, cluster string, resumed bool) (created bool) {
+	found, err := h.readStore(ctx, s)
 	switch {
 	case err == nil && resumed && found.Identity.Cluster == cluster && len(found.Beats) == 0:
 		return true
 	case err == nil:
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf(
-			"%s is the store of an existing cluster %s. To join it, use 'haven host add' on one of its hosts. If it is gone for good, delete the store",
-			s.Place(), found.Identity.Cluster)})
+			"%s is the store of an existing cluster %s. To join it, use 'haven host add' on one of its hosts. If it is gone for good, %s",
+			s.Place(), found.Identity.Cluster, deleteAdvice(s, found.Identity.Cluster))})
 	case !errors.Is(err, storagebeat.ErrNoIdentity):
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Place(), err)})
-	case s.Type == storagebeat.TypeDir:
-		if info, err := os.Stat(filepath.Dir(s.Path)); err != nil || !info.IsDir() {
-			f.failures = append(f.failures, Failure{checkStore, filepath.Dir(s.Path) + " is not a directory; mount the shared storage there"})
+	default:
+		if err := checkMounted(s); err != nil {
+			f.failures = append(f.failures, Failure{checkStore, err.Error()})
 		}
 	}
 	return false
@@ -88,6 +100,11 @@ func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, clu
 		}
 		return err
 	})
+	return notCreated(s, err)
+}
+
+// notCreated explains an error, if there is one.
+func notCreated(s config.Store, err error) error {
 	if errors.Is(err, storagebeat.ErrNotEmpty) {
 		return fmt.Errorf("cannot create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)
 	} else if err != nil {

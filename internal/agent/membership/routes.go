@@ -76,7 +76,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	case q.Cancel:
 		return false, k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, By: q.By, Reason: q.Reason, At: c.At})
 	case managed && slices.Equal(k.d.Hosts.Hypervisors(), []haven.HostID{id}):
-		return false, api.Refused("%s is the only hypervisor: add another first, or give up the cluster with 'havend --give-back'", id)
+		return false, api.Refused("%s is the only hypervisor: add another first, or end the cluster with 'haven reset' on each witness and then on %[1]s", id)
 	case managed && h.ID == "":
 		return false, k.unlist(ctx, id, q.By, q.Reason, false)
 	case managed && (alive || h.Removal != nil):

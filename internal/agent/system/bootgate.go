@@ -100,7 +100,7 @@ func Removable(dataDir string) error {
 They could run twice after its next boot. Before Haven is removed, do one of these:
   haven maintenance on HOST --migrate --wait   moves them away
   haven vm unprotect VM                        returns one VM to this host's control
-  havend --give-back                           returns all VMs; only when the whole cluster is retired and no agent is running`,
+  haven reset --drain                          leaves the cluster, or ends it if this is its only host`,
 		strings.Join(names, ", "))
 }
 

@@ -16,7 +16,7 @@ import (
 func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[haven.HostID][]power.Device, boot haven.BootID) vms.Unfencer {
 	return vms.Unfencer{
 		Devices: append(slices.Concat(fences[r.Host]...), storage[r.Host]...), Boot: boot, Log: r.Log,
-		DoneFile: filepath.Join(filepath.Dir(handoverFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
+		DoneFile: filepath.Join(filepath.Dir(service.WatchdogFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
 	}
 }
 

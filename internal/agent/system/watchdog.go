@@ -13,17 +13,14 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
+	"github.com/haven-ha/haven/internal/sys/service"
 )
-
-// handoverFile tells the agent's next process what this one left armed. It is on a tmpfs, and
-// RuntimeDirectoryPreserve in the unit keeps its directory.
-const handoverFile = "/run/haven/watchdog"
 
 // openWatchdog returns this host's watchdog, also if none is configured yet. It does not open the
 // device, because that starts it.
 func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	host, _ := r.Config.Host(r.Host)
-	file := watchdog.File(handoverFile)
+	file := watchdog.File(service.WatchdogFile)
 	left, err := file.Load(boot)
 	left.Armed = left.Armed && left.Device != watchdog.Auto // No device was found, so none was opened.
 	if err != nil {

@@ -169,7 +169,7 @@ var (
 	// needsPerson matches what must not run unless someone answers its questions.
 	needsPerson = regexp.MustCompile(`^haven (fence confirm|fence off|host release|config set-password)`)
 	// notSimulated matches commands that work on real files, which test/cli runs, and the bare names of commands.
-	notSimulated = regexp.MustCompile(`^haven (store check|pki |config set$|fence confirm$)|^(systemctl|havend) `)
+	notSimulated = regexp.MustCompile(`^haven (store check|store add$|pki |config set$|fence confirm$)|^(systemctl|havend) `)
 )
 
 // read returns every command that the status and the mail lead to, and runs those that change nothing.

@@ -53,7 +53,7 @@ func NoVoter(hosts, reachable []haven.HostID) (p client.ReadinessProblem, found 
 	}, true
 }
 
-const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven raft snapshot restore'`
+const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven restore'`
 
 func howToBringBack(host haven.HostID) string {
 	return fmt.Sprintf("'haven fence status %s' shows its power state, 'haven fence on %[1]s' powers it on. "+
@@ -123,8 +123,8 @@ func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
 	case m.Generation > generation:
 		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
 	default:
-		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven raft snapshot save /root/haven.backup', " +
-			"then 'haven raft snapshot restore /root/haven.backup'. The other hosts then rejoin it"
+		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven backup /root/haven.backup', " +
+			"then 'haven restore /root/haven.backup'. The other hosts then rejoin it"
 	}
 	return p
 }

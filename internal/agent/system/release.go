@@ -1,0 +1,91 @@
+package system
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// ReleaseVMs hands this host's VMs back to libvirt for 'haven reset', which then moves the boot gate's
+// list aside. The configuration may be missing or broken.
+func ReleaseVMs(ctx context.Context, which service.Release, configPath string, out io.Writer) (err error) {
+	dataDir, err := config.DataDir(configPath)
+	if err != nil {
+		return err
+	}
+	if which != service.ReleaseCheck {
+		unlock, err := lockDir(dataDir)
+		if err != nil {
+			return err
+		}
+		defer unlock() //nolint:errcheck // The lock also ends with the process.
+	}
+	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
+	if err != nil {
+		return fmt.Errorf("%w; move the file away, and set the VMs' autostart yourself", err)
+	}
+	cfg, err := config.LoadLocal(configPath)
+	if err != nil {
+		cfg = config.Default(config.ProfileNormal)
+	}
+	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
+	defer virt.Close()
+	boot, err := service.BootID("")
+	if err != nil {
+		return err
+	}
+	return releaseVMs(ctx, which, all, boot, virt.SetAutostart, out)
+}
+
+// releaseVMs restores the autostart of this host's own VMs. It switches that of the others off once
+// more, because the boot gate will no longer do so (P1).
+func releaseVMs(ctx context.Context, which service.Release, all map[haven.VMID]vms.Taken, boot haven.BootID,
+	set func(context.Context, haven.VMID, bool) error, out io.Writer,
+) error {
+	var owned []string
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		was := all[id]
+		if which == service.ReleaseCheck {
+			if was.Ours(boot) {
+				owned = append(owned, was.Name)
+			}
+			continue
+		}
+		own := which == service.ReleaseAll && was.Here || which == service.ReleaseCurrent && was.Ours(boot)
+		if own && !was.Autostart {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, vms.KeepTimeout)
+		err := set(limited, id, own)
+		cancel()
+		switch {
+		case errors.Is(err, haven.ErrNotFound):
+		case err != nil && own:
+			return fmt.Errorf("cannot restore the autostart of %s: %w", was.Name, err)
+		case err != nil:
+			fmt.Fprintf(out, "%s may run on another host. Make sure that it does not start here; libvirt failed: %v.\n", was.Name, err)
+		case own:
+			fmt.Fprintf(out, "%s has its autostart back.\n", was.Name)
+		case was.Autostart:
+			fmt.Fprintf(out, "%s may run on another host, so its autostart stays off. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellWord(was.Name))
+		default:
+			fmt.Fprintf(out, "%s may run on another host. Check that before you start it here.\n", was.Name)
+		}
+	}
+	if len(owned) > 0 {
+		return fmt.Errorf("the cluster protects VMs on this host: %s", plain.JoinSome(owned, 5))
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/setup"
+	"github.com/haven-ha/haven/internal/sys/service"
+)
+
+// resetFlags always mean this host and its own agent, whatever HAVEN_SERVER says.
+type resetFlags struct {
+	*actFlags
+	removal     client.Act
+	yes, noStop bool
+}
+
+func (a *app) reset() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "reset", Short: "Undo init or join on this host", Args: cobra.NoArgs,
+		Long: `Return this host to its state before 'haven init' or 'haven join'. It stops and
+disables the services, disarms the watchdog, turns the start guard and the boot
+gate off, and gives its VMs their autostart back. No VM is stopped. Keys,
+configuration and data move into directories named former-TIME.
+
+If this is the cluster's only host, the store is deleted too. Otherwise the host
+first leaves the cluster, as with 'haven host remove'. That needs a master, and
+is refused while the host has protected VMs.
+
+To end a whole cluster, stop havend on every host, and then use --force on each.`,
+		Example: "  haven reset\n  haven reset --drain\n  haven reset --force --yes -o json",
+	}
+	f := &resetFlags{actFlags: &actFlags{target: &target{a: a, timeout: defaultTimeout}, reason: "the host was reset"}}
+	plan := setup.ResetPlan{Confirm: f.confirm, Leave: f.leave, Release: f.release}
+	cmd.Flags().BoolVar(&f.removal.Drain, "drain", false, "migrate its VMs to other hosts first")
+	cmd.Flags().BoolVar(&f.removal.Stopped, "forget", false, "keep the VMs that are shut off here, unprotected")
+	cmd.Flags().BoolVar(&plan.Force, "force", false, "reset a member that reaches no master")
+	cmd.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&f.noStop, "no-stop", false, "leave the services to you, as after --no-start")
+	cmd.Flags().StringVar(&f.by, "by", "", "your `name` for the audit log (default: $SUDO_USER)")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		h, err := f.machine(cmd.Context())
+		if err != nil {
+			return err
+		}
+		r, err := h.Reset(cmd.Context(), plan)
+		switch _, unsafe := errors.AsType[setup.UnsafeError](err); {
+		case unsafe:
+			return exitError{ExitRefused, err}
+		case err != nil:
+			return err
+		case a.json():
+			return a.printJSON(r)
+		}
+		f.show(r)
+		return nil
+	}
+	return cmd
+}
+
+func (f *resetFlags) machine(ctx context.Context) (*setup.Host, error) {
+	path, err := filepath.Abs(f.a.configPath)
+	if err != nil {
+		return nil, err
+	}
+	if path != unitConfig {
+		// Without the file, the default data directory would be taken, which is another installation's.
+		if _, err := os.Stat(path); err != nil {
+			return nil, fmt.Errorf("cannot read the configuration: %w", err)
+		}
+		if !f.noStop {
+			return nil, usagef("the services read %s; with --config %s, add --no-stop and stop them yourself", unitConfig, f.a.configPath)
+		}
+	}
+	if !f.noStop && (setup.Systemd{}).Usable(ctx) != nil {
+		return nil, errors.New("systemd does not manage havend on this host; stop havend and haven-helper yourself, and add --no-stop")
+	}
+	dataDir, err := config.DataDir(path)
+	if err != nil {
+		return nil, err
+	}
+	if !filepath.IsAbs(dataDir) || strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dataDir), "/")+"/") {
+		return nil, fmt.Errorf("data_dir in %s is %q, which is not a directory of its own; nothing was changed", path, dataDir)
+	}
+	h, _, err := (&setupFlags{a: f.a, noStart: f.noStop, host: setup.Host{DataDir: dataDir, Timeout: time.Minute}}).machine(ctx)
+	return h, err
+}
+
+func (f *resetFlags) confirm(consequence string) error {
+	if f.yes {
+		return nil
+	}
+	name, err := f.a.Hostname()
+	if err != nil {
+		return err
+	}
+	name, _, _ = strings.Cut(name, ".")
+	writeWrapped(f.a.Stderr, "", "This resets "+name+". "+consequence, lineWidth)
+	return f.a.askFor("host", name)
+}
+
+func (f *resetFlags) leave(ctx context.Context, host haven.HostID) error {
+	path, err := hostPath(string(host), "remove")
+	if err != nil {
+		return err
+	}
+	s, err := f.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if _, err := s.post(path, f.signed(f.removal)); err != nil {
+		return err
+	}
+	return f.a.followRemoval(ctx, f.target, string(host))
+}
+
+// releaseTimeout leaves time for hundreds of VMs.
+const releaseTimeout = 5 * time.Minute
+
+func (f *resetFlags) release(ctx context.Context, which service.Release) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
+	defer cancel()
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, f.a.Agent, service.ReleaseArg, string(which), f.a.configPath)
+	cmd.Stderr, cmd.WaitDelay = &stderr, time.Second
+	out, err := cmd.Output()
+	switch {
+	case cmd.ProcessState.ExitCode() == ExitFailed:
+		return nil, errors.New(strings.TrimPrefix(strings.TrimSpace(stderr.String()), "havend: "))
+	case err != nil:
+		return nil, fmt.Errorf("cannot run %s: %w; check that 'haven --version' and 'havend --version' match", f.a.Agent, err)
+	}
+	return strings.FieldsFunc(string(out), func(r rune) bool { return r == '\n' }), nil
+}
+
+func (f *resetFlags) show(r setup.ResetResult) {
+	a := f.a
+	if !r.Changed {
+		a.printf("This host is not set up. Nothing was changed.\n")
+		return
+	}
+	a.printf("\nThis host is reset.\n\n")
+	for _, dir := range r.Saved {
+		a.field("Old files", dir)
+	}
+	for _, store := range r.DeletedStores {
+		a.field("Store", store+" is deleted")
+	}
+	for _, text := range slices.Concat(r.VMs, r.Warnings) {
+		a.wrapped("", text)
+	}
+	a.printf("\nNext, run 'haven init' here, or 'haven host add' in the cluster to join.\n")
+}

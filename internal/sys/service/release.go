@@ -1,0 +1,20 @@
+package service
+
+// WatchdogFile tells the agent's next process what this one left armed. It is on a tmpfs, and
+// RuntimeDirectoryPreserve in the unit keeps its directory.
+const WatchdogFile = "/run/haven/watchdog"
+
+// ReleaseArg is the hidden argument with which 'haven reset' runs havend. A Release and the
+// configuration file follow.
+const ReleaseArg = "release-vms"
+
+// Release says which VMs get their libvirt autostart back when a host is reset.
+type Release string
+
+// The values of Release.
+const (
+	ReleaseCheck   Release = "check"   // change nothing; fail if this host owns protected VMs in this boot
+	ReleaseNone    Release = "none"    // the cluster goes on, and may run any of them elsewhere
+	ReleaseCurrent Release = "current" // those that this host owns in this boot
+	ReleaseAll     Release = "all"     // also those of earlier boots, because there is no other host
+)
