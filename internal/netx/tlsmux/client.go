@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -87,6 +88,9 @@ func NewTransport(stack netx.Stack, creds *pki.Credentials, resolve Resolver) *h
 func dial(ctx context.Context, stack netx.Stack, creds *pki.Credentials, host haven.HostID, addr string, protos []string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+	if slices.Contains(protos, ProtoMigration) {
+		ctx = netx.WithBulk(ctx)
+	}
 	raw, err := stack.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, notConnected{fmt.Errorf("connect to host %s: %w", host, err)}

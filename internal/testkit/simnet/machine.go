@@ -7,19 +7,21 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 )
 
-// Machine is one computer with one address.
+// Machine is one computer.
 type Machine struct {
 	n       *Net
-	addr    netip.Addr
+	addrs   []netip.Addr
+	noRoute netip.Prefix
 	power   bool
 	frozen  bool
 	held    []func() // what waits for the machine to go on
 	procs   map[*Process]struct{}
-	streams map[int]*Listener
-	packets map[int]*PacketConn
+	streams map[netip.AddrPort]*Listener
+	packets map[netip.AddrPort]*PacketConn
 	port    int // last one given to somebody who did not ask for any
 	sent    map[int]uint64
 }
@@ -51,7 +53,49 @@ func (m *Machine) count(local, remote, octets int) { m.sent[min(local, remote)] 
 func (m *Machine) ClaimAddress() {
 	m.n.mu.Lock()
 	defer m.n.mu.Unlock()
-	m.n.machines[m.addr] = m
+	for _, addr := range m.addrs {
+		m.n.machines[addr] = m
+	}
+}
+
+// SetAddresses replaces the machine's addresses. Those with the same first 16 bits are on one network.
+func (m *Machine) SetAddresses(addrs ...netip.Addr) {
+	m.n.mu.Lock()
+	for _, addr := range m.addrs {
+		delete(m.n.machines, addr)
+	}
+	m.addrs = addrs
+	m.n.mu.Unlock()
+	m.ClaimAddress()
+}
+
+// DropRoute makes everything vanish that the machine sends to the network of an address.
+func (m *Machine) DropRoute(to netip.Addr) {
+	m.n.mu.Lock()
+	defer m.n.mu.Unlock()
+	m.noRoute = netip.PrefixFrom(to, 16)
+}
+
+// source returns the address from which the machine sends to another: the one on that network, or else its first.
+// It is invalid without a route.
+func (m *Machine) source(to netip.Addr) netip.Addr {
+	if m.noRoute.Contains(to) {
+		return netip.Addr{}
+	}
+	for _, addr := range m.addrs {
+		if netip.PrefixFrom(addr, 16).Contains(to) {
+			return addr
+		}
+	}
+	return m.addrs[0]
+}
+
+// boundTo returns the socket that receives at an address, or nil.
+func boundTo[S any](sockets map[netip.AddrPort]*S, at netip.AddrPort) *S {
+	if s := sockets[at]; s != nil {
+		return s
+	}
+	return sockets[netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port())]
 }
 
 // PowerOn lets a machine take part.
@@ -141,23 +185,21 @@ func (p *Process) end(reset bool) {
 	}
 }
 
-var errForeignAddress = errors.New("not an address of this machine")
-
 // bind checks an address to listen on and finds a port.
-func (p *Process) bind(addr string) (int, error) {
+func (p *Process) bind(addr string) (netip.AddrPort, error) {
 	ap, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return 0, err
+		return ap, err
 	}
 	switch {
 	case p.dead:
-		return 0, syscall.ENETDOWN
-	case ap.Addr() != p.m.addr && !ap.Addr().IsUnspecified():
-		return 0, errForeignAddress
+		return ap, syscall.ENETDOWN
+	case !slices.Contains(p.m.addrs, ap.Addr()) && !ap.Addr().IsUnspecified():
+		return ap, syscall.EADDRNOTAVAIL
 	case ap.Port() != 0:
-		return int(ap.Port()), nil
+		return ap, nil
 	}
-	return p.m.anyPort(), nil
+	return netip.AddrPortFrom(ap.Addr(), uint16(p.m.anyPort())), nil
 }
 
 func (m *Machine) anyPort() int {
@@ -172,15 +214,15 @@ func (m *Machine) anyPort() int {
 func (p *Process) Listen(network, addr string) (net.Listener, error) {
 	p.m.n.mu.Lock()
 	defer p.m.n.mu.Unlock()
-	port, err := p.bind(addr)
-	if err == nil && p.m.streams[port] != nil {
+	at, err := p.bind(addr)
+	if err == nil && boundTo(p.m.streams, at) != nil {
 		err = syscall.EADDRINUSE
 	}
 	if err != nil {
 		return nil, opError("listen", network, addr, err)
 	}
-	l := &Listener{p: p, port: port, backlog: make(chan *Conn, 128), closed: make(chan struct{})}
-	p.m.streams[port] = l
+	l := &Listener{p: p, at: at, backlog: make(chan *Conn, 128), closed: make(chan struct{})}
+	p.m.streams[at] = l
 	p.lists[l] = struct{}{}
 	return l, nil
 }
@@ -189,15 +231,15 @@ func (p *Process) Listen(network, addr string) (net.Listener, error) {
 func (p *Process) ListenPacket(network, addr string) (net.PacketConn, error) {
 	p.m.n.mu.Lock()
 	defer p.m.n.mu.Unlock()
-	port, err := p.bind(addr)
-	if err == nil && p.m.packets[port] != nil {
+	at, err := p.bind(addr)
+	if err == nil && boundTo(p.m.packets, at) != nil {
 		err = syscall.EADDRINUSE
 	}
 	if err != nil {
 		return nil, opError("listen", network, addr, err)
 	}
-	s := newPacketConn(p, port)
-	p.m.packets[port] = s
+	s := newPacketConn(p, at)
+	p.m.packets[at] = s
 	p.socks[s] = struct{}{}
 	return s, nil
 }
@@ -215,7 +257,7 @@ func (p *Process) DialContext(ctx context.Context, network, addr string) (net.Co
 		n.mu.Unlock()
 		return nil, opError("dial", network, addr, syscall.ENETDOWN)
 	}
-	c := newConn(p, netip.AddrPortFrom(p.m.addr, uint16(p.m.anyPort())), to)
+	c := newConn(p, netip.AddrPortFrom(p.m.source(to.Addr()), uint16(p.m.anyPort())), to)
 	c.knock(0)
 	n.mu.Unlock()
 	select {

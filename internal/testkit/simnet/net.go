@@ -12,6 +12,7 @@ package simnet
 import (
 	"container/heap"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 )
@@ -95,7 +96,7 @@ func (n *Net) Now() time.Duration { return time.Since(n.start) }
 func (n *Net) Add(addr netip.Addr) *Machine {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	m := &Machine{n: n, addr: addr, procs: map[*Process]struct{}{}, streams: map[int]*Listener{}, packets: map[int]*PacketConn{}, port: 32768, sent: map[int]uint64{}}
+	m := &Machine{n: n, addrs: []netip.Addr{addr}, procs: map[*Process]struct{}{}, streams: map[netip.AddrPort]*Listener{}, packets: map[netip.AddrPort]*PacketConn{}, port: 32768, sent: map[int]uint64{}}
 	n.machines[addr] = m
 	return m
 }
@@ -128,14 +129,25 @@ func (n *Net) Heal() {
 }
 
 // Talks says whether two machines can exchange packets right now: both have
-// power and are not frozen, and neither direction is cut.
+// power and are not frozen, and on some network neither direction is cut.
 func (n *Net) Talks(a, b netip.Addr) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.awake(a) || !n.awake(b) {
-		return false
-	}
-	return a == b || !n.linkOf(n.direction(a, b)).Cut && !n.linkOf(n.direction(b, a)).Cut
+	return n.awake(a) && n.awake(b) && n.connects(a, b)
+}
+
+// Connects is Talks for machines in any state.
+func (n *Net) Connects(a, b netip.Addr) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.connects(a, b)
+}
+
+func (n *Net) connects(a, b netip.Addr) bool {
+	return a == b || slices.ContainsFunc(n.machines[b].addrs, func(to netip.Addr) bool {
+		from := n.machines[a].source(to)
+		return from.IsValid() && !n.linkOf(n.direction(from, to)).Cut && !n.linkOf(n.direction(to, from)).Cut
+	})
 }
 
 func (n *Net) awake(a netip.Addr) bool {
@@ -260,6 +272,9 @@ func (n *Net) linkOf(d *direction) Link {
 // transmit decides what becomes of a packet: how long it takes, or that it is
 // lost.
 func (n *Net) transmit(from, to netip.Addr) (time.Duration, bool) {
+	if !from.IsValid() {
+		return 0, false
+	}
 	if from == to {
 		return localLatency, true
 	}

@@ -12,7 +12,7 @@ import (
 // PacketConn is a datagram socket.
 type PacketConn struct {
 	p        *Process
-	port     int
+	at netip.AddrPort
 	in       chan packet
 	closed   chan struct{}
 	isClosed bool
@@ -24,8 +24,8 @@ type packet struct {
 	from net.Addr
 }
 
-func newPacketConn(p *Process, port int) *PacketConn {
-	return &PacketConn{p: p, port: port, in: make(chan packet, maxQueued), closed: make(chan struct{}), deadline: newDeadline()}
+func newPacketConn(p *Process, at netip.AddrPort) *PacketConn {
+	return &PacketConn{p: p, at: at, in: make(chan packet, maxQueued), closed: make(chan struct{}), deadline: newDeadline()}
 }
 
 // ReadFrom waits for a packet.
@@ -60,25 +60,28 @@ func (s *PacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if s.isClosed {
 		return 0, net.ErrClosed
 	}
-	s.p.m.count(s.port, int(dest.Port()), len(b))
+	s.p.m.count(int(s.at.Port()), int(dest.Port()), len(b))
 	s.p.m.gatePacket(func() { n.send(s, dest, data) })
 	return len(b), nil
 }
 
 func (n *Net) send(s *PacketConn, to netip.AddrPort, data []byte) {
-	from := s.p.m.addr
+	from := s.at.Addr()
+	if from.IsUnspecified() {
+from = s.p.m.source(to.Addr())
+}
 	delay, ok := n.transmit(from, to.Addr())
 	if !ok || s.p.dead {
 		return
 	}
-	sender := s.LocalAddr()
+	sender := net.UDPAddrFromAddrPort(netip.AddrPortFrom(from, s.at.Port()))
 	n.later(delay, func() {
 		m := n.machines[to.Addr()]
 		if m == nil || !m.power {
 			return
 		}
 		m.gatePacket(func() {
-			if r := m.packets[int(to.Port())]; r != nil {
+			if r := boundTo(m.packets, to); r != nil {
 				select {
 				case r.in <- packet{data, sender}:
 				default: // Its buffer is full.
@@ -96,8 +99,8 @@ func (s *PacketConn) close() {
 	close(s.closed)
 	s.deadline.set(time.Time{})
 	delete(s.p.socks, s)
-	if s.p.m.packets[s.port] == s {
-		delete(s.p.m.packets, s.port)
+	if s.p.m.packets[s.at] == s {
+		delete(s.p.m.packets, s.at)
 	}
 }
 
@@ -111,7 +114,7 @@ func (s *PacketConn) Close() error {
 
 // LocalAddr is the address of the socket.
 func (s *PacketConn) LocalAddr() net.Addr {
-	return net.UDPAddrFromAddrPort(netip.AddrPortFrom(s.p.m.addr, uint16(s.port)))
+	return net.UDPAddrFromAddrPort(s.at)
 }
 
 // SetDeadline bounds reads; writes never wait.

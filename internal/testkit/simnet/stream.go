@@ -13,7 +13,7 @@ import (
 // Listener accepts streams.
 type Listener struct {
 	p        *Process
-	port     int
+	at netip.AddrPort
 	backlog  chan *Conn
 	closed   chan struct{}
 	isClosed bool
@@ -41,8 +41,8 @@ func (l *Listener) close() {
 	l.isClosed = true
 	close(l.closed)
 	delete(l.p.lists, l)
-	if l.p.m.streams[l.port] == l {
-		delete(l.p.m.streams, l.port)
+	if l.p.m.streams[l.at] == l {
+		delete(l.p.m.streams, l.at)
 	}
 	for {
 		select { // Nobody will accept these any more.
@@ -65,7 +65,7 @@ func (l *Listener) Close() error {
 
 // Addr is the address of the listener.
 func (l *Listener) Addr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(l.p.m.addr, uint16(l.port)))
+	return net.TCPAddrFromAddrPort(l.at)
 }
 
 // Conn is one end of a stream. The network's mutex guards all of it.
@@ -138,7 +138,7 @@ func (c *Conn) knocked() {
 		if !ok {
 			return
 		}
-		l := r.streams[int(c.remote.Port())]
+		l := boundTo(r.streams, c.remote)
 		n.later(delay, func() { c.p.m.gate(func() { c.answered(l) }) })
 	})
 }
@@ -212,7 +212,7 @@ func (c *Conn) push() {
 		return
 	}
 	delay, ok := n.transmit(c.local.Addr(), c.remote.Addr())
-	if r := n.machines[c.remote.Addr()]; !ok || !r.power {
+	if r := n.machines[c.remote.Addr()]; !ok || r == nil || !r.power || n.machines[c.local.Addr()] == nil {
 		c.again(false)
 		return
 	}
