@@ -34,7 +34,7 @@ var ranks = map[string]int{
 	"internal/plain/audit": 0, // renders the audit log
 	"internal/plain":       0, // counts, lists and durations for people
 
-	"internal/netx/tlsmux": 2, "internal/netx/pace": 1,
+	"internal/netx/tlsmux": 2, "internal/netx/multipath": 2, "internal/netx/pace": 1,
 
 	// Each way to notify is an adapter of its own.
 	"internal/notify": 2, "internal/notify/email": 3, "internal/notify/snmp": 3, "internal/notify/webhook": 3,
@@ -115,6 +115,7 @@ var ranks = map[string]int{
 	"internal/agent/settings":     14,
 	"internal/agent/notices":      14,
 	"internal/agent/datadisk":     15,
+	"internal/agent/paths":        15,
 	"internal/agent/heartbeat":    16,
 	"internal/agent/power":        17,
 	"internal/agent/detect":       18,

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/haven-ha/haven/internal/netx"
 )
 
 // transport is Raft's network transport with three additions: it remembers who
@@ -26,7 +28,11 @@ func newTransport(inner *raft.NetworkTransport, c *contacts) *transport {
 // follower had not voted for a newer leader at that time, not later.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent, committed := time.Now(), t.contacts.commitIndex()
-	if err := t.NetworkTransport.AppendEntries(id, target, args, resp); err != nil {
+	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+	for try := 0; try < 4 && netx.PathLost(err); try++ { // Raft would pause after each pooled connection, and lose its lease.
+		err = t.NetworkTransport.AppendEntries(id, target, args, resp)
+	}
+	if err != nil {
 		if err.Error() == errStray.Error() {
 			select {
 			case t.strays <- resp.LastLog:

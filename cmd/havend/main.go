@@ -28,6 +28,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
@@ -161,6 +162,11 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
 	}
+	if host, err := service.Self(cfg, name); err == nil { // Otherwise serve fails.
+		if cfg, err = system.RefreshAddress(context.Background(), cfg, host, service.ConfigOptions()...); err != nil {
+			log.Warn("no interface has this host's address, and no other host says that it was changed; see 'haven doctor'", "error", err)
+		}
+	}
 	err := serve(cfg, path, name, bootID, log)
 	switch {
 	case errors.Is(err, membership.ErrRemoved):
@@ -171,7 +177,7 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 			log.Warn("some of the cluster's secrets are still on this host; delete them by hand", "error", err)
 		}
 		return service.ExitRemoved
-	case errors.Is(err, consensus.ErrRejoin):
+	case restarts(err):
 		err = startAgain()
 	}
 	if err != nil {
@@ -179,6 +185,11 @@ func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) i
 		return exitFailed
 	}
 	return exitOK
+}
+
+// restarts reports whether an agent has ended in order to be started again.
+func restarts(err error) bool {
+	return errors.Is(err, consensus.ErrRejoin) || errors.Is(err, paths.ErrNewAddress)
 }
 
 // startAgain replaces this process by a new agent. It returns only if that fails.
@@ -269,7 +280,7 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		}
 		stop()
 	}
-	if err := <-ended; !errors.Is(err, consensus.ErrRejoin) {
+	if err := <-ended; !restarts(err) {
 		return err
 	}
 	return nil // It was asked to stop, so it rejoins at its next start.

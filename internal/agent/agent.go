@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/membership"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/predict"
@@ -39,6 +40,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/multipath"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -59,6 +61,7 @@ type Agent struct {
 	settings   *settings.Store
 	notices    *notices.Sender
 	datadisk   *datadisk.Monitor
+	paths      *paths.Monitor
 	heartbeat  *heartbeat.Stores
 	power      *power.Devices
 	detect     *detect.Parts
@@ -107,6 +110,7 @@ type shared struct {
 	writers  *inventory.Writers // nil without Deps.WritableDisks
 	executor *vmrestart.Executor
 
+	net       *multipath.Stack // for all traffic between agents
 	mux       *tlsmux.Mux
 	transport *http.Transport
 	client    *client.Client

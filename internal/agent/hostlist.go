@@ -13,10 +13,10 @@ func (a *Agent) followHostList(ctx context.Context) error {
 	hosts := a.d.Config.HostIDs()
 	for {
 		cfg, replaced := a.cfg.Watch()
+		if err := a.consensus.SetGossipPeers(cfg); err != nil {
+			return err
+		}
 		if now := cfg.HostIDs(); !slices.Equal(now, hosts) {
-			if err := a.consensus.SetGossipPeers(cfg); err != nil {
-				return err
-			}
 			a.mux.SetHosts(len(now))
 			for _, id := range hosts {
 				if _, stays := cfg.Hosts[id]; !stays {

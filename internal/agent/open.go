@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
@@ -78,7 +79,7 @@ func newAgent(d Deps) *Agent {
 	a := &Agent{d: d, fatal: make(chan error, 1)}
 	a.cfg, a.log, a.quiet, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
 	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
-	a.members = a.newMembers()
+	a.members, a.net = a.newMembers(), paths.NewStack(d.Net, d.Config, d.Host)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
 	return a
@@ -91,6 +92,7 @@ func (a *Agent) assemble() {
 	a.settings = a.newSettings()
 	a.notices = a.newNotices()
 	a.datadisk = a.newDataDisk()
+	a.paths = a.newPaths()
 	a.heartbeat = a.newHeartbeat()
 	a.power = a.newPower()
 	a.detect = a.newDetect()
@@ -126,14 +128,14 @@ func (a *Agent) assemble() {
 func (a *Agent) openPort(self config.Host) (err error) {
 	d := &a.d
 	a.mux, err = tlsmux.Listen(tlsmux.Config{
-		Stack: d.Net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
+		Stack: a.net, Addr: netip.AddrPortFrom(self.Address, uint16(d.Config.API.Port)).String(),
 		Credentials: d.Credentials, Log: d.Log, Refusals: a.refusals,
 		Known: a.members.Has, Hosts: len(d.Config.Hosts),
 	})
 	if err != nil {
 		return err
 	}
-	a.transport = tlsmux.NewTransport(d.Net, d.Credentials, a.members.APIAddress)
+	a.transport = tlsmux.NewTransport(a.net, d.Credentials, a.members.APIAddress)
 	a.client = client.New(a.transport)
 	a.peers = peer.New(d.Host, a.client)
 	return nil
@@ -143,7 +145,7 @@ func (a *Agent) openPort(self config.Host) (err error) {
 func (a *Agent) closePort() error {
 	ended, end := context.WithCancel(context.Background())
 	end()
-	return a.mux.Run(ended)
+	return errors.Join(a.mux.Run(ended), a.net.Close())
 }
 
 // openExecutor opens the journal of start orders.

@@ -53,6 +53,7 @@ func (a *Agent) servePeers() {
 	p.Unfence.Serve = a.readmit.ServeUnfence
 	p.Remediate.Serve = a.vms.Health.ServeRemediate
 	p.Probe.Serve = a.detect.Prober.ServeProbe
+	p.LacksAddresses.Serve = a.paths.ServeMissing
 	p.Standby.Serve = a.planner.ServeStandby
 	p.Disks.Serve = a.detect.DiskProbe.ServeDisks
 	p.Examine.Serve = a.vms.Orders.ServeExamine

@@ -47,6 +47,7 @@ var rights = map[string]string{
 	"POST /v1/agent/locks/hold":             "host",
 	"POST /v1/agent/locks/try":              "host",
 	"POST /v1/agent/storage/test":           "host",
+	"POST /v1/agent/addresses":              "host",
 	"POST /v1/agent/standby":                "host",
 	"POST /v1/agent/needs":                  "host",
 	"POST /v1/agent/firmware":               "host",

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 )
@@ -76,7 +77,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case err = <-a.fatal:
-		if !errors.Is(err, membership.ErrRemoved) {
+		if !errors.Is(err, membership.ErrRemoved) && !errors.Is(err, paths.ErrNewAddress) {
 			a.log.Error("the agent is stopping after a fatal error", "error", err)
 		}
 	}
@@ -89,6 +90,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 	a.power.Close()
 	a.transport.CloseIdleConnections()
+	_ = a.net.Close() // Its sockets hold no data.
 	if obsolete, ok := errors.AsType[*consensus.ObsoleteLedgerError](err); ok && !errors.Is(err, ErrStuck) && a.consensus.Election.Close() == nil {
 		return a.consensus.SetLedgerAside(obsolete)
 	}
@@ -130,6 +132,8 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 // runMembershipParts starts the parts that change and follow the host list.
 func (a *Agent) runMembershipParts(part func(name string, run func(context.Context) error)) {
 	part("host list", a.followHostList)
+	part("addresses", a.paths.Follow)
+	part("network paths", infallible(a.paths.Run))
 	part("transition", a.transition.Run)
 	part("removal of hosts", infallible(a.membership.RunRemovals))
 	part("membership questions", infallible(a.membership.ServeStandings))

@@ -42,7 +42,7 @@ func (a *Agent) newInventory() *inventory.Capabilities {
 func (a *Agent) newConsensus() *consensus.Node {
 	return consensus.New(consensus.Deps{
 		Applied: a.d.Applied, Asked: a.d.Asked, Boot: a.d.Boot, Config: a.cfg, GossipKeys: a.d.GossipKeys,
-		Host: a.d.Host, Log: a.d.Log, Net: a.d.Net, Raft: a.d.Raft, Version: a.d.Version,
+		Host: a.d.Host, Log: a.d.Log, Net: a.net, Raft: a.d.Raft, Version: a.d.Version,
 		Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
 		Hosts:           a.members,
 		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.BorrowSnapshots() },
@@ -98,7 +98,7 @@ func (a *Agent) newPower() *power.Devices {
 func (a *Agent) newDetect() *detect.Parts {
 	return detect.New(detect.Deps{
 		Boot: a.d.Boot, Config: a.cfg, Disks: a.d.Disks, Echo: a.d.Echo, Helper: a.d.Helper, Host: a.d.Host,
-		Hypervisor: a.d.Hypervisor != nil, Log: a.log, Metrics: a.d.Metrics, Net: a.d.Net, Recordings: a.d.Recordings,
+		Hypervisor: a.d.Hypervisor != nil, Log: a.log, Metrics: a.d.Metrics, Net: a.net, Recordings: a.d.Recordings,
 		Version: a.d.Version,
 		Clock:   a.clock, Evidence: a.ev, Executor: a.executor, Ledger: a.ledger, Peers: a.peers, Tasks: &a.owned,
 		Throttle:  a.quiet,
@@ -190,6 +190,6 @@ func (a *Agent) newReport() *report.Reporter {
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,
-		Guard: a.guard, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
+		Guard: a.guard, Paths: a.paths, Orders: a.vms.Orders, SelfFence: a.selffence, Transition: a.transition, Settings: a.settings,
 	})
 }

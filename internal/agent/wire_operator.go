@@ -15,14 +15,14 @@ func (a *Agent) newPlanner() *predict.Planner {
 		Actions: a.master.Actions, Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
 		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
-		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Helper: a.d.Helper,
+		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Paths: a.paths, Helper: a.d.Helper,
 	})
 }
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
 	return diagnose.New(diagnose.Deps{
 		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Machine: a.d.Machine,
-		Net: a.d.Net, Version: a.d.Version,
+		Net: a.net, Paths: a.paths, Version: a.d.Version,
 		Client: a.client, Ledger: a.ledger, Peers: a.peers,
 		Consensus: a.consensus, Definitions: a.vms.Definitions, Guard: a.guard,
 		Heartbeats: a.heartbeat, Planner: a.planner, Power: a.power,
@@ -58,7 +58,7 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Version:  a.d.Version,
 		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
-		Hosts: a.members, Notices: a.notices, Planner: a.planner, Power: a.power,
+		Hosts: a.members, Notices: a.notices, Paths: a.paths, Planner: a.planner, Power: a.power,
 		SelfCheck: a.detect.SelfCheck, Views: a.views,
 	})
 }

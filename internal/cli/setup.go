@@ -161,4 +161,5 @@ func (a *app) showSetup(headline string, r setup.Result) {
 		a.field("Warning", w)
 	}
 	a.printf("\n")
+	a.proposePaths(r)
 }

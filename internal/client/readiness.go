@@ -100,6 +100,7 @@ const (
 	CauseStartGuard         Cause = "start-guard-inactive"
 	CauseCertificateExpired Cause = "certificate-expired"
 	CauseDataDiskFull       Cause = "data-disk-full"
+	CausePathLost           Cause = "path-lost"
 	CauseDataDiskLow        Cause = "data-disk-low"
 	CauseNoStore            Cause = "no-store"
 )

@@ -40,7 +40,7 @@ func keyClasses() []keyClass {
 		{fixed, "helper.plain", func(c *Config) any { return c.Helper.Plain }, "a helper with another protocol cannot be probed; " + newCluster},
 		// CheckChange compares the stores by name. The guard of the host list refuses the rest.
 		{class: fixed, keys: "heartbeat.stores.type heartbeat.stores.path heartbeat.stores.pool heartbeat.stores.namespace"},
-		{class: fixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.address hosts.*.role"},
+		{class: fixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.role"},
 
 		// The Raft and gossip libraries take their timing when they start.
 		{class: restart, keys: "raft.heartbeat_timeout", value: func(c *Config) any { return c.Raft.Heartbeat }},
@@ -69,7 +69,7 @@ func keyClasses() []keyClass {
 		{class: live, keys: below("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
 		{class: live, keys: below("response", "isolation storage_lost shutdown guest_hung")},
 		{class: live, keys: "platform hosts.*.platform_name"},
-		{class: live, keys: below("hosts.*", "other_addresses storage_addresses zone fencing response")},
+		{class: live, keys: below("hosts.*", "address other_addresses storage_addresses zone fencing response")},
 	}
 }
 

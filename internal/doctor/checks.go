@@ -25,7 +25,7 @@ func checks() []check {
 		{"config", each(checkConfig)},
 		{"agreement", checkAgreement},
 		{"quorum", checkQuorum},
-		{"ports", checkPorts},
+		{"ports", together(checkPorts, each(checkPaths))},
 		{"clock", checkClocks},
 		{"certificates", checkCertificates},
 		{"stores", each(checkStores)},
@@ -126,7 +126,12 @@ func checkConfig(b *book, f *Facts) {
 	if f.Config.Foreign != "" {
 		do := "Correct hosts." + string(f.Host) + ".address in the configuration of all hosts and give it a certificate for the new one, or correct the host's network."
 		if f.Config.Managed {
-			do = "Give the host that address again, at least as a second one, and run 'systemctl restart havend haven-helper'. " + holds.ChangeHost("address").For(f.Host, "").String()
+			do = "Give the host that address again."
+			if len(f.Config.Instead) == 1 {
+				do = "Give the host that address again, or change it. " + holds.ChangeAddress(f.Config.Instead[0]).For(f.Host, "").String()
+			} else {
+				do += " If it has a new one, see 'haven host set-address --help'."
+			}
 		}
 		b.fail(f.Host, "no interface has its configured address, "+f.Config.Foreign,
 			"The agent cannot listen on the address that the other hosts use for it.", do)

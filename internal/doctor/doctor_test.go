@@ -120,6 +120,8 @@ func TestEachFactCounts(t *testing.T) {
 		{"no agent", func(s *Seen) { one(s).Agent, one(s).NoAgent = false, "nothing listens" }, "fail agent [kvm-02] nothing listens"},
 		{"bad configuration", func(s *Seen) { one(s).Config.Problems = []Problem{{At: "x:3: raft", What: "is wrong"}} }, "fail config [kvm-02] x:3: raft: is wrong"},
 		{"doubtful configuration", func(s *Seen) { one(s).Config.Warnings = []Problem{{What: "is odd"}} }, "warn config [kvm-02] is odd"},
+		{"missing other address", func(s *Seen) { one(s).Config.ForeignOthers = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
+		{"lost path", func(s *Seen) { one(s).Reach[0].LostAddresses = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
 		{"wrong address", func(s *Seen) { one(s).Config.Foreign = "10.0.0.9" }, "fail config [kvm-02] 10.0.0.9"},
 		{"file changed", func(s *Seen) { one(s).Config.Waiting = []string{"raft.x"} }, "warn config [kvm-02] raft.x"},
 		{"other configuration", func(s *Seen) { one(s).Config.Shared = map[string]string{"detection": "9", "hosts": "2"} }, "fail agreement [kvm-02] detection"},

@@ -55,6 +55,10 @@ type Config struct {
 	Notifies haven.Tri `json:"notifies,omitzero"`
 	// Foreign is the host's configured address when no interface of the host has it.
 	Foreign string `json:"foreign,omitempty"`
+	// Instead has the host's addresses that could take the place of Foreign.
+	Instead []string `json:"instead,omitempty"`
+	// ForeignOthers are those of its other_addresses that no interface has.
+	ForeignOthers []string `json:"foreign_others,omitempty"`
 }
 
 // Problem is one line about a configuration.
@@ -115,6 +119,8 @@ type Reach struct {
 	// Helper is how its helper answers, and HelperWhy what is wrong with that.
 	Helper    Answer `json:"helper,omitempty"`
 	HelperWhy string `json:"helper_why,omitempty"`
+	// LostAddresses are those at which it does not answer, although it does at another.
+	LostAddresses []string `json:"lost_addresses,omitempty"`
 }
 
 // Mount is where a path is mounted, as the kernel tells it.

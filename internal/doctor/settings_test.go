@@ -23,10 +23,11 @@ func TestHostThatLagsBehindTheSettings(t *testing.T) {
 	}
 }
 
-func TestChangedAddressIsNotASetting(t *testing.T) {
+func TestAdviceForAChangedAddress(t *testing.T) {
 	s := healthy()
 	s.Facts[0].Config.Foreign, s.Facts[0].Config.Managed = "10.0.0.9", true
-	if do := Examine(*s).Findings[0].Do; !strings.HasPrefix(do, "Give the host that address again") || !strings.HasSuffix(do, "haven host remove kvm-01 --drain") {
+	s.Facts[0].Config.Instead = []string{"10.0.0.21"}
+	if do := Examine(*s).Findings[0].Do; !strings.HasPrefix(do, "Give the host that address again") || !strings.HasSuffix(do, "haven host set-address kvm-01 10.0.0.21") {
 		t.Error(do)
 	}
 }

@@ -26,6 +26,9 @@ func clusterFindings(f Facts) (all []finding) {
 		all = append(all, blocking(client.CauseHostNotConfigured, id, "in the ledger but not in the configuration, so every restart would wait for it",
 			"Add it to the hosts section again. If it is gone for good: haven fence confirm {host}. Then, once its incident has closed: haven host remove {host}"))
 	}
+	for _, id := range f.PathLost {
+		all = append(all, blocking(client.CausePathLost, id, f.PathLostWhy, "Repair that network. To see which hosts cannot reach each other: haven doctor").at(client.LevelWarning))
+	}
 	if f.Starting {
 		all = append(all, holdFinding("", haven.Hold{Reason: haven.HoldGrace}).at(client.LevelPending))
 	}

@@ -20,6 +20,9 @@ type Facts struct {
 	Hosts []Host
 	// Unconfigured are hosts that the ledger waits for and the configuration does not list.
 	Unconfigured []haven.HostID
+	// PathLost are the hosts that do not answer at one of their addresses, and PathLostWhy the detail.
+	PathLost    []haven.HostID
+	PathLostWhy string
 	// Starting is set during the start-up grace period.
 	Starting bool
 	// Stores is how many heartbeat stores are configured.

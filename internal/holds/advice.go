@@ -91,11 +91,15 @@ func StopWriter() Advice {
 	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", "virsh destroy {vm}"}
 }
 
-// ChangeHost is the way to change a host's address or role.
-func ChangeHost(key string) Advice {
+// ChangeAddress is the way to give a host another first address.
+func ChangeAddress(address string) Advice {
+	return Advice{"To change its address to " + address + ", run on a host whose agent works", "haven host set-address {host} " + address}
+}
+
+// ChangeRole is the way to change a host's role.
+func ChangeRole() Advice {
 	return Advice{
-		"To change its " + key + ", remove {host} while its agent runs with the old one, and then use 'haven host add {host}' with the new " + key +
-			". To remove it, run on another host",
+		"To change its role, remove {host} while its agent runs with the old one, and then use 'haven host add {host}' with the new role. To remove it, run on another host",
 		"haven host remove {host} --drain",
 	}
 }

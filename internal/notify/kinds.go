@@ -98,6 +98,8 @@ const (
 	KindDataDir         = "data-dir-unwritable"
 	KindDataDirLow      = "data-dir-nearly-full"
 	KindDataDirOK       = "data-dir-ok"
+	KindPathLost        = "path-lost"
+	KindPathsOK         = "paths-ok"
 
 	KindLedgerDiffers = "ledger-differs"
 	KindImpostor      = "host-impostor"
@@ -259,6 +261,8 @@ func hostKinds() []Kind {
 			"Free space on the file system of data_dir on {host}. When it is full, the host can neither vote nor take VMs.",
 		},
 		{KindDataDirOK, ClassHost, Info, false, "The data directory of {host} is OK again", ""},
+		{KindPathLost, ClassHost, Warning, true, "A network path between hosts has failed", "Repair that network. To see which hosts cannot reach each other, run: haven doctor"},
+		{KindPathsOK, ClassHost, Info, false, "All network paths between hosts work again", ""},
 		{
 			KindWatchdogTrouble, ClassHost, Critical, true, "The watchdog of {host} needs attention",
 			"The watchdog resets {host} if its heartbeats stop. For details, run there: haven status; journalctl -u havend",

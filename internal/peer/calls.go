@@ -76,6 +76,7 @@ type Calls struct {
 	Remediate       *Endpoint[TreatRequest, StopAnswer]
 	Probe           *Endpoint[ProbeRequest, ProbeAnswer]
 	Standby         *Endpoint[StandbyRequest, StandbyAnswer]
+	LacksAddresses  *Endpoint[Addresses, Addresses]
 	Disks           *Endpoint[DiskRequest, DiskAnswer]
 	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
 	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
@@ -156,6 +157,7 @@ func (c *Calls) addMastersCalls() {
 	c.Unfence = add[UnfenceRequest, None](c, "POST "+PathUnfence, small, small, strict)
 	c.Remediate = add[TreatRequest, StopAnswer](c, "POST "+PathTreat, small, small, strict)
 	c.Probe = add[ProbeRequest, ProbeAnswer](c, "POST "+PathProbe, small, small, lenient)
+	c.LacksAddresses = add[Addresses, Addresses](c, "POST "+PathAddresses, small, small, lenient)
 	c.Standby = add[StandbyRequest, StandbyAnswer](c, "POST "+PathStandby, small, large, lenient)
 	c.Disks = add[DiskRequest, DiskAnswer](c, "POST "+PathDisks, MaxDisksBytes, small, lenient)
 	c.Examine = add[ExamineRequest, ExamineAnswer](c, "POST "+PathExamine, MaxExamineBytes, small, lenient)

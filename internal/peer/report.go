@@ -79,6 +79,8 @@ type Report struct {
 	ConfigSHA string `json:"config_sha,omitempty"`
 	// Settings is the version of the cluster's settings that the agent runs.
 	Settings SettingsState `json:"settings,omitzero"`
+	// LostPaths are the network paths from this host that have failed.
+	LostPaths []LostPath `json:"lost_paths,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.

@@ -73,6 +73,8 @@ type Result struct {
 	// BMC is the address of this host's BMC; empty if it has none.
 	BMC    string   `json:"bmc,omitempty"`
 	Stores []string `json:"stores,omitempty"`
+	// ProposedAddresses could become the other_addresses of a host that has none.
+	ProposedAddresses []netip.Addr `json:"proposed_addresses,omitempty"`
 	// CAKey is the path of the root CA's key while it is on this host.
 	CAKey string `json:"ca_key,omitempty"`
 	// PowerLoss proposes a proof for the loss of a host together with its BMC.
@@ -89,6 +91,9 @@ func (r *Result) describe(cfg *config.Config, id haven.HostID) {
 	self := cfg.Hosts[id]
 	r.Cluster, r.Host, r.Role, r.Address, r.Action = cfg.Cluster, id, self.Role, self.Address, self.Fencing.Action
 	r.NoNotifications = !cfg.Notify.HasTarget()
+	if interfaces, err := Interfaces(); err == nil && cfg.Managed() {
+		r.ProposedAddresses = proposeAddresses(interfaces, self)
+	}
 	if bmc := self.Fencing.Devices[bmcDevice]; bmc.Address.IsValid() {
 		r.BMC = bmc.Address.String()
 	}

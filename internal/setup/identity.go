@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
 )
 
 // name returns the host's name in the cluster: the given one, or the short host name.
@@ -63,16 +64,35 @@ func Interfaces() ([]Interface, error) {
 	return up, nil
 }
 
+// reachable returns the addresses at which other hosts might reach this one.
+func (ifc Interface) reachable() []netip.Addr {
+	// The private bridges of libvirt and of containers have the same address on every host.
+	if slices.ContainsFunc([]string{"virbr", "docker", "podman"}, func(p string) bool { return strings.HasPrefix(ifc.Name, p) }) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(ifc.Addrs), func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
+}
+
+// proposeAddresses returns one address of each interface but the management interface, IPv4 if there is one.
+func proposeAddresses(interfaces []Interface, self config.Host) (found []netip.Addr) {
+	management := func(ifc Interface) bool { return slices.Contains(ifc.reachable(), self.Address) }
+	if len(self.OtherAddresses) > 0 || !slices.ContainsFunc(interfaces, management) {
+		return nil
+	}
+	for _, ifc := range interfaces {
+		if addrs := ifc.reachable(); len(addrs) > 0 && !management(ifc) && len(found) < config.MaxOtherAddresses {
+			found = append(found, addrs[max(0, slices.IndexFunc(addrs, netip.Addr.Is4))])
+		}
+	}
+	return found
+}
+
 // FindAddress chooses the management address: that of the interface with the default route,
 // or the only one. IPv4 is preferred. routes is the text of /proc/net/route.
 func FindAddress(interfaces []Interface, routes string) (netip.Addr, error) {
 	var found, routed []netip.Addr
 	for _, ifc := range interfaces {
-		// The private bridges of libvirt and of containers have the same address on every host.
-		if slices.ContainsFunc([]string{"virbr", "docker", "podman"}, func(p string) bool { return strings.HasPrefix(ifc.Name, p) }) {
-			continue
-		}
-		addrs := slices.DeleteFunc(slices.Clone(ifc.Addrs), func(a netip.Addr) bool { return !a.IsGlobalUnicast() })
+		addrs := ifc.reachable()
 		if found = append(found, addrs...); hasDefaultRoute(routes, ifc.Name) {
 			routed = append(routed, addrs...)
 		}

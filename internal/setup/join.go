@@ -96,7 +96,7 @@ func (j *joining) repeat(ctx context.Context, interrupted bool) error {
 		return j.enter(ctx, true)
 	}
 	if own := cfg.Hosts[id].Address; j.Address.IsValid() && j.Address != own {
-		return fmt.Errorf("this host is a member with the address %s, not %s. %s", own, j.Address, holds.ChangeHost("address").For(id, ""))
+		return fmt.Errorf("this host is a member with the address %s, not %s. %s", own, j.Address, holds.ChangeAddress(j.Address.String()).For(id, ""))
 	}
 	j.result.describe(cfg, id)
 	if interrupted {

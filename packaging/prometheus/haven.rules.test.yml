@@ -440,6 +440,21 @@ tests:
               summary: 'The agents have had different versions for a day'
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#upgrade'
 
+  - name: a network path fails
+    interval: 1m
+    input_series:
+      - {series: 'haven_network_paths_lost{job="haven",instance="kvm-01"}', values: '0x5 2x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenNetworkPathLost, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HavenNetworkPathLost
+        exp_alerts:
+          - exp_labels: {severity: warning, job: haven, instance: kvm-01}
+            exp_annotations:
+              summary: 'A network path from kvm-01 has failed'
+              description: The agents use another path. Run haven doctor, and repair that network.
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/network-paths.md#add-a-spare-path'
+
   - name: a data disk fills
     interval: 1m
     input_series:

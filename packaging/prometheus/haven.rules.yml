@@ -123,6 +123,15 @@ groups:
           description: Check the network between the voters, their load, and the disks of their data directories.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum
 
+      - alert: HavenNetworkPathLost
+        expr: haven_network_paths_lost > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A network path from {{ $labels.instance }} has failed'
+          description: The agents use another path. Run haven doctor, and repair that network.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/network-paths.md#add-a-spare-path
+
       - alert: HavenDataDiskLow
         expr: haven_data_disk_low == 1 unless haven_data_disk_full == 1
         for: 1m

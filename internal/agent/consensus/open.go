@@ -18,7 +18,11 @@ func gossipPeers(cfg *config.Config) map[haven.HostID]netip.AddrPort {
 }
 
 // SetGossipPeers gives gossip the hosts of a new configuration.
-func (nd *Node) SetGossipPeers(cfg *config.Config) error { return nd.Gossip.SetPeers(gossipPeers(cfg)) }
+func (nd *Node) SetGossipPeers(cfg *config.Config) error {
+	peers := gossipPeers(cfg)
+	delete(peers, nd.d.Host) // This host keeps its address until the agent restarts.
+	return nd.Gossip.SetPeers(peers)
+}
 
 func (nd *Node) openCluster(self config.Host) (*cluster.Cluster, error) {
 	peers := gossipPeers(nd.d.Config.Current())

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/peer"
 )
 
@@ -89,7 +90,7 @@ func AnswerOf(err error) haven.Tri {
 		return haven.Unknown // Likewise.
 	}
 	for _, own := range []error{
-		context.Canceled, syscall.ENETUNREACH, syscall.ENETDOWN, syscall.EADDRNOTAVAIL, syscall.EMFILE, syscall.ENFILE,
+		context.Canceled, netx.ErrPathLost, syscall.ENETUNREACH, syscall.ENETDOWN, syscall.EADDRNOTAVAIL, syscall.EMFILE, syscall.ENFILE,
 		syscall.EPERM, syscall.EACCES, syscall.ENOBUFS, syscall.ENOMEM,
 	} {
 		if errors.Is(err, own) {

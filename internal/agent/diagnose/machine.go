@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,7 +109,7 @@ func (m *Machine) read(file string, running *config.Config, host haven.HostID) (
 	t.Boot.Unguarded = m.unguardedDir(cfg.DataDir)
 	shareConfig(&t.Config, cfg)
 	self, _ := cfg.Host(host)
-	t.Config.Foreign = foreign(self.Address)
+	examineAddresses(&t.Config, self)
 	t.Watchdog.Configured = self.Fencing.Watchdog.Device
 	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
 		t.Watchdog.Unusable = err.Error()
@@ -288,20 +286,6 @@ func synchronised() haven.Tri {
 		return haven.Unknown
 	}
 	return haven.TriOf(t.Status&unix.STA_UNSYNC == 0)
-}
-
-// foreign returns an address that no interface of this host has.
-func foreign(addr netip.Addr) string {
-	all, err := net.InterfaceAddrs()
-	if err != nil || !addr.IsValid() || addr.IsLoopback() {
-		return ""
-	}
-	for _, a := range all {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Unmap() == addr.Unmap() {
-			return ""
-		}
-	}
-	return addr.String()
 }
 
 // certificates returns the expiry times of the certificates that the configuration names.

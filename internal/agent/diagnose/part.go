@@ -6,6 +6,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/selffence"
@@ -37,6 +38,7 @@ type Deps struct {
 	Definitions *vms.Definitions
 	Guard       *startguard.Guard
 	Heartbeats  *heartbeat.Stores
+	Paths       *paths.Monitor
 	Planner     *predict.Planner
 	Power       *power.Devices
 	SelfCheck   *detect.SelfCheck

@@ -32,6 +32,11 @@ func (dr *Doctor) reachAll(ctx context.Context) []doctor.Reach {
 		both.Go(func() {
 			stream = Connect(ctx, dr.d.Net, members.HostPort(conf.Address, dr.d.Config.Current().Gossip.Port))
 		})
+		both.Go(func() {
+			for _, addr := range dr.d.Paths.Examine(ctx, id) {
+				r.LostAddresses = append(r.LostAddresses, addr.String())
+			}
+		})
 		_, packet := dr.d.Consensus.Gossip.Ping(id)
 		both.Wait()
 		r.API, r.GossipTCP, r.GossipUDP = AnswerOf(hello), AnswerOf(stream), doctor.AnswerOpen

@@ -19,6 +19,8 @@ import (
 const (
 	firstCheck = time.Minute // after the start, and after a check without a master
 	checkEvery = time.Hour
+	// addressCheck applies up to maxHurried times while the certificate lacks one of the host's addresses.
+	addressCheck, maxHurried = 2 * time.Second, 10
 )
 
 // Wake starts a check of this host's certificate.
@@ -29,14 +31,22 @@ func (sv *Server) Wake() {
 	}
 }
 
-// RunRenewal renews this host's certificate when it is due, or when the cluster has a new signer. On
+// RunRenewal renews this host's certificate when it is due, lacks an address, or is not from the present signer. On
 // the master it also warns, once a day, of a signer that expires or cannot be used.
 func (sv *Server) RunRenewal(ctx context.Context) {
 	timer := time.NewTimer(firstCheck)
 	defer timer.Stop()
-	warned := ""
+	warned, hurried := "", 0
 	for {
+		_, replaced := sv.d.Config.Watch()
+		if hurried < maxHurried && sv.lacksAddress() {
+			hurried++
+			timer.Reset(addressCheck)
+		}
 		select {
+		case <-replaced:
+			hurried = 0
+			continue
 		case <-ctx.Done():
 			return
 		case <-timer.C:
@@ -87,7 +97,7 @@ func (sv *Server) renew(ctx context.Context) error {
 		}
 		return fmt.Errorf("%w: %w", haven.ErrNotMaster, err)
 	}
-	if !sv.d.Credentials.NeedsRenewal(chain.PEM, time.Now()) {
+	if !sv.d.Credentials.NeedsRenewal(chain.PEM, time.Now()) && (len(chain.PEM) == 0 || !sv.lacksAddress()) {
 		return nil
 	}
 	key, request, err := sv.newRequest()
@@ -103,6 +113,13 @@ func (sv *Server) renew(ctx context.Context) error {
 	}
 	sv.d.Log.Info("renewed this host's certificate", "not_after", sv.d.Credentials.NotAfter())
 	return nil
+}
+
+// lacksAddress reports whether this host has an address that is not in its certificate. Agents know each
+// other by name, but browsers and the probes of its helper check the address.
+func (sv *Server) lacksAddress() bool {
+	certified := pki.Addresses(sv.d.Credentials.Certificate())
+	return slices.ContainsFunc(sv.d.Config.Current().Hosts[sv.d.Host].Addresses(), func(a netip.Addr) bool { return !slices.Contains(certified, a) })
 }
 
 // newRequest returns a new key and a signing request for this host.
@@ -147,8 +164,10 @@ func (sv *Server) ServeRenew(_ context.Context, from haven.HostID, q peer.RenewR
 		return peer.Chain{}, err
 	}
 	addrs := pki.Addresses(q.Present)
-	if !slices.Contains(addrs, addr) {
-		addrs = append(addrs, addr)
+	for _, a := range append([]netip.Addr{addr}, sv.d.Config.Current().Hosts[from].OtherAddresses...) {
+		if !slices.Contains(addrs, a) {
+			addrs = append(addrs, a)
+		}
 	}
 	cert, err := sv.sign(signer, from, addrs, request)
 	if err == nil {

@@ -30,7 +30,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	cfg := sv.d.Config.Current()
 	// A removed host still has its certificate, and a new host may have its name.
-	if h, ok := cfg.Host(r.Host); !ok || cfg.Managed() && h.Address.String() != r.Address {
+	if h, ok := cfg.Host(r.Host); !ok || cfg.Managed() && h.Address.String() != r.Address && !sv.registered(r.Identity) {
 		return peer.Ack{}, fmt.Errorf("report by %s: not a configured host: %w", r.Host, haven.ErrNotFound)
 	}
 	sv.d.Consensus.NoteGeneration(r.Highest.Generation)
@@ -97,6 +97,13 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	ack.Verified = sv.d.Consensus.VerifiedAge(term)
 	sv.d.Detector.Watchdogs.Answered(r.Host, r.Boot, time.Now()) // must precede sending the response
 	return ack, nil
+}
+
+// registered reports whether the ledger has this very agent. If its host was given another address, it
+// learns that from the answer to its report.
+func (sv *Server) registered(id peer.Identity) (is bool) {
+	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { is = s.Knows(id.Host, id.Boot, id.State) })
+	return is
 }
 
 // register records a host's identity in the ledger, unless it is there already. listedIn is a

@@ -27,10 +27,8 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 		switch now := to.Hosts[id]; {
 		case !was:
 			added = append(added, id)
-		case old.Address != now.Address:
-			return Change{}, fixed(id, "address", "its certificate and the other hosts know it by "+old.Address.String())
 		case old.Role != now.Role:
-			return Change{}, fixed(id, "role", "its agent was started as a "+string(old.Role))
+			return Change{}, fmt.Errorf("the role of host %s cannot change: its agent was started as a %s. %s", id, old.Role, holds.ChangeRole().For(id, ""))
 		}
 	}
 	for _, id := range from.HostIDs() {
@@ -51,10 +49,6 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 		return Change{Removed: removed[0]}, nil
 	}
 	return Change{}, nil
-}
-
-func fixed(id haven.HostID, key, why string) error {
-	return fmt.Errorf("the %s of host %s cannot change: %s. %s", key, id, why, holds.ChangeHost(key).For(id, ""))
 }
 
 // Standing is what the master knows of one listed host when the list is about to change.

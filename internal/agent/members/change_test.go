@@ -48,7 +48,7 @@ func TestCheckChange(t *testing.T) {
 		{listOf(5), OriginJoin, Change{}, "one host at a time"},
 		{listOf(1), OriginRemove, Change{}, "one host at a time"},
 		{edited(func(h *config.Host) { h.Zone = "b" }), "", Change{}, ""},
-		{edited(func(h *config.Host) { h.Address = address(9) }), OriginJoin, Change{}, "'haven host add kvm-2' with the new address"},
+		{edited(func(h *config.Host) { h.Address = address(9) }), "", Change{}, ""},
 		{edited(func(h *config.Host) { h.Role = haven.RoleWitness }), "", Change{}, "with the new role"},
 	} {
 		got, err := CheckChange(listOf(3), c.to, c.origin)

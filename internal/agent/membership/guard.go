@@ -109,5 +109,5 @@ func joinedIn(s *ledger.Settings) map[haven.HostID]uint64 {
 // changesList reports whether a change adds or removes a host. Every host has an address.
 func changesList(c ledger.SettingChange) bool {
 	_, key, ofHost := config.SplitHostKey(c.Key)
-	return ofHost && key == "address"
+	return ofHost && key == "address" && (c.Old == "" || c.New == "")
 }

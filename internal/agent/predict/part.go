@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/settings"
@@ -47,6 +48,7 @@ type Deps struct {
 	Helper     detect.HelperProbe // optional
 	DiskProbe  *detect.DiskProbe
 	Heartbeats *heartbeat.Stores
+	Paths      *paths.Monitor
 	Hosts      *members.List
 	LockTests  *lockcheck.Checker
 	Master     *master.Reconciler

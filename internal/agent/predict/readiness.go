@@ -123,6 +123,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			h.Locks = p.locks[h.ID].Waits
 		}
 	}
+	f.PathLost, f.PathLostWhy = pl.d.Paths.Warning()
 	pl.addOtherMasters(f.Hosts)
 	pl.addHealth(m, f.Hosts)
 	return f

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/startguard"
@@ -59,6 +60,7 @@ type Deps struct {
 	Detector     *detect.Loop
 	Health       *vms.Health
 	Heartbeats   *heartbeat.Stores
+	Paths        *paths.Monitor
 	Hosts        *members.List
 	Orders       *vms.Orders
 	SelfFence    *selffence.Guard

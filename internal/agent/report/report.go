@@ -199,6 +199,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	if !rp.Registered() {
 		rep.Departed, _ = rp.d.Inventory.Departed()
 	}
+	rep.LostPaths = rp.d.Paths.Lost()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {
 	case rp.d.Hypervisor == nil:

@@ -29,6 +29,9 @@ func (st *Store) State() peer.SettingsState {
 	return peer.SettingsState{Runs: st.running.Load().identity(), Problem: cmp.Or(st.refusal, st.flaw), Restart: st.d.Config.Current().WaitsForRestart()}
 }
 
+// Saved reports whether a restarted agent would begin with the version that is in force.
+func (st *Store) Saved() bool { return st.saved.Load() == st.running.Load() }
+
 // Facts returns the same for the doctor.
 func (st *Store) Facts() doctor.Settings {
 	s := st.State()

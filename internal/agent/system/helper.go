@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -14,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/helper"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/netx/multipath"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -26,14 +29,29 @@ func NewHelperProbe(live *config.Live, stack netx.Stack, secrets *config.Secrets
 	if h.Port == 0 {
 		return nil
 	}
-	transport := &http.Transport{DialContext: stack.DialContext, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
+	dial := dialHelper(live, stack)
+	transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
 	if !h.Plain {
-		transport.DialTLSContext = pki.Dial(stack.DialContext).TLS(credentials.Roots)
+		transport.DialTLSContext = dial.TLS(credentials.Roots)
 	}
 	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	password := secrets.File(h.PasswordFile)
 	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
 		return askHelper(ctx, c, live.Current(), password, id)
+	}
+}
+
+// dialHelper connects to a host's first address by any of its paths.
+func dialHelper(live *config.Live, stack netx.Stack) pki.Dial {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		cfg := live.Current()
+		to, _ := netip.ParseAddrPort(addr) // If it is invalid, no host has it.
+		for _, h := range cfg.Hosts {
+			if h.Address == to.Addr() {
+				return multipath.Dial(ctx, stack, h.Addresses(), to.Port(), cfg.Detection.ProbeTimeout/10)
+			}
+		}
+		return stack.DialContext(ctx, network, addr)
 	}
 }
 
@@ -82,6 +100,7 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	if err != nil {
 		return reply{value: haven.Unknown, words: err.Error()}
 	}
+	req.Close = len(host.OtherAddresses) > 0 // A kept connection would test only one path.
 	if cfg.Helper.Username != "" {
 		text, err := password.Text()
 		if err != nil {

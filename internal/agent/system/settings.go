@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,12 +12,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
 )
@@ -105,6 +109,10 @@ func fetchCache(ctx context.Context, local *config.Config) error {
 	if _, err := local.WithSettings(cache.Settings, cache.Version); err != nil {
 		return err
 	}
+	stamp := ledger.Stamp{Generation: cache.Generation, Version: cache.Version}
+	if own, err := config.ReadCache(local.DataDir); err == nil && !stamp.After(ledger.Stamp{Generation: own.Generation, Version: own.Version}) {
+		return nil
+	}
 	return config.WriteCache(local.DataDir, cache)
 }
 
@@ -144,4 +152,33 @@ func DropHosts(cfg *config.Config, self haven.HostID, names []string, out io.Wri
 	_, err = fmt.Fprintf(out, "Version %d of the settings lists %s. Do the same on each of these hosts, then start their agents.\n",
 		cache.Version, members.JoinHosts(cache.Settings.Hosts()))
 	return err
+}
+
+// RefreshAddress returns newer settings from the other hosts if this host lacks its first address, which may
+// have been changed while the agent was down. Otherwise it returns cfg.
+func RefreshAddress(ctx context.Context, cfg *config.Config, host haven.HostID, opts ...config.Option) (*config.Config, error) {
+	if !cfg.Managed() || !paths.Missing(netx.Real{}, cfg.Hosts[host].Address) {
+		return cfg, nil
+	}
+	local, err := config.LoadLocal(cfg.File(), opts...)
+	if err != nil {
+		return cfg, err
+	}
+	const maxAsked = 8
+	others := members.Without(cfg.HostIDs(), host)
+	for _, id := range others[:min(len(others), maxAsked)] {
+		local.Peers = append(local.Peers, cfg.Hosts[id].Addresses()...)
+	}
+	local.API.Port, local.Peers = cfg.API.Port, slices.DeleteFunc(local.Peers, cfg.Hosts[host].HasAddress)
+	if len(local.Peers) == 0 {
+		return cfg, nil
+	}
+	// An armed watchdog may be waiting for this agent.
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := fetchCache(ctx, local); err != nil {
+		return cfg, err
+	}
+	next, err := config.Load(cfg.File(), opts...)
+	return cmp.Or(next, cfg), err
 }

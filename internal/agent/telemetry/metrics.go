@@ -22,6 +22,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.measureSelf(m)
 	mt.measureRaft(m)
 	mt.d.DataDisk.Measure(m)
+	mt.d.Paths.Measure(m)
 	mt.measureStores(m)
 	mt.measureHosts(m)
 	mt.measureRecovery(m)

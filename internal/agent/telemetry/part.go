@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/predict"
 	"github.com/haven-ha/haven/internal/agent/views"
@@ -39,6 +40,7 @@ type Deps struct {
 	DataDisk   *datadisk.Monitor
 	Detector   *detect.Loop
 	Heartbeats *heartbeat.Stores
+	Paths      *paths.Monitor
 	Hosts      *members.List
 	Notices    *notices.Sender
 	Planner    *predict.Planner

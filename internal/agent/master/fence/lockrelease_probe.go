@@ -31,12 +31,13 @@ func aliveAt(address string) error { return fmt.Errorf("%w, at %s", lockrelease.
 // findAlive returns one of a host's addresses, or of the further ones, at which something
 // answers. That finds a host that booted without Haven, and a storage address
 // that belongs to another machine. The master may have no route to the storage
-// network, so only the management address must be known to be silent.
+// network, so only the probe of the first address must be known to be silent. That
+// one tries every path between the agents.
 func (fc *Fencer) findAlive(parent context.Context, host haven.HostID, further ...netip.Addr) (string, error) {
 	ctx, cancel := context.WithTimeout(parent, silenceProbe)
 	defer cancel()
 	conf := fc.d.Config.Current().Hosts[host]
-	addrs := []netip.Addr{conf.Address}
+	addrs := conf.Addresses()
 	for _, addr := range slices.Concat(conf.StorageAddrs(), further) {
 		if addr.IsValid() && !slices.Contains(addrs, addr) {
 			addrs = append(addrs, addr)

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/haven-ha/haven/internal/setup"
+)
+
+func (a *app) hostSetAddress() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set-address HOST [ADDRESS]", Short: "Change a host's addresses", Args: cobra.RangeArgs(1, 2),
+		Long: `Change a host's address on the management network, its addresses on other
+networks, or both. Agents use the other addresses while the first does not
+answer. Needs the admin role.
+
+Configure the new addresses on the host first. For a new ADDRESS, its agent
+restarts by itself, and its VMs keep running. If the host has already lost its
+old address, run this command on another host.`,
+		Example: "  haven host set-address kvm-02 10.0.0.22\n  haven host set-address kvm-02 --other 10.2.0.12\n  haven host set-address kvm-02 --other none",
+	}
+	f := a.changeFlags(cmd)
+	cmd.Flags().Lookup("force").Usage = "do not test the new addresses first"
+	others := cmd.Flags().StringSlice("other", nil, "all its `addresses` on other networks, or none")
+	cmd.ValidArgsFunction = a.completeHosts(f.target)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		given, removes := args[1:], slices.Equal(*others, []string{none})
+		if !removes {
+			if given = slices.Concat(given, *others); len(given) == 0 {
+				return usagef("nothing to change: give the new ADDRESS, --other, or both")
+			}
+		}
+		for _, text := range given {
+			if _, err := netip.ParseAddr(text); err != nil {
+				return usagef("%q is not an IP address, such as 10.0.0.12", text)
+			}
+		}
+		return f.change(cmd.Context(), args[0], func(d *draft) error {
+			if len(args) == 2 {
+				if err := d.set("address", args[1]); err != nil {
+					return err
+				}
+			}
+			switch {
+			case removes:
+				return d.unset([]string{"other_addresses"})
+			case len(*others) > 0:
+				return d.set("other_addresses", `["`+strings.Join(*others, `", "`)+`"]`)
+			}
+			return nil
+		})
+	}
+	return cmd
+}
+
+// proposePaths prints the command that makes this host's other networks spare paths.
+func (a *app) proposePaths(r setup.Result) {
+	var found []string
+	for _, addr := range r.ProposedAddresses {
+		found = append(found, addr.String())
+	}
+	if len(found) > 0 {
+		a.wrapped("", "This host is on other networks too. If the hosts share them, the agents can use them when the management network fails:")
+		a.printf("\n  haven host set-address %s --other %s\n\n", r.Host, strings.Join(found, ","))
+	}
+}
