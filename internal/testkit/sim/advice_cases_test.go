@@ -160,6 +160,10 @@ func readinessAdvice() []adviceCase {
 			name: "outlets do not answer", shows: []any{client.CausePowerLoss}, setUp: func(s *sim.Scenario) { s.Supplies = 1 },
 			fault: func(d *desk) { sim.Kill(d.h.Outlets[0]) }, repair: repairAll,
 		},
+		{
+			name: "path lost", shows: []any{client.CausePathLost}, setUp: func(s *sim.Scenario) { s.SparePaths = 1 },
+			fault: func(d *desk) { d.BreakPath(sim.PathFault{From: d.h}) }, repair: repairAll,
+		},
 		{name: "store drops out", shows: []any{client.CauseUnreliable}, fault: dropOut},
 		{
 			name: "hook is missing", shows: []any{client.CauseStartGuard}, setUp: func(s *sim.Scenario) { s.Guard = true },

@@ -15,7 +15,9 @@ import (
 // cut is a set of directions that are cut, or lossy, by one fault.
 type cut struct {
 	routes [][2]netip.Addr
-	loss   float64 // 0: nothing arrives
+	// exact limits the fault to these addresses. Otherwise it hits all paths between their machines.
+	exact bool
+	loss  float64 // 0: nothing arrives
 }
 
 // setCut begins or ends a fault of the network. Faults overlap: a direction is
@@ -26,7 +28,7 @@ func (c *Cluster) setCut(name string, f *cut) {
 	if f == nil {
 		delete(c.cuts, name)
 	} else {
-		c.cuts[name] = *f
+		c.cuts[name] = c.onAllPaths(*f)
 	}
 	c.net.Heal()
 	for _, f := range c.cuts {
@@ -45,7 +47,7 @@ func (c *Cluster) setCut(name string, f *cut) {
 	}
 }
 
-// Isolate cuts a machine's management network, or puts it back.
+// Isolate cuts all of a machine's paths to the others, or puts them back.
 func (c *Cluster) Isolate(h *Host, on bool) {
 	name := "isolate " + string(h.ID)
 	c.tell(on, h, "cut off the management network")

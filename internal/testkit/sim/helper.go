@@ -54,7 +54,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	c, l, log := h.c, p.life, slog.New(slog.DiscardHandler)
 	vms := hypervisor{l, h.Machine.Hypervisor()}
 	o := helper.Options{
-		Address: netip.AddrPortFrom(h.Addr, helperPort).String(), Username: c.config.Helper.Username, Password: helperPassword,
+		Address: netip.AddrPortFrom(netip.IPv4Unspecified(), helperPort).String(), Username: c.config.Helper.Username, Password: helperPassword,
 		VMs: vms, Unit: h.unit, Net: p.net, Log: log,
 	}
 	o.Client = helper.NewClient(p.net, h.creds.Roots, o.Username, o.Password)

@@ -33,6 +33,7 @@ import (
 type Host struct {
 	ID      haven.HostID
 	Addr    netip.Addr
+	Others  []netip.Addr // see Scenario.SparePaths
 	Machine *world.Machine
 	BMC     *BMC
 	Outlets []*BMC // of its power supplies, when they are a level of its ladder

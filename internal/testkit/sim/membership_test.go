@@ -235,7 +235,7 @@ func TestRemovalRefusalsAndCancel(t *testing.T) {
 		refused(sim.PathRemove(h), client.Act{}, "Add --drain")
 		refused(sim.PathRemove(h), client.Act{Cancel: true}, "not being removed")
 		refused(client.PathConfig, client.SettingsAct{Unset: []string{"hosts.kvm-2"}}, "haven host remove kvm-2")
-		refused(client.PathConfig, client.SettingsAct{Set: map[string]string{"hosts.kvm-2.address": "10.0.0.99"}}, "cannot change")
+		refused(client.PathConfig, client.SettingsAct{Set: map[string]string{"hosts.kvm-2.address": "10.0.0.99"}}, "no interface of kvm-2 has")
 
 		h.HangLibvirt(true)
 		if err := c.Operate(sim.PathRemove(h), client.Act{Drain: true}); err != nil {

@@ -111,14 +111,19 @@ func TestPredictionSeeds(t *testing.T) {
 		425, // The NFS locks of a non-voter.
 		584, // Only the failing master misses a voter.
 	}
+	failedInFullRuns := []uint64{10, 79, 83, 92, 93, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128}
 	if !testing.Short() {
-		failedBefore = append(failedBefore, 10, 79, 83, 92, 93, 108, 109, 134, 149, 220, 239, 261, 270, 321, 341, 372, 386, 443, 465, 560, 769, 780, 802, 848, 895, 1003, 1128)
+		failedBefore = append(failedBefore, failedInFullRuns...)
 	}
 	for _, seed := range seedsAnd(2, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0x5173))
 			s, traits := randomSite(seed, r)
+			if !slices.Contains(slices.Concat(failedBefore, failedInFullRuns), seed) {
+				s.SparePaths = sparePaths(seed)
+				traits = append(traits, fmt.Sprintf("%d spare paths", s.SparePaths))
+			}
 			var story string
 			s.Logs, s.Script = true, func(c *sim.Cluster) { story = randomTrial(c, r, &results) }
 			result := sim.Play(t, repeatable(t, s))

@@ -86,6 +86,9 @@ func (x Chaos) Script(c *Cluster) {
 	if until := c.Now() + x.For; c.s.Cuts {
 		c.wg.Go(func() { c.cutChaos(until) })
 	}
+	if until := c.Now() + x.For; c.s.SparePaths > 0 {
+		c.wg.Go(func() { c.pathChaos(until) })
+	}
 	c.changeDisks(c.Now() + x.For)
 	if c.s.HandStarts {
 		c.startByHandUntil(c.Now() + x.For)

@@ -61,6 +61,9 @@ type Scenario struct {
 	HostName func(*Host) string
 	// Certificates is how long those of the hosts last; as by default when zero.
 	Certificates time.Duration
+	// SparePaths gives hypervisors that many other addresses, each on a network with faults of its own.
+	// Witnesses get one fewer.
+	SparePaths int
 	// Link is how the network is between any two machines.
 	Link simnet.Link
 	// Script is what happens. It runs once the cluster is ready.

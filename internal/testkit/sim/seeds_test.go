@@ -81,12 +81,15 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	return s
 }
 
-// guardedChaos adds the start guard, and starts by hand at any moment. The seeds that found bugs
+// guardedChaos adds the start guard, starts by hand at any moment, and spare paths. The seeds that found bugs
 // without them stay as they were.
 func guardedChaos(seed uint64, without map[int]bool) sim.Scenario {
 	s := chaos(seed, without)
 	s.Guard = !slices.Contains([]uint64{20814166, 20814905, 20814961}, seed)
 	s.HandStarts = s.Guard
+	if s.Guard {
+		s.SparePaths = sparePaths(seed)
+	}
 	return s
 }
 

@@ -218,6 +218,7 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	h.Machine = c.World.Add(h.ID, hostMiB)
 	h.Machine.MoveTakes(3 * time.Second) // long enough to die in
 	h.net = c.net.Add(h.Addr)
+	h.addSparePaths()
 	h.BMC, h.dog = newBMC(h, i), &dog{h: h}
 	if !c.s.NoUUIDs {
 		h.UUID = fencing.CleanUUID(string(h.BMC.guid))
@@ -289,10 +290,10 @@ hosts:
 `, len(c.hosts)/2+1, c.helperYAML(), strings.Join(stores, ", "), Grace)
 	for i, h := range c.hosts {
 		if h.Witness {
-			fmt.Fprintf(&y, "  %s: {address: %s, role: witness}\n", h.ID, h.Addr)
+			fmt.Fprintf(&y, "  %s: {address: %s, role: witness}\n", h.ID, h.addressYAML())
 			continue
 		}
-		fmt.Fprintf(&y, "  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", h.ID, h.Addr, netip.AddrFrom4(address(1, i)))
+		fmt.Fprintf(&y, "  %s: {address: %s, fencing: {devices: {bmc: {address: %s}}}}\n", h.ID, h.addressYAML(), netip.AddrFrom4(address(1, i)))
 	}
 	return y.String()
 }

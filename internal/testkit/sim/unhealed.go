@@ -17,7 +17,7 @@ func (c *Cluster) latent(what string) { c.trace.add(Event{At: c.Now(), What: Lat
 // Unreliable reports whether a fault that LeaveFaults has left makes a connection come and go, or breaks it
 // between two hosts only.
 func (c *Cluster) Unreliable() bool {
-	return slices.ContainsFunc(c.Since(c.repairedAt, Fault), func(e Event) bool {
+	return c.pathsUnreliable() || slices.ContainsFunc(c.Since(c.repairedAt, Fault), func(e Event) bool {
 		return slices.Contains([]string{"kind: link flaps", "kind: loss", "kind: one way"}, e.Text) ||
 			strings.HasSuffix(e.Text, string(StoreTears)) || strings.HasSuffix(e.Text, string(StoreSlow)) || strings.HasSuffix(e.Text, string(StoreLags))
 	})
@@ -101,6 +101,9 @@ func (c *Cluster) siteFaults() []misfortune {
 	}
 	if len(c.config.LockRelease) > 0 {
 		all = append(all, misfortune{name: "lock release fails", weight: 20, begin: onSomeHosts((*Cluster).BreakLockRelease)})
+	}
+	if c.s.SparePaths > 0 {
+		all = append(all, misfortune{name: "one path", weight: 200, begin: pathFault})
 	}
 	if c.s.Cuts {
 		all = append(all,
