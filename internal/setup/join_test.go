@@ -305,7 +305,7 @@ func TestRemovedHostJoinsAtANewAddress(t *testing.T) {
 	in := c.invitation()
 	in.Address = netip.MustParseAddr("10.0.0.22")
 	_, err := m.Join(t.Context(), in)
-	wantError(t, err, "haven host remove kvm-02 --drain")
+	wantError(t, err, "haven host set-address kvm-02 10.0.0.22")
 
 	// It is removed while it is off, so its files are still those of a member.
 	delete(m.running, agentUnit)
