@@ -238,8 +238,28 @@ func Carry(ctx context.Context, a, b net.Conn) {
 	for _, pair := range [][2]net.Conn{{a, b}, {b, a}} {
 		both.Go(func() {
 			defer cancel()
-			_, _ = io.Copy(pair[0], pair[1]) // Only the end of the stream matters.
+			forward(pair[0], pair[1])
 		})
 	}
 	both.Wait()
+}
+
+// forward copies src to dst. TLS returns one record for each read, and each write wakes libvirtd, so
+// bulk data is gathered first.
+func forward(dst, src net.Conn) {
+	const record, gatherFor = 16 << 10, time.Millisecond
+	buf := make([]byte, 256<<10)
+	for {
+		n, err := src.Read(buf)
+		if err == nil && n >= record && src.SetReadDeadline(time.Now().Add(gatherFor)) == nil {
+			more, _ := io.ReadFull(src, buf[n:]) // The next read reports a closed connection.
+			n, err = n+more, src.SetReadDeadline(time.Time{})
+		}
+		if n == 0 && err != nil {
+			return
+		}
+		if _, failed := dst.Write(buf[:n]); failed != nil || err != nil {
+			return
+		}
+	}
 }

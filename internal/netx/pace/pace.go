@@ -28,6 +28,8 @@ const (
 type sendQueue interface {
 	// unacknowledged returns the bytes that were written and have not arrived yet.
 	unacknowledged() (int, error)
+	// cork holds back partial packets while it is on.
+	cork(on bool)
 }
 
 type conn struct {
@@ -59,7 +61,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		if err := c.sleep(wait); err != nil {
 			return written, err
 		}
-		n, err = c.Conn.Write(p[written : written+n])
+		n, err = c.send(p[written : written+n])
 		written += n
 		c.offered += n
 		if err != nil {
@@ -67,6 +69,15 @@ func (c *conn) Write(p []byte) (written int, err error) {
 		}
 	}
 	return written, nil
+}
+
+// send passes p to the network in large packets, although TLS writes each record separately.
+func (c *conn) send(p []byte) (int, error) {
+	if c.queue != nil && len(p) > minPiece {
+		c.queue.cork(true)
+		defer c.queue.cork(false)
+	}
+	return c.Conn.Write(p)
 }
 
 // awaitRoom waits until the window has room, and returns how many of want bytes fit.
