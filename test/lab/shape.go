@@ -2,9 +2,11 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 )
 
@@ -14,6 +16,23 @@ func (h *Host) ShapeMgmt(ctx context.Context, mbit int, queue time.Duration) err
 	command := fmt.Sprintf("qdisc replace dev %s root tbf rate %dmbit burst %d latency %dms\n",
 		port(h.Name, mgmt), mbit, max(16<<10, mbit*500), queue.Milliseconds())
 	return feed(ctx, command, "tc", "-n", h.lab.spec.netns(switchNS), "-batch", "-")
+}
+
+// FillQueues makes TCP between the hosts fill the queues of [Host.ShapeMgmt]. On the lab's bridge a queued
+// frame still counts against its socket, which holds the sender back as no real switch does. So the
+// traffic is routed through the operator's seat. It uses Reno, which slows down only after a loss.
+func (l *Lab) FillQueues(ctx context.Context) error {
+	err := inNetns(l.SeatNetns(), func() error {
+		set := func(key, value string) error { return os.WriteFile("/proc/sys/net/ipv4/conf/"+key, []byte(value), 0) }
+		return errors.Join(set(mgmt+"/forwarding", "1"), set(mgmt+"/send_redirects", "0"), set("all/send_redirects", "0"))
+	})
+	return errors.Join(err, l.Each(func(h *Host) error {
+		var routes strings.Builder
+		for _, peer := range l.hosts {
+			fmt.Fprintf(&routes, "route replace %s via %s congctl reno\n", peer.Address, seatAddress)
+		}
+		return ipBatch(ctx, l.spec.netns(h.Name), routes.String())
+	}))
 }
 
 // CPUTime returns the CPU time that all processes of the host have used.

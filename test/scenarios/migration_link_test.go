@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -89,17 +90,14 @@ func (s *site) suspicions() (lines []string) {
 // TestMigrationsOnSaturatedLink: with default settings, two migrations that fill the link to or from
 // the master cause no election and no suspicion, whether the switch drops frames or queues them.
 func TestMigrationsOnSaturatedLink(t *testing.T) {
-	const mbit, mib = 20, 16
+	const mbit, mib = 20, 8
 	s := newSite(t, options{})
 	s.whole()
 	other := s.slave()
 	guests := []*lab.Guest{s.filledGuest(other, "web", mib), s.filledGuest(other, "db", mib)}
 	term, master, before := s.whole().Term, s.master(), len(s.suspicions())
-	for _, h := range s.lab.Hosts() {
-		// Linux's default, which fills queues. This machine may have another.
-		s.shellOn(h, "ip route change $(ip route show dev mgmt scope link) dev mgmt congctl cubic")
-	}
-	for _, queue := range []time.Duration{10 * time.Second, 20 * time.Millisecond} {
+	s.ok(s.lab.FillQueues(t.Context()))
+	for _, queue := range []time.Duration{20 * time.Millisecond, 10 * time.Second} {
 		s.ok(s.lab.Each(func(h *lab.Host) error { return h.ShapeMgmt(t.Context(), mbit, queue) }))
 		for _, to := range []*lab.Host{master, other} {
 			had := s.receivedMiB(to, "mgmt")
@@ -116,6 +114,30 @@ func TestMigrationsOnSaturatedLink(t *testing.T) {
 	}
 	s.noPowerCommands()
 	s.once(1, guests...)
+
+	// The link is a real threat: two plain TCP streams do the harm that the migrations did not.
+	s.flood(other, master)
+	s.flood(other, master)
+	s.eventually(time.Minute, "a suspicion from plain TCP streams", func() bool { return len(s.suspicions()) > before })
+}
+
+// flood sends data from one host to another until the test ends.
+func (s *site) flood(from, to *lab.Host) {
+	s.t.Helper()
+	ln, err := to.Netns().Listen("tcp", to.Address+":0")
+	s.ok(err)
+	defer ln.Close()
+	out, err := from.Dial(s.t.Context(), "tcp", ln.Addr().String())
+	s.ok(err)
+	in, err := ln.Accept()
+	s.ok(err)
+	var both sync.WaitGroup
+	both.Go(func() { _, _ = io.Copy(out, rand.Reader) })
+	both.Go(func() { _, _ = io.Copy(io.Discard, in) })
+	s.t.Cleanup(func() {
+		_, _ = out.Close(), in.Close()
+		both.Wait()
+	})
 }
 
 // TestMigrationNetwork: migrations use migration.network within migration.bandwidth, and the management
