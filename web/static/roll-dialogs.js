@@ -81,9 +81,9 @@ export function askToStartRoll() {
 /** @type {Record<string, [question: string, consequence: string, done: string]>} */
 const CONTROLS = {
   pause: ["Pause the roll", "What has begun on the current host is not interrupted, but no further step starts.", "The roll is paused."],
-  resume: ["Resume the roll", "A step that failed is tried again. If that was your program, it runs again.", "The roll goes on."],
-  skip: ["Skip this step", "The roll goes on with the next step. Check first that the host does not need this one.", "The step is skipped."],
-  cancel: ["End the roll", "The remaining hosts are not updated. Check afterwards whether a host is still in maintenance.", "The roll is cancelled."],
+  resume: ["Resume the roll", "A step that failed is tried again. Your program runs again only if it failed or its result is unknown.", "The roll goes on."],
+  skip: ["Skip this step", "The roll goes on with the next step. A host that could not be emptied is left out, and one that is not back stays in maintenance.", "The step is skipped."],
+  cancel: ["End the roll", "The remaining hosts are not updated. The current host stays in maintenance if its program or reboot may have begun.", "The roll is cancelled."],
   confirm: ["Confirm the upgrade", "The cluster starts to use the new version's features. After that, no host can go back to the older version.", "The upgrade is confirmed."],
 };
 
