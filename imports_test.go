@@ -60,6 +60,7 @@ var ranks = map[string]int{
 	"internal/sys/oncrpc": 1, "internal/sys/nfs4": 2, "internal/testkit/nfs4fake": 2,
 
 	"internal/sys/fdhold":  1,
+	"internal/sys/systemd": 1,
 	"internal/sys/service": 6, // what the two services have in common
 
 	"internal/agent/selffence/pill": 4, // decides over what storagebeat read
@@ -82,6 +83,7 @@ var ranks = map[string]int{
 	"internal/api":            6,
 
 	"internal/recovery/takeover": 7, // what a cloud manager is asked to do
+	"internal/recovery/rollout":  8, // the steps of a roll and of a cluster shutdown
 	"internal/failover":          8, // would a failover work?
 
 	"internal/sys/fileid":             1, // do two hosts see the same file?
@@ -136,6 +138,7 @@ var ranks = map[string]int{
 	"internal/agent/views":        26,
 	"internal/agent/operator":     27,
 	"internal/agent/membership":   28,
+	"internal/agent/rolling":      28,
 	"internal/agent/join":         28,
 	"internal/agent/overview":     28,
 	"internal/agent/rebalance":    28,

@@ -30,6 +30,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/readmit"
 	"github.com/haven-ha/haven/internal/agent/rebalance"
 	"github.com/haven-ha/haven/internal/agent/report"
+	"github.com/haven-ha/haven/internal/agent/rolling"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/agent/startguard"
@@ -90,6 +91,7 @@ type Agent struct {
 
 	membership *membership.Keeper
 	rebalance  *rebalance.Balancer
+	rolling    *rolling.Driver
 }
 
 // shared holds the objects that several parts use. Each is immutable or safe for concurrent use.

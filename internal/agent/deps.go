@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/rolling"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/vms"
@@ -126,6 +127,8 @@ type Deps struct {
 	// Reset resets this machine at once, without touching anything that could hang. It returns only
 	// if it fails. It is nil if the host must not reset itself.
 	Reset func() error
+	// Services runs the programs of a roll, and shuts this host down. Optional.
+	Services rolling.ServiceManager
 	// Boottime is a monotonic clock that also counts while the machine is suspended.
 	Boottime func() time.Duration
 	// Local is the socket for operators on this host. Optional.

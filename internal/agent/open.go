@@ -116,6 +116,7 @@ func (a *Agent) assemble() {
 	a.views = a.newViews()
 	a.operator = a.newOperator()
 	a.membership = a.newMembership()
+	a.rolling = a.newRolling()
 	a.operator.API.Add(a.settings.Routes()...)
 	a.operator.API.Add(a.newOverview().Routes()...)
 	a.rebalance = a.newRebalance()

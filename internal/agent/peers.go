@@ -48,6 +48,7 @@ func (a *Agent) servePeers() {
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
+	p.CanRoll.Serve, p.RunJob.Serve, p.Halt.Serve = a.rolling.ServeCanRoll, a.rolling.ServeJob, a.rolling.ServeHalt
 	p.Stop.Serve = a.vms.Responses.ServeStop
 	p.StopStale.Serve = a.readmit.ServeStopStale
 	p.Unfence.Serve = a.readmit.ServeUnfence

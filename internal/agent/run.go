@@ -136,6 +136,7 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("network paths", infallible(a.paths.Run))
 	part("transition", a.transition.Run)
 	part("removal of hosts", infallible(a.membership.RunRemovals))
+	part("rolls", infallible(a.rolling.Run))
 	part("membership questions", infallible(a.membership.ServeStandings))
 	part("membership", a.membership.WatchStanding)
 }

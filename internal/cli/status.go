@@ -85,6 +85,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	if p := st.PowerDowns; p.Used > 0 {
 		a.field("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
 	}
+	if st.PlannedWork != "" {
+		a.field("Planned", st.PlannedWork)
+	}
 	if st.Upgrade != "" {
 		a.field("Upgrade", st.Upgrade)
 	}

@@ -9,10 +9,11 @@ import (
 )
 
 // RaiseLevel returns the command that raises the ledger level once every host supports it. It waits for
-// live hosts that have not registered yet, because they may run an older version.
+// live hosts that have not registered yet, because they may run an older version, and for the
+// confirmation of a roll.
 func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 	level := s.CommonLevel()
-	if level == s.Level {
+	if level == s.Level || s.Rollout != nil && s.Rollout.HoldsLevel {
 		return nil
 	}
 	for _, m := range nd.Gossip.Members() {
@@ -38,6 +39,9 @@ func UpgradeStatus(s *ledger.State) string {
 		if h := s.Hosts[id]; h.Level < newest {
 			old = append(old, strings.TrimSpace(fmt.Sprintf("%s %s", id, h.Version)))
 		}
+	}
+	if r := s.Rollout; len(old) == 0 && r != nil && r.HoldsLevel && !r.Active() {
+		return "the hosts can still be downgraded; to enable the new version's features instead, run 'haven roll confirm'"
 	}
 	if len(old) == 0 {
 		return ""

@@ -81,7 +81,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
 		if h := s.Hosts[r.Host]; h != nil {
-			ack.Slot, ack.Drained = h.Slot, s.Drained(h)
+			ack.Slot, ack.Drained, ack.PowersOff = h.Slot, s.Drained(h), s.Shutdown.PowersOff(h)
 			if h.Boot == r.Boot {
 				ack.Watchdog = h.Watchdog
 			}

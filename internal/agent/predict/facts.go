@@ -97,7 +97,7 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 // QuorumWarning returns a warning if the loss of one voter would lose the quorum, or "". No VM would
 // be restarted then, whatever the capacity.
 func (pl *Planner) QuorumWarning() string {
-	f := pl.voterFacts(pl.standbys.current(pl.d.Master.CurrentTerm(), time.Now()))
+	f := pl.Quorum()
 	if why := f.NoQuorum(pl.d.Host, pl.d.Host); why != "" {
 		return " But if one more voter failed, nothing would be restarted: " + why + "."
 	}

@@ -37,7 +37,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return true // The master lacks the inventory, so its lists of VMs mean nothing yet.
 	}
 	rp.d.Definitions.Follow(ack.Protected, ack.SetAside)
-	rp.setDrained(ack.Drained)
+	rp.setGoing(ack.Drained, ack.PowersOff)
 	return true
 }
 

@@ -73,6 +73,7 @@ type Reporter struct {
 	d *Deps
 
 	drained      atomic.Bool // see Drained
+	powersOff    atomic.Bool // a cluster shutdown is about to power this host off
 	wakeups      chan struct{}
 	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex

@@ -10,11 +10,11 @@ import (
 // Drained reports whether the master's last answer said that this host is about to be removed.
 func (rp *Reporter) Drained() bool { return rp.drained.Load() }
 
-// setDrained disarms the watchdog before a removal, while the master can still record that, and
-// arms it again if the removal is cancelled.
-func (rp *Reporter) setDrained(drained bool) {
-	if rp.drained.Swap(drained) != drained {
-		rp.d.SelfFence.Watchdog.Disarm(drained || rp.Leaving() != haven.LeaveNone)
+// setGoing disarms the watchdog before a removal or a cluster shutdown, while the master can still
+// record that, and arms it again if the host stays.
+func (rp *Reporter) setGoing(drained, powersOff bool) {
+	if was, wasOff := rp.drained.Swap(drained), rp.powersOff.Swap(powersOff); was != drained || wasOff != powersOff {
+		rp.d.SelfFence.Watchdog.Disarm(drained || powersOff || rp.Leaving() != haven.LeaveNone)
 		rp.Soon()
 	}
 }

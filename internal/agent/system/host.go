@@ -32,6 +32,7 @@ import (
 	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/sys/systemd"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
@@ -88,6 +89,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
 		Echo: icmp.Pinger{}, UUID: service.SystemUUID(service.KernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
+		Services: &systemd.Manager{Service: "havend.service", Dir: "/run/haven/units"},
 	}
 	if len(r.LockChild) > 0 {
 		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)

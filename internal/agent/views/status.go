@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/rollout"
 	"github.com/haven-ha/haven/internal/summary"
 )
 
@@ -60,6 +61,7 @@ func (vw *Views) Status() client.Status {
 		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
 		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
+		st.PlannedWork = rollout.Status(s)
 		for _, vm := range s.VMs {
 			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) || vm.Passenger {
 				continue

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -97,6 +98,7 @@ type Cluster struct {
 	storeID storagebeat.StoreID
 	hosts   []*Host
 	wg      sync.WaitGroup
+	closed  atomic.Bool
 	readers chan struct{} // see inProcess
 }
 
@@ -280,6 +282,7 @@ func (c *Cluster) Host(id haven.HostID) *Host {
 
 // Close ends everything.
 func (c *Cluster) Close() {
+	c.closed.Store(true)
 	for _, h := range c.hosts {
 		h.HangStore(false)
 		h.powerLost()

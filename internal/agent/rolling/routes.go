@@ -1,0 +1,122 @@
+package rolling
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/rollout"
+)
+
+type handler = func(context.Context, *api.Call) (any, error)
+
+// Routes returns the operators' routes.
+func (dr *Driver) Routes() []api.Route {
+	post := func(path string, need api.Need, body, answer any, serve handler, summary string) api.Route {
+		return api.Route{
+			Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: serve,
+			Summary: summary, Body: body, Answer: answer, Errors: []int{http.StatusConflict},
+		}
+	}
+	control := func(verb string, need api.Need, do rollout.Control, summary string) api.Route {
+		return post(client.PathRoll+"/"+verb, need, client.Act{}, client.Roll{}, serveControl(dr, do, dr.viewRoll), summary)
+	}
+	return []api.Route{
+		{
+			Pattern: "GET " + client.PathRoll, Need: api.NeedViewer, Serve: serveView(dr, dr.viewRoll),
+			Summary: "The progress of the latest roll.", Answer: client.Roll{},
+		},
+		post(client.PathRoll, api.NeedAdmin, client.RollRequest{}, client.Roll{}, dr.serveRoll, "Starts or plans a roll: a program or a reboot on one drained host after another."),
+		control("pause", api.NeedOperator, rollout.Pause, "Pauses the roll before its next step."),
+		control("resume", api.NeedAdmin, rollout.Resume, "Tries the paused roll's step again."),
+		control("skip", api.NeedAdmin, rollout.Skip, "Continues the paused roll without its step."),
+		control("cancel", api.NeedAdmin, rollout.Cancel, "Ends the roll."),
+		control("confirm", api.NeedAdmin, rollout.Confirm, "Lets the ledger level rise after a roll that upgraded Haven."),
+		{
+			Pattern: "GET " + client.PathShutdown, Need: api.NeedViewer, Serve: serveView(dr, dr.viewShutdown),
+			Summary: "The progress of the latest cluster shutdown.", Answer: client.Shutdown{},
+		},
+		post(client.PathShutdown, api.NeedAdmin, client.ShutdownRequest{}, client.Shutdown{}, dr.serveShutdown, "Starts or plans a shutdown of all VMs and hypervisors."),
+		post(client.PathClusterStart, api.NeedAdmin, client.Act{}, client.Shutdown{}, serveControl(dr, rollout.Start, dr.viewShutdown),
+			"Ends a cluster shutdown, so that the VMs start now."),
+	}
+}
+
+func (dr *Driver) viewRoll() (v client.Roll) {
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { v = rollout.ViewRoll(s, s.Rollout, dr.outcomeOf(s).waiting) })
+	return v
+}
+
+func (dr *Driver) viewShutdown() (v client.Shutdown) {
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		waiting := ""
+		if s.Shutdown.Active() {
+			waiting = dr.outcomeOf(s).waiting
+		}
+		v = rollout.ViewShutdown(s.Shutdown, waiting)
+	})
+	return v
+}
+
+func serveView[V any](dr *Driver, view func() V) handler {
+	return dr.d.Audit.AtMaster(func(stale bool) (any, error) {
+		if stale {
+			return nil, fmt.Errorf("no master can be reached: %w", haven.ErrUnavailable)
+		}
+		return view(), nil
+	})
+}
+
+// atMaster decodes and signs a request, which contains act. It serves it here or at the master.
+func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *client.Act, serve func() (any, error)) (any, error) {
+	if err := c.Decode(request); err != nil {
+		return nil, err
+	}
+	if err := dr.d.Audit.Sign(act, c); err != nil {
+		return nil, err
+	}
+	if !dr.d.Consensus.IsMaster() {
+		return dr.d.Audit.Forward(ctx, c, request)
+	}
+	if level := dr.d.Ledger.Level(); level < ledger.RolloutLevel {
+		return nil, api.Refused("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", ledger.RolloutLevel, level)
+	}
+	return serve()
+}
+
+func serveControl[V any](dr *Driver, do rollout.Control, view func() V) handler {
+	return func(ctx context.Context, c *api.Call) (any, error) {
+		var q client.Act
+		return dr.atMaster(ctx, c, &q, &q, func() (any, error) {
+			var cmd ledger.Command
+			err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) (err error) {
+				if r := s.Rollout; r.Active() {
+					dr.d.Audit.Describe(ctx, fmt.Sprintf("%s on %s", r.Step, r.Host))
+				}
+				cmd, err = do(s, f, q.By)
+				return refused(err)
+			})
+			switch {
+			case err != nil:
+			case cmd == nil:
+				dr.d.Audit.Skip(ctx)
+			default:
+				err = dr.commitFor(ctx, c, cmd)
+			}
+			return view(), err
+		})
+	}
+}
+
+// commitFor commits an operator's request.
+func (dr *Driver) commitFor(ctx context.Context, c *api.Call, cmd ledger.Command) error {
+	if err := dr.d.Audit.Commit(ctx, cmd); err != nil {
+		return err
+	}
+	dr.d.Audit.Acted(c, c.Act)
+	return nil
+}

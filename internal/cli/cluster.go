@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// shutdownGap is how long a cluster shutdown is followed without an answer. A UPS script must soon
+// know that it has to shut its host down itself.
+const shutdownGap = 30 * time.Second
+
+func (a *app) cluster() *cobra.Command {
+	return group("cluster", "Shut the whole cluster down, as for a power failure", "  haven cluster shutdown --dry-run", a.clusterShutdown(), a.clusterStart())
+}
+
+func (a *app) clusterShutdown() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "shutdown", Short: "Stop all VMs and power the hosts off", Args: cobra.NoArgs,
+		Long: `Shut the protected VMs down in the reverse of their start order, and power off
+all hosts but witnesses. Nothing is migrated or fenced. Needs the admin role.
+
+When the hosts are on again, the VMs start by themselves. The command returns
+when the hosts begin to power off, and may be repeated on any host.`,
+		Example: "  haven cluster shutdown --dry-run\n  haven cluster shutdown --yes --reason \"UPS battery low\"",
+	}
+	f := a.act(cmd, "the reason, for the audit log")
+	guests := cmd.Flags().Duration("guest-timeout", client.DefaultGuestTimeout, "force off the VMs that still run after this `time`")
+	wait := cmd.Flags().Duration("start-wait", client.DefaultStartWait, "when power returns, wait this `time` for missing hosts")
+	dryRun := cmd.Flags().Bool("dry-run", false, "show the order, and change nothing")
+	yes := cmd.Flags().BoolP("yes", "y", false, "do not ask for confirmation on a terminal")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *guests <= 0 || *wait <= 0 {
+			return usagef("--guest-timeout and --start-wait must be positive")
+		}
+		if a.Terminal != nil && !*yes && !*dryRun {
+			if answer, err := a.Terminal.Line(cmd.Context(), "Stop all VMs and power off all hosts? Type yes: "); err != nil || answer != "yes" {
+				return errors.Join(errors.New("not confirmed; nothing was changed"), err)
+			}
+		}
+		return a.shutCluster(cmd.Context(), f.target, client.ShutdownRequest{
+			Act: f.signed(client.Act{}), GuestTimeout: client.MillisOf(*guests), StartWait: client.MillisOf(*wait), DryRun: *dryRun,
+		})
+	}
+	return cmd
+}
+
+func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequest) error {
+	v, err := exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
+	// The power failure may just have taken the master, and the request is safe to repeat.
+	for begun := time.Now(); unreachableError(err) && !q.DryRun && time.Since(begun) < to.timeout; {
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(waitEvery):
+		}
+		v, err = exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
+	}
+	if err != nil {
+		return err
+	}
+	for _, w := range v.Warnings {
+		a.warnf("%s", w)
+	}
+	if !a.json() {
+		for i, names := range v.Order {
+			a.hanging(fmt.Sprintf("%d. ", i+1), "Stop "+plain.Join(names))
+		}
+		a.hanging(fmt.Sprintf("%d. ", len(v.Order)+1), "Power off "+plain.Join(v.Hosts))
+	}
+	v, err = followWork(ctx, to, client.PathShutdown, v, shutdownGap, func(v client.Shutdown) (string, bool) {
+		return v.Summary, v.State == string(ledger.ShutdownStopping)
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("the shutdown continues if there is a master; to call it off, run 'haven cluster start': %w", err)
+	case v.State == string(ledger.ShutdownOver):
+		return errors.New("the shutdown was called off")
+	case a.json():
+		return a.printJSON(v)
+	}
+	a.wrapped("", v.Summary)
+	return nil
+}
+
+func (a *app) clusterStart() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "start", Short: "End a cluster shutdown, and start the VMs now", Args: cobra.NoArgs,
+		Long: `Call off a cluster shutdown that is still stopping VMs, or stop waiting for
+missing hosts after one. A normal start needs no command. Needs the admin role.`,
+		Example: "  haven cluster start --reason \"mains is back\"",
+	}
+	f := a.act(cmd, "the reason, for the audit log")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		return f.do(cmd.Context(), client.PathClusterStart, client.Act{}, "The cluster is in service. VMs that a shutdown stopped are starting.")
+	}
+	return cmd
+}

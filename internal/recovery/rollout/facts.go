@@ -1,0 +1,139 @@
+// Package rollout decides the steps of a roll and of a cluster shutdown. Each decision follows from
+// the ledger and from what any master can find out, so a new master continues where the last one
+// stopped (P7). Package recovery moves, stops and starts the VMs.
+package rollout
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Facts is what the master knows besides the ledger.
+type Facts struct {
+	recovery.Input
+	Config    recovery.Config
+	MasterFor time.Duration
+	// Problems are those of readiness.
+	Problems []client.ReadinessProblem
+	// Quorum has the voters and their state.
+	Quorum recovery.Facts
+	// Job is the host's latest answer about the current step's program.
+	Job peer.JobAnswer
+	// Failure is why the current step's last action failed, or "".
+	Failure string
+}
+
+// Action is something that the master does outside the ledger. Each may be repeated.
+type Action int
+
+// The actions.
+const (
+	Nothing  Action = iota
+	HandOver        // make another voter the master
+	RunJob          // start a program, or ask for its result
+	Reboot
+	PowerOff
+)
+
+// Decision is the next thing to do: a command, an action or neither.
+type Decision struct {
+	Command ledger.Command
+	// Notice is published once the ledger has accepted the command.
+	Notice *recovery.Notice
+
+	Action Action
+	Boots  map[haven.HostID]haven.BootID // the hosts to act on
+	Unit   string
+	Argv   []string
+
+	// Waiting tells the operator what is going on.
+	Waiting string
+}
+
+// waited returns for how long this master has watched something that began at since. Time without
+// a master does not count, and a clock that was reset does no harm.
+func (f *Facts) waited(since time.Time) time.Duration {
+	if d := f.Now.Sub(since); d >= 0 {
+		return min(d, f.MasterFor)
+	}
+	return f.MasterFor
+}
+
+// notWorking returns why a host could not run VMs now, apart from its maintenance, or "".
+func (f *Facts) notWorking(h *ledger.Host) string {
+	switch v := f.Hosts[h.ID]; {
+	case !v.Connected || h.Over():
+		return "its agent does not report"
+	case v.Leave != haven.LeaveNone:
+		return "it is shutting down"
+	case v.Verdict != haven.VerdictHealthy:
+		return "it is " + plain.Verdict(v.Verdict)
+	case h.Role == haven.RoleWitness:
+		return ""
+	case !v.Inventory.Complete:
+		return "libvirt does not list its VMs"
+	case v.Hung != "":
+		return fmt.Sprintf("store %s does not respond there", v.Hung)
+	default:
+		return v.Refuses
+	}
+}
+
+// notReady returns the first readiness problem that a roll must wait for, or "".
+func (f *Facts) notReady(accepted []string) string {
+	for _, p := range f.Problems {
+		if p.Level != client.LevelWarning && !slices.Contains(accepted, problemKey(p)) {
+			return "failover is not ready: " + p.Text()
+		}
+	}
+	return ""
+}
+
+// newFault returns a problem of the host's own services or devices that it did not have at the start, or "".
+func (f *Facts) newFault(host haven.HostID, accepted []string) string {
+	own := []client.Cause{
+		client.CauseNoStore, client.CauseStoreUnusable, client.CauseStorageUnusable, client.CauseHelperDown, client.CauseStartGuard,
+		client.CauseLibvirtDown, client.CauseDataDiskFull, client.CauseConfigDiffers, client.CauseFenceDevice,
+	}
+	for _, p := range f.Problems {
+		if slices.Contains(own, p.Cause) && slices.Contains(p.Hosts, host) && !slices.Contains(accepted, string(p.Cause)) {
+			return p.Detail
+		}
+	}
+	return ""
+}
+
+// problemKey has the level, because an accepted warning does not excuse a blocking problem with its cause.
+func problemKey(p client.ReadinessProblem) string { return string(p.Level) + "/" + string(p.Cause) }
+
+// Accept returns the RollSpec.Accepted for a roll that starts now.
+func (f *Facts) Accept(force bool) (keys []string) {
+	for _, p := range f.Problems {
+		if force || p.Level == client.LevelWarning {
+			keys = append(keys, string(p.Cause), problemKey(p))
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// cannotSpare returns why the cluster needs a host now, or "".
+func (f *Facts) cannotSpare(host haven.HostID) string {
+	if why := f.Quorum.NoQuorum(f.Self, host); why != "" {
+		return "without it, " + why
+	}
+	return ""
+}
+
+// someNames lists a few VMs or hosts.
+func someNames[S ~string](names []S) string {
+	return plain.JoinSome(slices.Sorted(slices.Values(names)), 5)
+}

@@ -1,0 +1,151 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Order sorts the hosts of a roll: the emptiest first and the master last. None means all.
+func Order(s *ledger.State, f *Facts, hosts []haven.HostID) ([]haven.HostID, error) {
+	if len(hosts) == 0 {
+		hosts = s.HostIDs()
+	}
+	load := map[haven.HostID]uint64{}
+	for _, id := range hosts {
+		if s.Hosts[id] == nil {
+			return nil, fmt.Errorf("there is no host %q; see 'haven hosts'", id)
+		}
+		load[id] = 0
+		for _, info := range f.Hosts[id].Inventory.VMs {
+			if info.State.Present() {
+				load[id] += info.MemoryMiB
+			}
+		}
+		if id == f.Self {
+			load[id] = ^uint64(0)
+		}
+	}
+	return slices.SortedFunc(maps.Keys(load), func(a, b haven.HostID) int {
+		return cmp.Or(cmp.Compare(load[a], load[b]), natural.Compare(string(a), string(b)))
+	}), nil
+}
+
+// FindVMs returns the VMs with these names or UUIDs, protected or not.
+func FindVMs(f *Facts, names []string) (ids []haven.VMID, err error) {
+	for _, name := range names {
+		found := map[haven.VMID]bool{}
+		for _, v := range f.Hosts {
+			for _, info := range v.Inventory.VMs {
+				if info.Name == name || strings.EqualFold(string(info.ID), name) {
+					found[info.ID] = true
+				}
+			}
+		}
+		switch len(found) {
+		case 0:
+			return nil, fmt.Errorf("there is no VM %q; see 'haven vms'", name)
+		case 1:
+			ids = slices.AppendSeq(ids, maps.Keys(found))
+		default:
+			return nil, fmt.Errorf("%d VMs are named %q; give the UUID instead", len(found), name)
+		}
+	}
+	return ids, nil
+}
+
+// Problems returns what keeps a roll from starting, apart from its VMs.
+func Problems(s *ledger.State, f *Facts, spec ledger.RollSpec) (all []string) {
+	if why := (roll{Rollout: &ledger.Rollout{}, s: s, f: f}).interruption(f.Now); why != "" {
+		all = append(all, why)
+	}
+	for _, id := range spec.Hosts {
+		if why := f.unavailable(s.Hosts[id]); why != "" {
+			all = append(all, fmt.Sprintf("%s: %s", id, why))
+		}
+	}
+	if why := f.notReady(spec.Accepted); why != "" && len(all) == 0 {
+		all = append(all, why+"; to roll anyway, add --force")
+	}
+	return all
+}
+
+// PlanHost says what a roll would do with one host's VMs. The hosts can be planned one by one, because
+// all VMs are back in place before each.
+func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (plan client.RollHost, problems []string) {
+	moves := recovery.PlanDrain(s, f.Input, f.Config, host, stop)
+	slices.SortFunc(moves, func(a, b recovery.DrainMove) int { return natural.Compare(a.VM.Name, b.VM.Name) })
+	for _, m := range moves {
+		v := client.RollMove{VM: m.VM.ID, Name: m.VM.Name, To: m.To}
+		switch why := obstacle(m); {
+		case why != "":
+			if v.Note = "cannot migrate"; m.Stoppable {
+				why += "; to shut it down instead, add --stop " + plain.ShellWord(m.VM.Name)
+			}
+			problems = append(problems, why)
+		case m.To != "":
+		case s.PolicyOf(m.VM).Priority == haven.PriorityOff:
+			v.Note = "is shut down and stays off, because it is not protected or its priority is off"
+		default:
+			v.Note = "is shut down, and started again afterwards"
+		}
+		plan.Moves = append(plan.Moves, v)
+	}
+	needed := slices.DeleteFunc(slices.Clone(f.Quorum.Voters), func(id haven.HostID) bool { return id == host || f.Quorum.NoQuorum(f.Self, host, id) == "" })
+	if len(needed) > 0 {
+		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is down, the quorum needs %s", someNames(needed)))
+	}
+	var stranded []string
+	unplaced := recovery.Look(s, f.Input, f.Config).Drained(host, moves, f.Config.OverheadMiB).Unplaced()
+	for _, vms := range unplaced {
+		for _, p := range vms {
+			stranded = append(stranded, s.VMName(p.VM))
+		}
+	}
+	if len(stranded) > 0 {
+		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is drained, no host could take over %s", someNames(stranded)))
+	}
+	return plan, problems
+}
+
+// PlanShutdown says what a cluster shutdown would do.
+func PlanShutdown(s *ledger.State, f *Facts) client.Shutdown {
+	v := client.Shutdown{State: client.StatePlanned, Summary: "This is a dry run. Nothing was changed.", Hosts: s.MayHave()}
+	var stayOff, others []string
+	for _, group := range recovery.StopOrder(s, f.Now) {
+		var names []string
+		for _, vm := range group {
+			if names = append(names, vm.Name); s.PolicyOf(vm).Priority == haven.PriorityOff {
+				stayOff = append(stayOff, vm.Name)
+			}
+		}
+		slices.SortFunc(names, natural.Compare)
+		v.Order = append(v.Order, names)
+	}
+	for _, id := range v.Hosts {
+		for _, info := range f.Hosts[id].Inventory.VMs {
+			if vm := s.VMs[info.ID]; info.State.Present() && (vm == nil || vm.Passenger) {
+				others = append(others, info.Name)
+			}
+		}
+	}
+	if len(stayOff) > 0 {
+		v.Warnings = append(v.Warnings, "VMs with the priority off do not start again: "+someNames(stayOff))
+	}
+	if len(others) > 0 {
+		v.Warnings = append(v.Warnings, "unprotected VMs are left to libvirt-guests and their own autostart: "+someNames(others))
+	}
+	if s.Disarm != nil {
+		v.Warnings = append(v.Warnings, "recovery is disarmed, so no VM starts before 'haven arm'")
+	}
+	return v
+}

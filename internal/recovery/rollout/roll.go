@@ -1,0 +1,334 @@
+package rollout
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// patience is how long a step without a timeout of its own may make no progress.
+const patience = 5 * time.Minute
+
+// roll is one decision in the making.
+type roll struct {
+	*ledger.Rollout
+	s *ledger.State
+	f *Facts
+	h *ledger.Host // the current host; nil if it was removed
+}
+
+// StepRoll decides the next step of the running roll, if there is one.
+func StepRoll(s *ledger.State, f *Facts) Decision {
+	if s.Rollout == nil || s.Rollout.State != ledger.RollRunning {
+		return Decision{}
+	}
+	r := roll{s.Rollout, s, f, s.Hosts[s.Rollout.Host]}
+	if r.h == nil {
+		return r.nextHost()
+	}
+	if why := r.interruption(r.Since); why != "" {
+		return r.pause(why)
+	}
+	switch r.Step {
+	case ledger.RollPrepare:
+		return r.prepare()
+	case ledger.RollDrain:
+		return r.onceEmpty(r.nextStep)
+	case ledger.RollRun:
+		return r.onceEmpty(func() Decision { return r.job(r.Run) })
+	case ledger.RollReboot:
+		return r.reboot()
+	case ledger.RollReady:
+		return r.ready()
+	case ledger.RollCheck:
+		return r.job(r.Check)
+	case ledger.RollReturn:
+		return r.giveBack()
+	}
+	return r.pause(fmt.Sprintf("this master does not know the step %q", r.Step))
+}
+
+// interruption returns what has happened in the cluster that a roll must not ignore, or "". Incidents
+// count if they are open or began after since. The host that is being worked on may look failed.
+func (r roll) interruption(since time.Time) string {
+	if d := r.s.Disarm; d != nil {
+		return d.By + " disarmed recovery; to arm it, run 'haven arm'"
+	}
+	if h := r.s.Removing(); h != nil {
+		return fmt.Sprintf("%s is being removed", h.ID)
+	}
+	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
+	var first *ledger.Incident
+	for _, in := range r.s.Incidents {
+		expected := in.Host == r.Host && atWork || slices.Contains(r.Incomplete, in.Host) && r.Holds(r.s.Hosts[in.Host])
+		if !expected && (in.Open() || in.OpenedAt.After(since)) && (first == nil || in.ID < first.ID) {
+			first = in
+		}
+	}
+	if first != nil {
+		return fmt.Sprintf("%s has an incident; see 'haven explain %s'", first.Host, first.ID)
+	}
+	return ""
+}
+
+func (r roll) prepare() Decision {
+	why := cmp.Or(r.f.unavailable(r.h), r.f.notReady(r.Accepted))
+	if why == "" {
+		for _, m := range recovery.PlanDrain(r.s, r.f.Input, r.f.Config, r.Host, r.Stop) {
+			why = cmp.Or(why, obstacle(m))
+		}
+	}
+	switch {
+	case why != "":
+		return r.wait(r.Since, patience, why)
+	case r.Host == r.f.Self:
+		return r.act(HandOver, patience, "another host is becoming the master")
+	}
+	return r.nextStep()
+}
+
+// unavailable returns why a roll cannot take a host out of service now, or "".
+func (f *Facts) unavailable(h *ledger.Host) string {
+	if h.Maintenance != nil {
+		return fmt.Sprintf("it is in maintenance; to end that, run 'haven maintenance off %s'", h.ID)
+	}
+	return cmp.Or(f.notWorking(h), f.cannotSpare(h.ID))
+}
+
+func obstacle(m recovery.DrainMove) string {
+	if m.Obstacle == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s cannot migrate: %s", m.VM.Name, m.Obstacle)
+}
+
+// onceEmpty waits until the host has no VMs.
+func (r roll) onceEmpty(then func() Decision) Decision {
+	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
+		return vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning ||
+			vm.Moving() != nil && vm.Moving().To == r.Host
+	}); waits {
+		return d
+	}
+	inv := r.f.Hosts[r.Host].Inventory
+	for _, info := range inv.VMs {
+		if info.State.Present() {
+			return r.wait(r.lastMove(), patience, plain.Detailed(info.Name+" is still on it", recovery.WhyNoPassenger(r.s, info)))
+		}
+	}
+	// The program may restart the agent or libvirt.
+	if why := cmp.Or(r.f.notWorking(r.h), r.f.cannotSpare(r.Host)); why != "" && r.Step == ledger.RollDrain {
+		return r.wait(r.lastMove(), patience, why)
+	}
+	return then()
+}
+
+// awaitVMs waits while any VM is pending. format has one verb, for their names.
+func (r roll) awaitVMs(format string, pending func(*ledger.VM) bool) (d Decision, waits bool) {
+	var names []string
+	detail := ""
+	for _, id := range r.s.VMIDs() {
+		vm := r.s.VMs[id]
+		if !pending(vm) {
+			continue
+		}
+		names = append(names, vm.Name)
+		switch m := vm.Migration; {
+		case vm.Hold.Reason != "" && vm.Hold.Reason != haven.HoldMaintenance:
+			detail = vm.Name + ": " + plain.HoldClause(vm.Hold)
+		case m == nil || m.Errand.Since.Before(r.Since):
+		case recovery.OutOfTries(vm):
+			return r.pause(fmt.Sprintf("%s could not migrate: %s", vm.Name, m.Detail)), true
+		case m.Result == ledger.MoveWaits || m.Result == ledger.MoveFailed:
+			detail = vm.Name + ": " + m.Detail
+		}
+	}
+	if len(names) == 0 {
+		return Decision{}, false
+	}
+	text := fmt.Sprintf(format, someNames(names))
+	if detail != "" {
+		text += " (" + detail + ")"
+	}
+	return r.wait(r.lastMove(), patience, text), true
+}
+
+// lastMove returns when a VM last moved from or to the host in this step. A migration has its own timeout.
+func (r roll) lastMove() time.Time {
+	last := r.Since
+	for _, vm := range r.s.VMs {
+		switch m := vm.Migration; {
+		case m == nil || m.From != r.Host && m.To != r.Host || m.Result == ledger.MoveWaits:
+		case m.Result == "":
+			return r.f.Now
+		case m.EndedAt.After(last):
+			last = m.EndedAt
+		}
+	}
+	return last
+}
+
+// job runs a program. One whose result is unknown is never started again without an operator.
+func (r roll) job(argv []string) Decision {
+	unit, failure := fmt.Sprintf("haven-roll-%s-%d", r.ID, r.Job), r.f.Job.Failure
+	switch {
+	case r.f.Job.Ended && failure == "":
+		return r.nextStep()
+	case !r.f.Job.Ended && r.h.Boot != r.Boot:
+		failure = "has an unknown result, because the host rebooted"
+	case !r.f.Job.Ended:
+		d := r.act(RunJob, r.RunTimeout, fmt.Sprintf("running %s as the unit %s", argv[0], unit))
+		d.Unit, d.Argv = unit, argv
+		return d
+	}
+	p := r.next(ledger.RollPaused)
+	p.Why, p.JobFailed = fmt.Sprintf("%s %s; for its output, run there 'journalctl -u %s'", argv[0], failure, unit), true
+	return r.commit(p)
+}
+
+func (r roll) reboot() Decision {
+	const rebooting = "waiting for it to reboot"
+	switch v := r.f.Hosts[r.Host]; {
+	case r.h.Boot != r.Boot:
+		return r.nextStep()
+	case !v.Connected || v.Leave != haven.LeaveNone:
+		return r.wait(r.Since, r.BootTimeout, rebooting)
+	case r.f.cannotSpare(r.Host) != "":
+		return r.wait(r.Since, patience, r.f.cannotSpare(r.Host))
+	}
+	return r.onceEmpty(func() Decision { return r.act(Reboot, r.BootTimeout, rebooting) })
+}
+
+func (r roll) ready() Decision {
+	why := cmp.Or(r.f.notWorking(r.h), r.f.newFault(r.Host, r.Accepted))
+	for _, in := range r.s.OpenIncidents() {
+		if in.Host == r.Host {
+			why = cmp.Or(why, fmt.Sprintf("incident %s is still open", in.ID))
+		}
+	}
+	if why == "" {
+		for _, m := range recovery.PlanReturn(r.s, r.f.Input, r.f.Config, r.Host) {
+			why = cmp.Or(why, obstacle(m))
+		}
+	}
+	if why != "" {
+		return r.wait(r.Since, r.BootTimeout, "waiting until it is ready: "+why)
+	}
+	return r.nextStep()
+}
+
+// giveBack returns a host's VMs before the next host is drained. They then always fit, each moves
+// only twice, and none moves from an updated host to one that is not.
+func (r roll) giveBack() Decision {
+	if d, waits := r.awaitVMs("waiting for %s to return", func(vm *ledger.VM) bool {
+		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && slices.Contains(r.Stop, vm.ID)
+		return recovery.AwayFrom(vm, r.Host) || starts && vm.Owner == r.Host && r.s.PolicyOf(vm).Priority != haven.PriorityOff
+	}); waits {
+		return d
+	}
+	if why := r.f.notReady(r.Accepted); why != "" {
+		return r.wait(r.lastMove(), patience, why)
+	}
+	return r.nextHost()
+}
+
+// wait pauses the roll when a wait that began at since has reached its limit.
+func (r roll) wait(since time.Time, limit time.Duration, what string) Decision {
+	if r.f.waited(since) >= limit {
+		return r.pause(fmt.Sprintf("timed out after %s: %s", plain.Duration(limit), what))
+	}
+	return Decision{Waiting: what}
+}
+
+// act is wait with an action on the current host.
+func (r roll) act(a Action, limit time.Duration, what string) Decision {
+	if r.f.Failure != "" {
+		what += " (" + r.f.Failure + ")"
+	}
+	d := r.wait(r.Since, limit, what)
+	if d.Command == nil {
+		d.Action, d.Boots = a, map[haven.HostID]haven.BootID{r.Host: r.Boot}
+	}
+	return d
+}
+
+func (r roll) pause(why string) Decision {
+	p := r.next(ledger.RollPaused)
+	p.Why = why
+	return r.commit(p)
+}
+
+// next returns the next revision of the progress, at the same step.
+func (r roll) next(state ledger.RollState) ledger.RollProgress {
+	p := r.RollProgress
+	p.Revision, p.State, p.Since, p.Why = p.Revision+1, state, r.f.Now, ""
+	if state == ledger.RollDone || state == ledger.RollCancelled {
+		p.HoldsLevel = levelCouldRise(r.s)
+	}
+	return p
+}
+
+// levelCouldRise asks the hosts' records, because this master may itself be of the older version.
+func levelCouldRise(s *ledger.State) bool {
+	for _, h := range s.Hosts {
+		if h.Level <= s.Level {
+			return false
+		}
+	}
+	return true
+}
+
+// begin returns the progress at the start of a step.
+func (r roll) begin(step ledger.RollStep) ledger.RollProgress {
+	p := r.next(ledger.RollRunning)
+	p.Step, p.Boot, p.JobFailed = step, r.h.Boot, false
+	if step == ledger.RollRun || step == ledger.RollCheck {
+		p.Job++
+	}
+	return p
+}
+
+// following returns the step after the current one, which must not be the last.
+func (r roll) following() ledger.RollStep {
+	steps := slices.DeleteFunc([]ledger.RollStep{
+		ledger.RollPrepare, ledger.RollDrain, ledger.RollRun, ledger.RollReboot, ledger.RollReady, ledger.RollCheck, ledger.RollReturn,
+	}, func(s ledger.RollStep) bool {
+		return s == ledger.RollRun && len(r.Run) == 0 || s == ledger.RollReboot && !r.Reboot || s == ledger.RollCheck && len(r.Check) == 0
+	})
+	return steps[slices.Index(steps, r.Step)+1]
+}
+
+func (r roll) nextStep() Decision { return r.commit(r.begin(r.following())) }
+
+// nextHost goes on to the next host, and leaves the master for the end.
+func (r roll) nextHost() Decision {
+	left := slices.DeleteFunc(slices.Clone(r.Hosts), func(id haven.HostID) bool { return id == r.Host || slices.Contains(r.Finished, id) })
+	p := r.next(ledger.RollDone)
+	p.Host, p.Step = "", ""
+	if len(left) > 0 {
+		p = r.next(ledger.RollRunning)
+		p.Host, p.Step = left[max(0, slices.IndexFunc(left, func(id haven.HostID) bool { return id != r.f.Self }))], ledger.RollPrepare
+	}
+	p.Boot, p.JobFailed, p.Skipped = "", false, false
+	return r.commit(p)
+}
+
+func (r roll) commit(p ledger.RollProgress) Decision {
+	d := Decision{Command: ledger.AdvanceRoll{ID: r.ID, RollProgress: p}}
+	about := fmt.Sprint(r.ID, "/", p.Revision)
+	switch p.State {
+	case ledger.RollPaused:
+		d.Notice = &recovery.Notice{Kind: notify.KindRollPaused, Alarm: true, Host: p.Host, About: about, Text: fmt.Sprintf("the roll is paused at %s: %s", p.Host, p.Why)}
+	case ledger.RollDone:
+		d.Notice = &recovery.Notice{Kind: notify.KindRollDone, About: about, Text: fmt.Sprintf("the roll that %s started is done", r.By)}
+	case ledger.RollRunning, ledger.RollCancelled:
+	}
+	return d
+}

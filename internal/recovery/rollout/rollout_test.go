@@ -1,0 +1,169 @@
+package rollout
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// site is three healthy, empty hosts, of which c is the master.
+type site struct {
+	t *testing.T
+	*ledger.State
+	f *Facts
+}
+
+func newSite(t *testing.T) site {
+	s := site{t, ledger.New("c"), &Facts{MasterFor: time.Hour}}
+	s.Level = ledger.RolloutLevel
+	s.f.Input = recovery.Input{Now: time.Unix(1e9, 0), Self: "c", Hosts: map[haven.HostID]recovery.HostView{}}
+	s.f.Quorum = recovery.Facts{Voters: []haven.HostID{"a", "b", "c"}, Hosts: map[haven.HostID]recovery.HostFacts{}}
+	for _, id := range s.f.Quorum.Voters {
+		s.Hosts[id] = &ledger.Host{ID: id, Boot: "1", Level: s.Level}
+		s.f.Hosts[id] = recovery.HostView{Connected: true, Verdict: haven.VerdictHealthy, Inventory: haven.Inventory{Complete: true}}
+		s.f.Quorum.Hosts[id] = recovery.HostFacts{Votes: true}
+	}
+	return s
+}
+
+func (s site) apply(c ledger.Command) {
+	s.t.Helper()
+	for range 2 { // A command may be in the log twice.
+		if err := s.Apply(c, ledger.Position{}); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+}
+
+func (s site) control(do Control) {
+	s.t.Helper()
+	c, err := do(s.State, s.f, "op")
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.apply(c)
+}
+
+// rollingAt returns a site whose roll of a has reached a step.
+func rollingAt(t *testing.T, step ledger.RollStep) site {
+	s := newSite(t)
+	s.apply(ledger.BeginRoll{RollSpec: ledger.RollSpec{
+		ID: "r", By: "op", At: s.f.Now, Hosts: []haven.HostID{"a"}, Run: []string{"/patch"}, Reboot: true, RunTimeout: time.Hour, BootTimeout: time.Hour,
+	}})
+	for s.Rollout.Step != step {
+		s.apply(roll{s.Rollout, s.State, s.f, s.Hosts["a"]}.nextStep().Command)
+	}
+	return s
+}
+
+func TestRollWaitsAndPauses(t *testing.T) {
+	noVote := func(s site) { delete(s.f.Quorum.Hosts, "b") }
+	guest := func(s site) {
+		v := s.f.Hosts["a"]
+		v.Inventory.VMs = []haven.VMInfo{{ID: "1", Name: "scratch", State: haven.VMRunning}}
+		s.f.Hosts["a"] = v
+	}
+	badBMC := func(s site) {
+		s.f.Problems = []client.ReadinessProblem{{Cause: client.CauseFenceDevice, Level: client.LevelBlocking, Hosts: []haven.HostID{"a"}, Detail: "bad BMC"}}
+	}
+	for _, c := range []struct {
+		step   ledger.RollStep
+		change func(site)
+		want   string
+	}{
+		{ledger.RollPrepare, noVote, "no majority"},
+		{ledger.RollDrain, noVote, "no majority"},
+		{ledger.RollReboot, noVote, "no majority"},
+		{ledger.RollPrepare, guest, "scratch cannot migrate"},
+		{ledger.RollDrain, guest, "scratch is still on it"},
+		{ledger.RollRun, guest, "scratch is still on it"},
+		{ledger.RollReboot, guest, "scratch is still on it"},
+		{ledger.RollPrepare, badBMC, "bad BMC"},
+		{ledger.RollReady, badBMC, "bad BMC"},
+		{ledger.RollReturn, badBMC, "bad BMC"},
+		{ledger.RollRun, func(s site) { s.Hosts["a"].Boot = "2" }, "unknown result"},
+		{ledger.RollReboot, func(s site) { s.Disarm = &ledger.Disarm{By: "op"} }, "disarmed"},
+		{ledger.RollReboot, func(s site) { s.Incidents["i"] = &ledger.Incident{ID: "i", Host: "b"} }, "b has an incident"},
+	} {
+		s := rollingAt(t, c.step)
+		c.change(s)
+		if d := StepRoll(s.State, s.f); d.Action != Nothing {
+			t.Errorf("%s, %s: %+v", c.step, c.want, d)
+		}
+		s.f.Now = s.f.Now.Add(time.Hour)
+		if s.apply(StepRoll(s.State, s.f).Command); s.Rollout.State != ledger.RollPaused || !strings.Contains(s.Rollout.Why, c.want) {
+			t.Errorf("%s: got %+v, want a pause with %q", c.step, s.Rollout.RollProgress, c.want)
+		}
+	}
+}
+
+func TestSlowProgramIsNotStartedAgain(t *testing.T) {
+	s := rollingAt(t, ledger.RollRun)
+	first := StepRoll(s.State, s.f)
+	s.f.Now = s.f.Now.Add(time.Hour)
+	s.apply(StepRoll(s.State, s.f).Command)
+	s.control(Resume)
+	if d := StepRoll(s.State, s.f); d.Action != RunJob || d.Unit != first.Unit {
+		t.Errorf("got %+v after %+v", d, first)
+	}
+}
+
+func TestStepDoesNotOverwritePause(t *testing.T) {
+	s := rollingAt(t, ledger.RollDrain)
+	late := StepRoll(s.State, s.f).Command
+	s.control(Pause)
+	if s.Apply(late, ledger.Position{}) == nil {
+		t.Errorf("the roll is %s", s.Rollout.State)
+	}
+}
+
+func TestLevelWaitsForConfirmationOnlyAfterUpgrade(t *testing.T) {
+	for added, want := range []bool{false, true} {
+		s := rollingAt(t, ledger.RollReturn)
+		for _, h := range s.Hosts {
+			h.Level += added
+		}
+		s.apply(StepRoll(s.State, s.f).Command)
+		if v := ViewRoll(s.State, s.Rollout, ""); v.State != "done" || v.Confirm != want || s.Rollout.HoldsLevel != want {
+			t.Fatalf("upgraded: %t; got %+v", want, v)
+		}
+		if want {
+			if s.control(Confirm); s.Rollout.HoldsLevel {
+				t.Error("the level is still held")
+			}
+		}
+	}
+}
+
+func TestRestoreEndsPlannedWork(t *testing.T) {
+	s := rollingAt(t, ledger.RollReboot)
+	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now})
+	s.apply(ledger.Found{Cluster: "c", Generation: 2, By: "op"})
+	if s.PlannedWork() || s.Hosts["b"].Maintenance != nil || s.Hosts["a"].Maintenance == nil {
+		t.Errorf("roll %+v, shutdown %+v", s.Rollout, s.Shutdown)
+	}
+}
+
+func TestNoPowerOffAfterPowerHasReturned(t *testing.T) {
+	for _, outage := range []time.Duration{time.Hour, -time.Hour} { // A clock may have been reset.
+		s := newSite(t)
+		s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now, StartWait: time.Minute})
+		s.apply(StepShutdown(s.State, s.f).Command)
+		if d := StepShutdown(s.State, s.f); d.Action != PowerOff || len(d.Boots) != 3 {
+			t.Fatalf("got %+v", d)
+		}
+		s.f.Now, s.f.MasterFor = s.f.Now.Add(outage), time.Second
+		if d := StepShutdown(s.State, s.f); d.Action != Nothing {
+			t.Errorf("before any host has registered: %+v", d)
+		}
+		s.Hosts["a"].Boot, s.f.MasterFor = "2", time.Minute
+		if d := StepShutdown(s.State, s.f); d.Action != Nothing || d.Command == nil {
+			t.Errorf("after a host has registered: %+v", d)
+		}
+	}
+}

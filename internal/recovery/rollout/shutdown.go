@@ -1,0 +1,101 @@
+package rollout
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// PowerOffDelay is how long a host stays on after it was told to power off. The quorum lasts that
+	// long, so that watchdogs are disarmed and a new master can tell the remaining hosts.
+	PowerOffDelay = 15 * time.Second
+	// forceTakes is the time for destroying the VMs whose guests did not shut down.
+	forceTakes = 15 * time.Second
+	// A phase is late after lateAfter. Power may have gone and returned since.
+	lateAfter = 45 * time.Second
+	// registerTakes is the time that a new master gives hosts to register a new boot.
+	registerTakes = 15 * time.Second
+	// powerOffPatience is how long a master tries to power off hosts that stay on.
+	powerOffPatience = 2 * time.Minute
+	// MinStartWait is how long a host in its old boot may still be about to power off.
+	MinStartWait = 3 * PowerOffDelay
+)
+
+// StepShutdown decides the next step of the cluster shutdown, if there is one.
+func StepShutdown(s *ledger.State, f *Facts) Decision {
+	d := s.Shutdown
+	switch {
+	case !d.Active():
+		return Decision{}
+	case d.Phase == ledger.ShutdownStarting:
+		return start(s, f)
+	}
+	old, rebooted := map[haven.HostID]haven.BootID{}, false
+	for id, boot := range d.Boots {
+		if h := s.Hosts[id]; h != nil && h.Boot == boot {
+			old[id] = boot
+		} else if h != nil {
+			rebooted = true
+		}
+	}
+	due := d.Since
+	if d.Phase == ledger.ShutdownStopping {
+		due = due.Add(d.GuestTimeout + forceTakes)
+	}
+	// A host that missed the shutdown must not be powered off when the others return.
+	switch late := f.Now.Sub(due) > lateAfter || d.Since.Sub(f.Now) > lateAfter; {
+	case len(old) == 0, late && rebooted:
+		return advance(d, f, ledger.ShutdownStarting)
+	case late && f.MasterFor < registerTakes:
+		return Decision{Waiting: "waiting for the hosts to report"}
+	case d.Phase == ledger.ShutdownStopping:
+		return stop(s, f, due)
+	case f.waited(d.Since) >= powerOffPatience:
+		return advance(d, f, ledger.ShutdownStarting)
+	}
+	return Decision{Action: PowerOff, Boots: old, Waiting: f.Failure}
+}
+
+// stop waits for the VMs, but not beyond due: the battery does not wait either.
+func stop(s *ledger.State, f *Facts, due time.Time) Decision {
+	var running []string
+	for _, vm := range s.VMs {
+		if recovery.MayStillRun(s, f.Input, vm) {
+			running = append(running, vm.Name)
+		}
+	}
+	if len(running) > 0 && f.Now.Before(due) {
+		return Decision{Waiting: "waiting for " + someNames(running) + " to stop"}
+	}
+	return advance(s.Shutdown, f, ledger.ShutdownPoweringOff)
+}
+
+// start waits for the hosts, so that each VM starts where it was.
+func start(s *ledger.State, f *Facts) Decision {
+	d, waited := s.Shutdown, f.waited(s.Shutdown.Since)
+	var missing []haven.HostID
+	for id, boot := range d.Boots {
+		if h := s.Hosts[id]; h != nil && (f.notWorking(h) != "" || h.Boot == boot && waited < MinStartWait) {
+			missing = append(missing, id)
+		}
+	}
+	if len(missing) > 0 && waited < d.StartWait {
+		return Decision{Waiting: fmt.Sprintf("waiting up to %s for %s", plain.Duration(d.StartWait), someNames(missing))}
+	}
+	next, text := advance(d, f, ledger.ShutdownOver), "the cluster shutdown is over, and the VMs are starting"
+	if len(missing) > 0 {
+		text += " without " + someNames(missing) + ", which did not become ready"
+	}
+	next.Notice = &recovery.Notice{Kind: notify.KindClusterStarts, Alarm: len(missing) > 0, About: fmt.Sprint(d.At.Unix()), Text: text}
+	return next
+}
+
+func advance(d *ledger.Shutdown, f *Facts, to ledger.ShutdownPhase) Decision {
+	return Decision{Command: ledger.AdvanceShutdown{Begun: d.At, From: d.Phase, To: to, At: f.Now}}
+}
