@@ -128,7 +128,7 @@ pairs) # Every kind of fault, alone and with every other kind.
 steps) # A crash at every ledger entry and every call; SEEDS seeds in which settings and hosts change.
 	build
 	{
-		printf '%s -seeds 1\n' TestLargeClusterGrowsAndShrinks TestMasterKilledAfterEachStep TestKilledAtEachCall
+		printf '%s -seeds 1\n' TestLargeClusterGrowsAndShrinks TestMasterKilledAfterEachStep TestKilledAtEachCall TestMasterDiesDuringRoll TestMasterDiesDuringShutdown
 		seeds "$SEEDS" TestCloudSeeds TestChangesDuringFaults TestMembershipChangesDuringFaults TestSettingsChangeDuringFaults
 	} | run_jobs
 	;;

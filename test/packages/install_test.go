@@ -17,7 +17,7 @@ import (
 const guest = `<domain type='qemu'>
   <name>db1</name><memory unit='MiB'>16</memory><os><type arch='x86_64' machine='pc'>hvm</type></os>
   <devices>
-    <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='/mnt/nfs1/db1.img'/><target dev='vda' bus='virtio'/></disk>
+    <disk type='file' device='disk'><driver name='qemu' type='raw' cache='none'/><source file='/mnt/nfs1/db1.img'/><target dev='vda' bus='virtio'/></disk>
     <controller type='usb' model='none'/><memballoon model='none'/>
   </devices>
 </domain>`

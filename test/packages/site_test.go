@@ -81,6 +81,8 @@ func (s *site) addBareHost(n int) *machine {
 	m := newMachine(t, name)
 	s.mountStorage(m)
 	m.write("/etc/libvirt/qemu.conf", qemuConf)
+	// libvirt refuses to migrate between hosts with the same UUID.
+	m.run(fmt.Sprintf(`echo 'host_uuid = "5a17c39e-4108-4db2-866f-20e4731cd9%02d"' >>/etc/libvirt/libvirtd.conf`, n))
 	m.write("/root/bmc.password", bmcPassword+"\n")
 	s.hosts[name] = m
 	s.powerOn(name)

@@ -49,6 +49,7 @@ type Host struct {
 	cert  tls.Certificate // of its helper
 	raft  *election.MemStorage
 	dog   *dog
+	units units
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
@@ -372,6 +373,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
 	d.Guard = l.guardHost()
+	d.Services = services{l}
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {

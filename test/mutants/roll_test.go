@@ -1,0 +1,28 @@
+package mutants
+
+// rollMutants are the mistakes of a roll and of a cluster shutdown.
+func rollMutants() []mutant {
+	const rollout = "internal/recovery/rollout"
+	return []mutant{
+		{
+			name: "a roll reboots a host that the quorum needs", promise: "P3", file: rollout + "/roll.go",
+			old: `case r.f.cannotSpare(r.Host) != "":`, new: "case false:", tests: rollout,
+		},
+		{
+			name: "a roll updates a host with a VM on it", promise: "P4", file: rollout + "/roll.go",
+			old: "if info.State.Present() {", new: "if false {", tests: rollout,
+		},
+		{
+			name: "a roll starts a program that is still running", promise: "P7", file: rollout + "/control.go",
+			old: "r.JobFailed && ", new: "", tests: rollout,
+		},
+		{
+			name: "a host is powered off after power has returned", promise: "P4", file: rollout + "/shutdown.go",
+			old: "late && rebooted:", new: "late && rebooted && false:", tests: rollout,
+		},
+		{
+			name: "a restored ledger continues a cluster shutdown", promise: "P4", file: "internal/ledger/apply.go",
+			old: "s.endShutdown(c.At)", new: "", tests: rollout,
+		},
+	}
+}
