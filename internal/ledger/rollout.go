@@ -96,6 +96,12 @@ func (r *Rollout) Holds(h *Host) bool {
 // PlannedWork reports whether a roll or a cluster shutdown is in progress.
 func (s *State) PlannedWork() bool { return s.Rollout.Active() || s.Shutdown.Active() }
 
+// EndsMaintenance reports whether planned work will end a host's maintenance by itself. The host may be nil.
+func (s *State) EndsMaintenance(h *Host) bool {
+	r := s.Rollout
+	return r.Active() && r.Holds(h) && r.Host == h.ID || h != nil && h.Maintenance != nil && h.Maintenance.For == forShutdown
+}
+
 // MaintenanceOf returns what a host's maintenance does with one of its VMs.
 func (s *State) MaintenanceOf(h *Host, vm *VM) MaintenanceVMs {
 	switch {
@@ -195,7 +201,7 @@ func (c AdvanceRoll) apply(s *State, _ Position) error {
 func (c AdvanceRoll) maintain(s *State, r *Rollout, h *Host) {
 	runs := c.State == RollRunning
 	switch {
-	case runs && c.Step == RollReturn, c.State == RollCancelled && c.Step == RollDrain:
+	case runs && c.Step == RollReturn, r.Step == RollDrain && (c.State == RollCancelled || c.Step == RollPrepare):
 		if r.Holds(h) {
 			s.endPlannedMaintenance(h, c.Since)
 		}
@@ -234,7 +240,7 @@ func (s *State) checkMaintenanceFree(h *Host) error {
 	switch {
 	case s.Shutdown.Active():
 		return errShuttingDown()
-	case s.Rollout.Holds(h) && s.Rollout.State == RollRunning:
+	case s.Rollout.Holds(h) && s.Rollout.State == RollRunning && s.Rollout.Host == h.ID:
 		return reject("a roll has %s in maintenance; first run 'haven roll pause'", h.ID)
 	}
 	return nil

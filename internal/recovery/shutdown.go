@@ -66,8 +66,8 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.Boots(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
-	if s.Shutdown.Active() { // A VM that still runs when power has returned is left running.
-		return s.Shutdown.Phase != ledger.ShutdownStarting && !vm.Passenger && s.Shutdown.Boots[h.ID] == h.Boot, false
+	if s.Shutdown.Active() {
+		return sh.stopsGuests(s.Shutdown) && !vm.Passenger && s.Shutdown.Boots[h.ID] == h.Boot, false
 	}
 	if s.MaintenanceOf(h, vm) == ledger.MaintenanceShutdown {
 		// Who asks for a move since wants that instead: a guest may not listen.

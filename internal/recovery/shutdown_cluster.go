@@ -75,6 +75,12 @@ func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
 		s.Boots(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
 }
 
+// stopsGuests reports whether a cluster shutdown still stops VMs. Later, power may have returned, and
+// the VMs of a host that missed the shutdown are left running.
+func (sh *shutdownHandler) stopsGuests(d *ledger.Shutdown) bool {
+	return d.Phase == ledger.ShutdownStopping && sh.now.Sub(d.At).Abs() < d.GuestTimeout+time.Minute
+}
+
 // guestsOverdue reports whether the guests have had their time in a cluster shutdown.
 func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
 	d := s.Shutdown

@@ -21,6 +21,10 @@ func rollMutants() []mutant {
 			old: "late && rebooted:", new: "late && rebooted && false:", tests: rollout,
 		},
 		{
+			name: "a VM that outlived a cluster shutdown is stopped when power returns", promise: "P4", file: "internal/recovery/shutdown.go",
+			old: "sh.stopsGuests(s.Shutdown) && ", new: "", tests: "internal/testkit/sim", only: "^TestClusterShutdown$/misses",
+		},
+		{
 			name: "a restored ledger continues a cluster shutdown", promise: "P4", file: "internal/ledger/apply.go",
 			old: "s.endShutdown(c.At)", new: "", tests: rollout,
 		},

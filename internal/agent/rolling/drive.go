@@ -38,7 +38,7 @@ func positionOf(s *ledger.State) string {
 	switch r := s.Rollout; {
 	case s.Shutdown.Active():
 		return fmt.Sprint(s.Shutdown.At.UnixNano(), "/", s.Shutdown.Phase)
-	case r != nil && r.State == ledger.RollRunning:
+	case r.Active() && (r.State == ledger.RollRunning || r.Step == ledger.RollDrain):
 		return fmt.Sprint(r.ID, "/", r.Revision)
 	}
 	return ""

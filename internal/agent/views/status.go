@@ -142,7 +142,7 @@ func (vw *Views) HeldHosts(s *ledger.State, j *detect.Result) (out []client.Held
 		})
 	}
 	for _, id := range s.HostIDs() {
-		if m := s.Hosts[id].Maintenance; m != nil {
+		if m := s.Hosts[id].Maintenance; m != nil && !s.EndsMaintenance(s.Hosts[id]) {
 			held(id, haven.Hold{Reason: haven.HoldMaintenance, Detail: "by " + m.By + " " + m.Reason, Since: m.At})
 		}
 		if h, ok := j.Host(id); ok && h.Flapping && h.Quarantine.Held() {

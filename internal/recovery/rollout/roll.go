@@ -24,13 +24,21 @@ type roll struct {
 	h *ledger.Host // the current host; nil if it was removed
 }
 
-// StepRoll decides the next step of the running roll, if there is one.
+// StepRoll decides the next step of the roll, if there is one.
 func StepRoll(s *ledger.State, f *Facts) Decision {
-	if s.Rollout == nil || s.Rollout.State != ledger.RollRunning {
+	if !s.Rollout.Active() {
 		return Decision{}
 	}
 	r := roll{s.Rollout, s, f, s.Hosts[s.Rollout.Host]}
-	if r.h == nil {
+	switch {
+	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.h.Incident != "":
+		// It may still have VMs. A step back ends its maintenance, which would hold their recovery.
+		p := r.next(ledger.RollPaused)
+		p.Step, p.Why = ledger.RollPrepare, r.interruption(r.Since)
+		return r.commit(p)
+	case r.State == ledger.RollPaused:
+		return Decision{}
+	case r.h == nil:
 		return r.nextHost()
 	}
 	if why := r.interruption(r.Since); why != "" {
@@ -207,7 +215,7 @@ func (r roll) reboot() Decision {
 }
 
 func (r roll) ready() Decision {
-	why := cmp.Or(r.f.notWorking(r.h), r.f.newFault(r.Host, r.Accepted))
+	why := cmp.Or(r.f.notWorking(r.h), r.f.Hosts[r.Host].Quarantine, r.f.newFault(r.Host, r.Accepted))
 	for _, in := range r.s.OpenIncidents() {
 		if in.Host == r.Host {
 			why = cmp.Or(why, fmt.Sprintf("incident %s is still open", in.ID))

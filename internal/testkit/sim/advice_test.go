@@ -130,13 +130,16 @@ func (d *desk) fill(text string) string {
 // haven runs a command line with the real CLI.
 func (d *desk) haven(line string, terminal bool) (code int, output string) {
 	var out strings.Builder
-	socket, _ := d.sockets.Load(d.at)
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		socket, _ := d.sockets.Load(d.at) // The agent may restart during a command.
+		return socket.(*localSocket).dial(ctx, network, address)
+	}
 	args := regexp.MustCompile(`'[^']*'|\S+`).FindAllString(d.fill(line), -1)
 	for i := range args {
 		args[i] = strings.Trim(args[i], "'")
 	}
 	env := cli.Env{
-		Args: args[1:], Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, Now: time.Now, Dial: socket.(*localSocket).dial,
+		Args: args[1:], Stdin: strings.NewReader(""), Stdout: &out, Stderr: &out, Now: time.Now, Dial: dial,
 		Getenv: func(name string) string {
 			return map[string]string{"HAVEN_SOCKET": "local", "HAVEN_CONFIG": "none.yaml"}[name]
 		},

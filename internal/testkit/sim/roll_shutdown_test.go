@@ -141,7 +141,7 @@ func TestClusterShutdown(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name != "order" {
+			if testing.Short() && name != "order" && name != "one host misses it" {
 				t.Skip("the nightly run plays this")
 			}
 			whenReady(t, c.setUp, c.script)
@@ -161,6 +161,7 @@ func shutdownInOrder(d *desk) {
 		d.Broken("the VMs ended so: %v", ends)
 	}
 	d.expect("haven cluster shutdown", 0, "powering off")
+	d.expect("haven status", 0, "The hosts are powering off", "!maintenance off")
 	d.expect("haven cluster start", cli.ExitRefused, "already powering off")
 	d.blackout(d.Hosts()...)
 	d.powerReturns(d.Hosts()...)

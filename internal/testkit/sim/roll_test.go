@@ -149,6 +149,7 @@ func TestRollFaults(t *testing.T) {
 	for name, script := range map[string]func(*desk){
 		"failing program": rollWithFailingProgram, "unmovable VM": rollWithUnmovableVM, "host does not return": rollWithLostHost,
 		"second host dies": rollWithSecondFailure, "pause and cancel": rollCancelled, "unprotected VM": rollWithUnprotectedVM,
+		"host hangs in its drain": rollWithHungHost, "migration fails": rollWithFailingMigration,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if testing.Short() && name != "failing program" && name != "unmovable VM" {
@@ -168,7 +169,7 @@ func rollWithFailingProgram(d *desk) {
 	d.h.BreakServices(sim.ServiceFaults{Failing: sim.Upgrade})
 	d.expect(fullRoll+" --hosts {host}", cli.ExitFailed, "paused at {host}, step run", "exit status 1", "journalctl -u haven-roll-", "haven roll resume")
 	d.expect(fullRoll, cli.ExitRefused, "is paused")
-	d.expect("haven status", 0, "A roll is paused")
+	d.expect("haven status", 0, "A roll is paused", "!maintenance off")
 	if d.wantPrograms(1); d.h.Boot() != boot {
 		d.Broken("the host rebooted after the failure")
 	}
@@ -221,6 +222,27 @@ func rollWithSecondFailure(d *desk) {
 	d.untilReady()
 	d.expect("haven roll resume", 0, "1 of 1 host completed")
 	d.wantPrograms(1)
+}
+
+func rollWithHungHost(d *desk) {
+	d.h.Machine.Deaf(true)
+	d.After(5*time.Second, func() { d.h.Freeze(true) })
+	d.expect("haven roll --reboot --hosts {host} --stop {vm}", cli.ExitFailed, "step prepare", "{host} has an incident")
+	d.Recovered(time.Minute, d.h.N())
+}
+
+func rollWithFailingMigration(d *desk) {
+	d.h.Machine.MoveTakes(2 * time.Second)
+	off := d.On(func(e sim.Event) {
+		if _, begins := e.Command.(ledger.BeginMigration); begins {
+			d.After(time.Second, func() { d.h.Machine.BreakMigration(d.vm()) })
+		}
+	})
+	d.expect(fullRoll+" --hosts {host}", cli.ExitFailed, "step drain", "{vm} could not migrate")
+	d.wantPrograms(0)
+	off()
+	d.expect("haven roll resume", 0)
+	d.wantHome(0)
 }
 
 func rollCancelled(d *desk) {
