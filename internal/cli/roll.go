@@ -60,15 +60,15 @@ host reboots: 'haven roll status --wait' follows again.`,
 		return a.askRoll(cmd.Context(), f.target, client.PathRoll, q, !*detach && !q.DryRun)
 	}
 	cmd.AddCommand(a.rollStatus(),
-		a.rollControl("pause", "Pause the roll before its next step", false, `Pause the roll. A drain, program or reboot that has begun goes on.`),
-		a.rollControl("resume", "Continue a paused roll", true, `Try the paused step again, and follow the roll. A program runs again only if it
+		a.rollControl("haven roll pause", "Pause the roll before its next step", false, `Pause the roll. A drain, program or reboot that has begun goes on.`),
+		a.rollControl("haven roll resume", "Continue a paused roll", true, `Try the paused step again, and follow the roll. A program runs again only if it
 failed or its result is unknown. Needs the admin role.`),
-		a.rollControl("skip", "Continue a paused roll without its step", true, `Continue after the paused step, and follow the roll. A host that could not be
+		a.rollControl("haven roll skip", "Continue a paused roll without its step", true, `Continue after the paused step, and follow the roll. A host that could not be
 drained is left out. One that is not back stays in maintenance. Needs the admin
 role.`),
-		a.rollControl("cancel", "End the roll", false, `End the roll. The current host stays in maintenance if its program or reboot may
+		a.rollControl("haven roll cancel", "End the roll", false, `End the roll. The current host stays in maintenance if its program or reboot may
 have begun. Needs the admin role.`),
-		a.rollControl("confirm", "Enable the new features after an upgrade", false, `Let the ledger level rise after a roll that upgraded Haven. The hosts can then
+		a.rollControl("haven roll confirm", "Enable the new features after an upgrade", false, `Let the ledger level rise after a roll that upgraded Haven. The hosts can then
 no longer be downgraded. Needs the admin role.`))
 	return cmd
 }
@@ -87,8 +87,9 @@ func (a *app) rollStatus() *cobra.Command {
 	return cmd
 }
 
-func (a *app) rollControl(verb, short string, follows bool, long string) *cobra.Command {
-	cmd := &cobra.Command{Use: verb, Short: short, Args: cobra.NoArgs, Long: long, Example: "  haven roll " + verb}
+func (a *app) rollControl(line, short string, follows bool, long string) *cobra.Command {
+	verb := strings.Fields(line)[2]
+	cmd := &cobra.Command{Use: verb, Short: short, Args: cobra.NoArgs, Long: long, Example: "  " + line}
 	f, detach := a.act(cmd, "the reason, for the audit log"), !follows
 	if follows {
 		cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the end")

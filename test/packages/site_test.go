@@ -81,6 +81,7 @@ func (s *site) addBareHost(n int) *machine {
 	m := newMachine(t, name)
 	s.mountStorage(m)
 	m.write("/etc/libvirt/qemu.conf", qemuConf)
+	m.run(fmt.Sprintf("echo 10.0.0.1%d %s >>/etc/hosts", n, name)) // libvirt looks its name up during a migration.
 	// libvirt refuses to migrate between hosts with the same UUID.
 	m.run(fmt.Sprintf(`echo 'host_uuid = "5a17c39e-4108-4db2-866f-20e4731cd9%02d"' >>/etc/libvirt/libvirtd.conf`, n))
 	m.write("/root/bmc.password", bmcPassword+"\n")

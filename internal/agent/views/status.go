@@ -2,6 +2,7 @@ package views
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -56,7 +57,7 @@ func (vw *Views) Status() client.Status {
 			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
 			st.DisarmPending = recovery.Finishing(s.DisarmPending())
 		}
-		st.Held = append(HeldViews(recovery.Holds(s, st.Holds), time.Now()), vw.HeldHosts(s, j)...)
+		st.Held = append(HeldViews(withoutPlanned(s, recovery.Holds(s, st.Holds)), time.Now()), vw.HeldHosts(s, j)...)
 		st.Incidents = len(s.OpenIncidents())
 		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
@@ -202,4 +203,11 @@ func EndingCertificate(host haven.HostID, end, now time.Time) string {
 		return fmt.Sprintf("the certificate of %s expired on %s; renew it with 'haven pki renew'", host, day)
 	}
 	return fmt.Sprintf("the certificate of %s expires on %s, in %s; renew it with 'haven pki renew'", host, day, plain.Duration(left))
+}
+
+// withoutPlanned drops the holds of a maintenance that ends by itself. Status.PlannedWork explains them.
+func withoutPlanned(s *ledger.State, all []recovery.Held) []recovery.Held {
+	return slices.DeleteFunc(all, func(h recovery.Held) bool {
+		return h.Hold.Reason == haven.HoldMaintenance && s.EndsMaintenance(s.Hosts[h.Host])
+	})
 }
