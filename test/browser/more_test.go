@@ -63,7 +63,7 @@ func (s *suite) large(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/", web.Handler())
 	for path, answer := range map[string]any{
-		"/v1/whoami": client.WhoAmI{Name: "maria", Role: "viewer"}, "/v1/hosts": hosts, "/v1/vms": vms, "/v1/incidents": []client.Incident{},
+		"/v1/whoami": client.WhoAmI{Name: "maria", Role: "viewer"}, client.PathInvitations: []client.Invitation{}, "/v1/hosts": hosts, "/v1/vms": vms, "/v1/incidents": []client.Incident{},
 		"/v1/status": client.Status{Cluster: "big", Armed: true, Healthy: true, Sentence: "All is well.", Hosts: manyHosts, HostsUp: manyHosts, VMs: manyVMs, VMsUp: manyVMs},
 	} {
 		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {

@@ -173,6 +173,7 @@ func (s *suite) roll(t *testing.T) {
 	p.until("it is paused", has(1, `[data-do="roll-resume"]`))
 	p.picture("roll paused")
 	p.agree("roll-resume")
+	host.Machine.MoveTakes(time.Second)
 	p.until("it runs again", has(1, `[data-do="roll-pause"]`))
 	p.picture("roll running")
 	p.until("the roll ends", says(`[aria-label="Progress of each host"]`, string(host.ID)+" done")+" && "+has(1, `[data-do="roll-plan"]`))
