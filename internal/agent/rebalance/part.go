@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -21,6 +22,7 @@ type Deps struct {
 
 	Audit     *operator.Audit
 	Consensus *consensus.Node
+	Hosts     *members.List
 	Master    *master.Reconciler
 }
 

@@ -37,10 +37,16 @@ type proposal struct {
 // gather returns a proposal that has its input, or is blocked.
 func (b *Balancer) gather(m *master.Term) *proposal {
 	p := &proposal{term: m}
+	// Until a host has reported, it would seem to have no room for a failover.
+	collecting := time.Since(m.ReadyAt) < b.d.Hosts.ConnectedFor()
 	in, reports := b.d.Master.CurrentInput(m)
 	cfg := b.d.Master.RecoveryConfig()
 	b.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if p.after, p.blocked = s.Rebalance.Number(), recovery.CheckQuiet(s); p.blocked != nil {
+			return
+		}
+		if collecting {
+			p.blocked = errors.New("a new master is still collecting the hosts' reports")
 			return
 		}
 		b.d.Master.FillLedgerViews(s, &in, reports)

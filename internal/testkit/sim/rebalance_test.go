@@ -142,7 +142,7 @@ func TestRebalanceStops(t *testing.T) {
 		},
 		"the migration keeps failing": func(d *desk, first client.RebalanceMove) {
 			d.Until("the end", 3*time.Minute, func() bool {
-				d.Host(first.From).Machine.BreakMigration(first.VM)
+				d.Host(first.To).Machine.BreakMigration(first.VM)
 				return rebalanceOf(d.Cluster).Run.State == client.RebalanceStopped
 			})
 			d.expect("haven rebalance", 0, "in 3 attempts", "failed migration: "+first.Name, "2 live migrations")
@@ -151,8 +151,8 @@ func TestRebalanceStops(t *testing.T) {
 		"the target dies": func(d *desk, first client.RebalanceMove) {
 			d.at = d.h
 			d.Host(first.To).PowerOff(false)
-			d.Sleep(30 * time.Second)
-			d.expect("haven rebalance --wait", cli.ExitFailed, "stopped after 0 of 2")
+			d.Sleep(time.Minute)
+			d.expect("haven rebalance", 0, "stopped after 0 of 2 .* is off")
 			awaitEightVMs(d)
 		},
 	} {
