@@ -60,7 +60,7 @@ func (p *proposal) sentence() string {
 	case len(gains) > 0:
 		return fmt.Sprintf("%s would %s.", plain.Count(len(p.moves), "live migration"), plain.List(slices.Compact(gains)))
 	case len(p.remaining) > 0:
-		return "No migration was found that would help."
+		return "No migration was found that would help without harming a failover, breaking a rule or overloading its target."
 	}
 	return "No migration is needed."
 }
