@@ -37,6 +37,8 @@ type VMNeeds struct {
 	FirmwareState bool `json:"firmware_state,omitempty" level:"3"`
 	// Writes are the disks that no other VM may be writing to when it starts.
 	Writes []WritableDisk `json:"writes,omitempty" level:"4"`
+	// Connected lists what its network interfaces are connected to; see GuestNetworks.
+	Connected []GuestNetwork `json:"connected,omitempty" level:"4"`
 }
 
 // HostOffers lists a host's capabilities, in the terms of VMNeeds. A nil list was not reported and rules

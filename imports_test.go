@@ -59,6 +59,9 @@ var ranks = map[string]int{
 
 	"internal/sys/oncrpc": 1, "internal/sys/nfs4": 2, "internal/testkit/nfs4fake": 2,
 
+	// The guests' networks.
+	"internal/guestnet": 1, "internal/netx/ether": 1, "internal/sys/uplink": 2, "internal/agent/netwatch": 8,
+
 	"internal/sys/fdhold":  1,
 	"internal/sys/systemd": 1,
 	"internal/sys/service": 6, // what the two services have in common
@@ -191,7 +194,7 @@ var owners = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

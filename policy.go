@@ -32,6 +32,7 @@ type Policy struct {
 	IOError         IOErrorPolicy     `json:"io_error,omitempty"`
 	Heartbeat       HeartbeatPolicy   `json:"heartbeat,omitempty"`
 	Failback        FailbackPolicy    `json:"failback,omitempty" level:"3"`
+	NetworkLost     NetworkLostPolicy `json:"network_lost,omitempty" level:"4"`
 }
 
 // Priority orders VMs that wait for a start.
@@ -218,6 +219,7 @@ func (p Policy) Validate() error {
 	word(wrong, "io_error", p.IOError, IOErrorReport, IOErrorResume, IOErrorRestart)
 	word(wrong, "heartbeat", p.Heartbeat, HeartbeatOff, HeartbeatReset, HeartbeatRestart)
 	word(wrong, "failback", p.Failback, FailbackOn, FailbackOff)
+	word(wrong, "network_lost", p.NetworkLost, NetworkLostReport, NetworkLostMigrate, NetworkLostIgnore)
 	if n := p.RestartsInPlace; n != nil && (*n < 0 || *n > maxRestartsInPlace) {
 		wrong("restarts_in_place", "%d is not from 0 to %d", *n, maxRestartsInPlace)
 	}
@@ -254,6 +256,7 @@ func (p *Policy) fields() []policyField {
 		{"io_error", p.IOError != "", func(o Policy) { p.IOError = o.IOError }},
 		{"heartbeat", p.Heartbeat != "", func(o Policy) { p.Heartbeat = o.Heartbeat }},
 		{"failback", p.Failback != "", func(o Policy) { p.Failback = o.Failback }},
+		{"network_lost", p.NetworkLost != "", func(o Policy) { p.NetworkLost = o.NetworkLost }},
 	}
 }
 
@@ -399,7 +402,7 @@ type EffectivePolicy struct {
 // it, else from the metadata, else the default. Lists are taken whole. A
 // preferred host that the other source does not allow is left out: a preference
 // is no reason to refuse a policy. The result shares no memory with either. For
-// Isolation, StorageLost and Failback the default is empty: the configuration counts.
+// Isolation, StorageLost, Failback and NetworkLost the default is empty: the configuration counts.
 func MergePolicies(metadata, ledger Policy) EffectivePolicy {
 	from := make(map[string]PolicySource, 10)
 	return EffectivePolicy{merge(metadata, ledger, func(field string, src PolicySource) { from[field] = src }), from}
@@ -440,6 +443,7 @@ func merge(metadata, ledger Policy, note func(field string, src PolicySource)) (
 	e.IOError = cmp.Or(from("io_error", l.IOError != "", m.IOError != "").IOError, DefaultIOError)
 	e.Heartbeat = cmp.Or(from("heartbeat", l.Heartbeat != "", m.Heartbeat != "").Heartbeat, DefaultHeartbeat)
 	e.Failback = from("failback", l.Failback != "", m.Failback != "").Failback
+	e.NetworkLost = from("network_lost", l.NetworkLost != "", m.NetworkLost != "").NetworkLost
 	if len(e.AllowedHosts) > 0 {
 		e.PreferredHosts = slices.DeleteFunc(e.PreferredHosts, func(h HostID) bool { return !slices.Contains(e.AllowedHosts, h) })
 	}

@@ -234,7 +234,7 @@ func TestPolicyFields(t *testing.T) {
 	none := 0
 	whole := haven.Policy{
 		Priority: "p", AllowedHosts: []haven.HostID{}, PreferredHosts: []haven.HostID{}, Groups: []haven.Group{}, StartAfter: []haven.StartAfter{},
-		RestartsInPlace: &none, StorageLost: "s", Isolation: "i", IOError: "e", Heartbeat: "h", Failback: "f",
+		RestartsInPlace: &none, StorageLost: "s", Isolation: "i", IOError: "e", Heartbeat: "h", Failback: "f", NetworkLost: "n",
 	}
 	for i, name := range want {
 		without, err := whole.Without(name)

@@ -21,6 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/agent/netwatch"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/paths"
@@ -63,6 +64,7 @@ type Agent struct {
 	notices    *notices.Sender
 	datadisk   *datadisk.Monitor
 	paths      *paths.Monitor
+	netwatch   *netwatch.Watcher
 	heartbeat  *heartbeat.Stores
 	power      *power.Devices
 	detect     *detect.Parts

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/agent/lockcheck"
+	"github.com/haven-ha/haven/internal/agent/netwatch"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
@@ -87,6 +88,8 @@ type Deps struct {
 	VMStorage *storagewatch.Watcher
 	// Usage reads the CPU and memory counters of the host and its VMs. Optional.
 	Usage func(context.Context) (usage.Counters, error)
+	// GuestNetworks reads and probes the guests' networks. Optional.
+	GuestNetworks netwatch.Host
 	// WritableDisks identifies the disks to which a VM writes. Optional.
 	WritableDisks vms.WritableDisksFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.

@@ -98,6 +98,7 @@ func (a *Agent) assemble() {
 	a.detect = a.newDetect()
 	a.selffence = a.newSelfFence()
 	a.kdump = a.newKdump()
+	a.netwatch = a.newNetWatch()
 	a.transition = a.newTransition()
 	a.vms = a.newVMs()
 	if a.d.WritableDisks != nil {

@@ -60,6 +60,7 @@ func (a *Agent) servePeers() {
 	p.Examine.Serve = a.vms.Orders.ServeExamine
 	p.Needs.Serve = a.vms.Orders.ServeNeeds
 	p.TestStorage.Serve = a.vms.Orders.ServeStorage
+	p.GuestNetworks.Serve = a.netwatch.Serve
 	p.ReadFirmware.Serve = a.vms.Orders.ServeReadFirmware
 	p.LeavePill.Serve = a.fence.ServeLeavePill
 	p.ReleaseNFS.Serve = a.fence.ServeReleaseNFS

@@ -48,6 +48,7 @@ var rights = map[string]string{
 	"POST /v1/agent/locks/try":              "host",
 	"POST /v1/agent/storage/test":           "host",
 	"POST /v1/agent/addresses":              "host",
+	"POST /v1/agent/guest-networks":         "host",
 	"POST /v1/agent/standby":                "host",
 	"POST /v1/agent/needs":                  "host",
 	"POST /v1/agent/firmware":               "host",

@@ -164,6 +164,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		part("start guard", infallible(a.guard.Run))
 		part("libvirt hook", infallible(a.guard.Serve))
 	}
+	if a.d.GuestNetworks != nil {
+		part("network probe", a.while(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
+	}
 	if a.d.VMStorage != nil {
 		part("storage tests", infallible(a.d.VMStorage.Run))
 	}

@@ -59,6 +59,6 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
 		Hosts: a.members, Notices: a.notices, Paths: a.paths, Planner: a.planner, Power: a.power,
-		SelfCheck: a.detect.SelfCheck, Views: a.views,
+		Master: a.master.Reconciler, SelfCheck: a.detect.SelfCheck, Views: a.views,
 	})
 }

@@ -103,6 +103,7 @@ func (a *app) hostNotes(h client.Host) []string {
 	if m := h.Maintenance; m != nil {
 		notes = append(notes, a.maintenanceText(*m))
 	}
+	notes = append(notes, guestNetworkTexts(h, false)...)
 	notes = append(notes, labelled("quarantined", plain.Capital(h.Quarantine)))
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
 	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
@@ -206,6 +207,9 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	a.field("Verdict", fmt.Sprintf("%s, for %s", h.Verdict, age(h.VerdictAge)))
 	a.field("Because", explanation(h))
 	a.field("Network", pathText(h.Network))
+	for _, text := range guestNetworkTexts(h, true) {
+		a.field("VM network", text)
+	}
 	a.field("Storage", pathText(h.Storage))
 	a.field("Helper", pathText(h.Helper))
 	a.field("Power", pathText(h.Power))

@@ -49,6 +49,7 @@ they are. docs/vm-policies.md explains the fields.
   start_after=VM[/running|guest-agent|tcp:PORT|delay:SECONDS[/TIMEOUT]],…
   restarts_in_place=0…100       storage_lost=report|restart-elsewhere
   isolation=leave|shutdown|power-off  failback=on|off
+  network_lost=report|migrate|ignore
   io_error=report|resume|restart      heartbeat=off|reset|restart
 
 An empty list, as in groups=, means none, whatever the definition says. A list
@@ -217,6 +218,7 @@ func policyWords(p haven.Policy) [][2]string {
 		{"io_error", string(p.IOError)},
 		{"heartbeat", string(p.Heartbeat)},
 		{"failback", string(p.Failback)},
+		{"network_lost", string(p.NetworkLost)},
 	}
 }
 

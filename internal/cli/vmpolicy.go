@@ -77,6 +77,8 @@ func parseField(p *haven.Policy, name, value string) (err error) {
 		p.Heartbeat = haven.HeartbeatPolicy(value)
 	case "failback":
 		p.Failback = haven.FailbackPolicy(value)
+	case "network_lost":
+		p.NetworkLost = haven.NetworkLostPolicy(value)
 	default:
 		return unknownField(name)
 	}
@@ -87,7 +89,7 @@ func parseField(p *haven.Policy, name, value string) (err error) {
 func policyValues(field string) []string {
 	return strings.Fields(map[string]string{
 		"priority": "highest high medium low lowest off", "storage_lost": "report restart-elsewhere", "isolation": "leave shutdown power-off",
-		"io_error": "report resume restart", "heartbeat": "off reset restart", "failback": "on off",
+		"io_error": "report resume restart", "heartbeat": "off reset restart", "failback": "on off", "network_lost": "report migrate ignore",
 	}[field])
 }
 

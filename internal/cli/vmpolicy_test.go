@@ -17,7 +17,7 @@ func TestPolicyWords(t *testing.T) {
 		Groups:          []haven.Group{{Name: "web", Rule: haven.KeepApart, Strength: haven.GroupStrict}, {Name: "x", Rule: haven.KeepTogether, Strength: haven.GroupPreferred}},
 		StartAfter:      []haven.StartAfter{{VM: "db 1", Ready: "tcp:5432", TimeoutS: 300}, {VM: "dns", Ready: haven.ReadyRunning, TimeoutS: 600}},
 		RestartsInPlace: &two, StorageLost: haven.StorageLostReport, Isolation: haven.IsolationShutdown, IOError: haven.IOErrorResume,
-		Heartbeat: haven.HeartbeatReset, Failback: haven.FailbackOff,
+		Heartbeat: haven.HeartbeatReset, Failback: haven.FailbackOff, NetworkLost: haven.NetworkLostMigrate,
 	}
 	var words, names []string
 	for _, f := range policyWords(want) {

@@ -70,6 +70,9 @@ func vmState(v client.VM) string {
 	if v.StorageProblem != "" && v.State == haven.VMRunning {
 		return "running (storage fault)"
 	}
+	if v.NetworkProblem != "" && v.State == haven.VMRunning {
+		return "running (network down)"
+	}
 	if v.Reason == "" || v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed {
 		return string(v.State)
 	}
@@ -127,7 +130,7 @@ func storageNote(v client.VM) string {
 
 func (a *app) vmNotes(v client.VM) []string {
 	notes := []string{v.Why, labelled("held", a.hold(v.Hold, v.HoldText)), plain.Capital(v.Adapted), labelled("failback", v.Failback), v.FirmwareWarning, v.CrashesText}
-	notes = append(notes, storageNote(v))
+	notes = append(notes, storageNote(v), networkNote(v))
 	if r := v.Readiness; r != nil && r.Hang == haven.No && v.Failover != client.FailoverBlocked {
 		notes = append(notes, labelled("failover", r.Text))
 	}
@@ -170,6 +173,9 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	if o := obstacles(v); o != "" {
 		a.field("Stays", "it can run on its host only: "+o)
+	}
+	if note := networkNote(v); note != "" {
+		a.field("Network", note)
 	}
 	if note := storageNote(v); note != "" {
 		a.field("Storage", note)

@@ -65,6 +65,8 @@ type PlannedVM struct {
 	Why       string         `json:"why"`
 	// Notes say how the VM would differ on its new host, such as an empty CD drive.
 	Notes []string `json:"notes,omitempty"`
+	// NoNetwork is set if one of its networks is down on that host.
+	NoNetwork string `json:"no_network,omitempty"`
 	// Runs is how long after the proof that its host is dead it runs again: an
 	// estimate. Missing when that is not known, or when it finds no host.
 	Runs *Millis `json:"runs_ms,omitempty"`

@@ -103,6 +103,8 @@ type MapVM struct {
 	Unprotected bool          `json:"unprotected,omitempty"`
 	Manager     haven.Manager `json:"manager,omitempty"`
 	Hold        string        `json:"hold,omitempty"` // the reason only
+	// NetworkProblem is that of its VM view.
+	NetworkProblem string `json:"network_problem,omitempty"`
 	// StorageProblem is that of its VM view.
 	StorageProblem string `json:"storage_problem,omitempty"`
 	// Why explains Hold.

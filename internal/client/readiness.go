@@ -114,6 +114,14 @@ const (
 	CauseUnreliable      Cause = "connection-unreliable"
 )
 
+// Causes that concern the guests' networks.
+const (
+	CauseVMNetwork       Cause = "vm-network-down"
+	CauseNetworkDown     Cause = "guest-network-down"
+	CauseNoNetworkTarget Cause = "no-host-with-network"
+	CauseNetworkUnheard  Cause = "network-probe-silent"
+)
+
 // Causes that concern a cloud manager.
 const (
 	CausePlatformLogin      Cause = "platform-login"

@@ -79,6 +79,8 @@ type Host struct {
 	Proof     *haven.Proof      `json:"proof,omitempty"`
 	VMs       int               `json:"vms"` // protected VMs that it owns
 	Load      haven.HostLoad    `json:"load"`
+	// GuestNetworks has the state of the networks that protected VMs use.
+	GuestNetworks []GuestNetwork `json:"guest_networks,omitempty"`
 	// Networks are those that VMs can use there; nil when the host did not tell.
 	Networks    []string     `json:"networks,omitzero"`
 	Refuses     string       `json:"refuses,omitempty"`
@@ -170,6 +172,10 @@ type VM struct {
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
 	// Readiness is the whole answer: it also considers fencing, the quorum and capacity.
 	Readiness *VMReadiness `json:"readiness,omitempty"`
+	// NetworkProblem is set while one of its networks is down on its host. NetworkResponse says
+	// whether Haven moves it.
+	NetworkProblem  string `json:"network_problem,omitempty"`
+	NetworkResponse string `json:"network_response,omitempty"`
 	// StorageProblem is set while the storage of its disks does not work on its own host, so that it
 	// is not healthy whatever its State. StorageRemedy says what to do.
 	StorageProblem string `json:"storage_problem,omitempty"`

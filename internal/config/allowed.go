@@ -178,6 +178,9 @@ func NeedsAdmin(key string) bool {
 	if _, rest, ok := SplitHostKey(key); ok {
 		key = rest
 	}
+	if Within(key, "response.network_lost.gateways") {
+		return true
+	}
 	if parts := splitKey(key); len(parts) == 4 && parts[0] == "notify" {
 		return parts[3] != "min_severity"
 	}

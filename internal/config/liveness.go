@@ -67,7 +67,7 @@ func keyClasses() []keyClass {
 		{class: live, keys: below("restart", `protect max_starts_in_flight max_starts_total memory_reserve_mib memory_overhead_mib memory_percent
 			vcpu_ratio host_failures admission start_guard wait_for_dark_hosts release_nfs_locks shared_paths`)},
 		{class: live, keys: below("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
-		{class: live, keys: below("response", "isolation storage_lost shutdown guest_hung")},
+		{class: live, keys: below("response", "isolation storage_lost network_lost shutdown guest_hung")},
 		{class: live, keys: "platform hosts.*.platform_name"},
 		{class: live, keys: below("hosts.*", "address other_addresses storage_addresses zone fencing response")},
 	}

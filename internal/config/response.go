@@ -3,6 +3,8 @@ package config
 import (
 	"fmt"
 	"time"
+
+	"github.com/haven-ha/haven"
 )
 
 // IsolationAction is what a host does with its VMs when it reaches nobody.
@@ -43,7 +45,8 @@ type Response struct {
 		RestartAfter time.Duration `json:",omitzero"`
 		Fence        bool          `json:",omitzero"`
 	}
-	GuestHung struct{ Silence time.Duration }
+	GuestHung   struct{ Silence time.Duration }
+	NetworkLost NetworkLost `json:",omitzero"`
 }
 
 // HostResponse is the part of Response that a host may have of its own.
@@ -63,6 +66,7 @@ func defaultResponse() (r Response) {
 	r.Isolation.Action, r.Isolation.Delay, r.Isolation.ShutdownTimeout = IsolationLeave, 30*time.Second, 2*time.Minute
 	r.StorageLost.Action, r.StorageLost.Delay = StorageLostReport, time.Minute
 	r.Shutdown.Action, r.Shutdown.Timeout = ShutdownFreeze, 5*time.Minute
+	r.NetworkLost = NetworkLost{Action: haven.NetworkLostReport, Delay: defaultNetworkLostDelay}
 	r.GuestHung.Silence = time.Minute // as vSphere HA's medium sensitivity
 	return r
 }
@@ -83,6 +87,7 @@ func (r *Response) keys() []field {
 			word("action", &s.Action, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "report: only report it. restart-elsewhere: destroy each VM for which another host has room, and start it there once it is proved stopped. If the storage hangs, that cannot be proved, and the VM is held."),
 			duration("delay", &s.Delay, 10*time.Second, 24*time.Hour, "How long the storage must be lost before the action starts."),
 		}),
+		r.NetworkLost.section(),
 		section("shutdown", "Response to a clean shutdown or reboot of a host, such as systemctl reboot.", []field{
 			shutdownAction("action", &r.Shutdown.Action, "freeze: the VMs go down with the host and start there when it is back. failover: the VMs are shut down and started elsewhere. migrate: the VMs are live-migrated, and those that cannot be are failed over. The host's shutdown waits for this."),
 			duration("timeout", &r.Shutdown.Timeout, 10*time.Second, time.Hour, "How long the host's shutdown waits for VMs to leave. A guest that is still running after half of this time is destroyed."),
@@ -112,6 +117,7 @@ func (h *Holds) keys() []field {
 
 // responses checks that configured responses can work.
 func (k *checker) responses() {
+	k.networkLost()
 	if !k.noStore() {
 		return
 	}

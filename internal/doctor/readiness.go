@@ -18,6 +18,10 @@ func checkReadiness(b *book, s *Seen) {
 		switch {
 		case p.Cause == client.CauseVMStorage:
 			b.note(Fail, p.Hosts, p.Detail, "Guests may hang or see I/O errors.", p.Fix+".")
+		case p.Cause == client.CauseVMNetwork, p.Cause == client.CauseNoNetworkTarget:
+			b.note(Fail, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
+		case p.Cause == client.CauseNetworkDown, p.Cause == client.CauseNetworkUnheard:
+			b.note(Warn, p.Hosts, p.Detail, "Nobody can reach a guest whose network is down.", p.Fix+".")
 		case p.Level == client.LevelBlocking:
 			b.note(Fail, p.Hosts, "failover would not work: "+p.Detail, "VMs would stay down after a host failure.", cmp.Or(p.Fix, "See 'haven status'")+".")
 		case p.Level == client.LevelWarning && strings.HasPrefix(string(p.Cause), "platform-"):

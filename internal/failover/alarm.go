@@ -28,7 +28,9 @@ type Alarm struct {
 // Step takes the present answer and returns the notice that is due, if any. Each cause is
 // reported once, until the cluster is ready again.
 func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) {
-	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool { return p.Level != client.LevelBlocking })
+	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool {
+		return p.Level != client.LevelBlocking || p.Cause == client.CauseVMNetwork // That has its own notification.
+	})
 	seen, news := map[client.Cause]time.Time{}, false
 	for _, p := range problems {
 		since, known := a.seen[p.Cause]

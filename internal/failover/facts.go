@@ -32,6 +32,8 @@ type Facts struct {
 	Platform []client.ReadinessProblem
 	// Planned is false until the planner has run once.
 	Planned bool
+	// Networks are those of the guests.
+	Networks Networks
 }
 
 // Host is what the master knows about one host.

@@ -25,6 +25,7 @@ type Failure struct {
 
 	vms       map[haven.VMID]*vmrestart.PlanVM
 	forecasts map[recovery.Cause]recovery.Forecast
+	offline   map[haven.VMID]map[haven.HostID]string
 	start     time.Duration
 	measured  int
 }
@@ -33,7 +34,7 @@ type Failure struct {
 func Fail(s *ledger.State, p *recovery.Predictor, o recovery.Outlook, hosts []haven.HostID) *Failure {
 	f := &Failure{
 		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
-		Unchecked: func(haven.VMID) bool { return false },
+		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline,
 	}
 	for _, cause := range recovery.Causes() {
 		f.Predictions[cause] = map[haven.HostID]*recovery.Prediction{}
@@ -83,6 +84,9 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		vm := f.vms[placed.VM]
 		v, route := PlannedVM(vm, placed), f.Predictions[cause][vm.Last].Of(vm.ID)
 		f.addStart(&p, &v, route)
+		if v.NoNetwork = f.offline[v.VM][v.To]; v.NoNetwork != "" {
+			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
+		}
 		open := f.Predictions[cause][vm.Last].OpenTarget
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:

@@ -40,7 +40,7 @@ func (f finding) asRisk() finding {
 func Assess(f Facts) client.Readiness {
 	var r client.Readiness
 	shared := clusterFindings(f)
-	all := slices.Concat(shared, stores(f), healthFindings(f))
+	all := slices.Concat(shared, stores(f), healthFindings(f), networkFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	var effects []finding // They are listed after the faults that concern every host.
 	for _, h := range f.Hosts {
@@ -162,6 +162,9 @@ func summarize(problems []client.ReadinessProblem, affected bool) (client.Readin
 	}
 	if first.Cause == client.CauseVMStorage {
 		return client.ReadinessNotReady, fmt.Sprintf("VMs cannot use their disks on %s%s.", first.Text(), more)
+	}
+	if first.Cause == client.CauseVMNetwork {
+		return client.ReadinessNotReady, fmt.Sprintf("VMs are cut off on %s%s.", first.Text(), more)
 	}
 	if !affected {
 		return client.ReadinessNotReady, fmt.Sprintf("Failover is at risk: %s%s.", first.Text(), more)

@@ -140,6 +140,7 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	}
 	s.auditFailback(vm, OutcomeDone, "")
 	s.endRebalanceMove(vm, c.Host, "", c.At)
+	s.noteNetworkMove(vm)
 	vm.movedTo(c.Host, c.At)
 	vm.endOutage(c.Host, c.At)
 	s.runsOn(vm, c.Host)

@@ -79,7 +79,7 @@ func (c BeginMigration) events(s *State) []Event {
 		return nil
 	}
 	text := fmt.Sprintf("%s is migrating from %s to %s", s.nameOf(c.VM), m.From, m.To)
-	if m.Errand.Cause == MoveFailback || m.Errand.Cause == MoveRebalance {
+	if m.Errand.Cause == MoveFailback || m.Errand.Cause == MoveRebalance || m.Errand.Cause == MoveNetwork {
 		text = plain.Detailed(text, m.Errand.Reason)
 	}
 	return one(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})

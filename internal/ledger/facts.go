@@ -20,6 +20,9 @@ func CheckFacts(f haven.VMFacts) error {
 	for _, need := range f.Needs.Host {
 		n += len(need.Kind) + len(need.Name) + len(need.Value) + 32
 	}
+	for _, network := range f.Needs.Connected {
+		n += len(network.Kind) + len(network.Name) + len(network.PortGroup) + 32
+	}
 	for _, disk := range f.Needs.Writes {
 		n += len(disk.Name) + len(disk.ID) + 32
 	}

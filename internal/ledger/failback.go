@@ -33,9 +33,10 @@ func (s *State) restartedOn(vm *VM, host haven.HostID) {
 	}
 }
 
-// auditFailback adds the VM's migration, which is ending, to the audit log if it is a failback.
-// No operator's request is there to explain it.
+// auditFailback adds the VM's migration, which is ending, to the audit log if it is a failback
+// or follows a lost network. No operator's request is there to explain it.
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
+	s.auditNetworkMove(vm, outcome, detail)
 	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveFailback {
 		s.addAudit(Act{
 			By: "failback of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
@@ -44,13 +45,15 @@ func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	}
 }
 
-// checkPolicyFields rejects the names that are no policy fields below FailbackLevel. The text goes
+// checkPolicyFields rejects the names that are no policy fields at the ledger's level. The text goes
 // into the audit log, so it must be what an older agent writes.
 func (s *State) checkPolicyFields(names []string) error {
-	if s.Level >= FailbackLevel {
+	if s.Level >= NetworkLevel {
 		return nil
 	}
-	known := slices.DeleteFunc(haven.PolicyFields(), func(name string) bool { return name == failbackField })
+	known := slices.DeleteFunc(haven.PolicyFields(), func(name string) bool {
+		return name == networkLostField || name == failbackField && s.Level < FailbackLevel
+	})
 	for _, name := range names {
 		if !slices.Contains(known, name) {
 			return reject("%q is not one of %s", name, strings.Join(known, ", "))
@@ -61,6 +64,9 @@ func (s *State) checkPolicyFields(names []string) error {
 
 // CheckLevel returns an error if a part of the request would be left out at the ledger's level.
 func (c SetWish) CheckLevel(s *State) error {
+	if s.Level < NetworkLevel && (c.Set.NetworkLost != "" || slices.Contains(c.Clear, networkLostField)) {
+		return fmt.Errorf("the policy field network_lost needs ledger level %d, and %d is in force: upgrade all hosts first", NetworkLevel, s.Level)
+	}
 	if s.Level < FailbackLevel && (c.Set.Failback != "" || slices.Contains(c.Clear, failbackField)) {
 		return fmt.Errorf("the policy field failback needs ledger level %d, and %d is in force: upgrade all hosts first", FailbackLevel, s.Level)
 	}

@@ -243,6 +243,8 @@ type VM struct {
 	Left      *Departure `json:"left,omitempty"`
 	// Displaced is the host that it ran on before a failure, until it is back or is migrated.
 	Displaced *Departure `json:"displaced,omitempty" level:"3"`
+	// LostNetwork is the host that it last left because a network was down there.
+	LostNetwork *Departure `json:"lost_network,omitempty" level:"4"`
 	// Incident is the one whose proof freed the VM, until it runs again.
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	// Remedies are what was done to the VM while it was on its owner and did not go on,

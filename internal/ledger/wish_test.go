@@ -76,7 +76,7 @@ func TestWishesOfTwo(t *testing.T) {
 	whole := haven.Policy{
 		Priority: haven.PriorityHigh, AllowedHosts: []haven.HostID{"a", "b"}, PreferredHosts: []haven.HostID{"a"},
 		Groups: []haven.Group{{Name: "g", Rule: haven.KeepApart}}, StartAfter: []haven.StartAfter{{VM: "db"}}, RestartsInPlace: &five,
-		StorageLost: haven.StorageLostReport, Isolation: haven.IsolationLeave, IOError: haven.IOErrorResume, Failback: haven.FailbackOn,
+		StorageLost: haven.StorageLostReport, Isolation: haven.IsolationLeave, IOError: haven.IOErrorResume, Failback: haven.FailbackOn, NetworkLost: haven.NetworkLostMigrate,
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		s := New("c")

@@ -47,6 +47,7 @@ const (
 	seeIncident = "For details, run: haven explain {incident}"
 	seeStatus   = "For details, run: haven status"
 	seeVM       = "For details, run: haven vms {vm}"
+	checkUplink = "Check the cable, the switch port and the VLANs of {host}. " + seeStatus
 )
 
 // adviceOf returns the advice of a hold, with its names still to be filled in.
@@ -200,6 +201,9 @@ func vmKinds() []Kind {
 			KindAutostartLost, ClassVM, Warning, false, "The autostart of {subject} stays off",
 			"If 'haven vms' shows it on no other host, run on {host}: virsh autostart {vm} && virsh start {vm}",
 		},
+		{"vm-network-lost", ClassVM, Critical, true, "VMs on {host} are cut off from their network", checkUplink},
+		{"host-network-lost", ClassVM, Warning, true, "A guest network is down on {host}", checkUplink},
+		{"host-network-back", ClassVM, Info, false, "The guest networks of {host} work again", ""},
 		{"vm-firmware-replaced", ClassVM, Warning, false, "The UEFI and TPM state of {subject} was replaced", seeVM},
 		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
 		{"runs-twice", ClassVM, Critical, true, "{subject} is running twice", adviceOf(haven.HoldRunsTwice)},

@@ -81,6 +81,7 @@ type Calls struct {
 	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
 	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
 	TestStorage     *Endpoint[StorageRequest, StorageAnswer]
+	GuestNetworks   *Endpoint[NetworksRequest, NetworksAnswer]
 	ReadFirmware    *Endpoint[FirmwareRequest, FirmwareUpdate]
 	LeavePill       *Endpoint[LeavePillRequest, LeavePillAnswer]
 	ReleaseNFS      *Endpoint[NFSRelease, NFSReleaseAnswer]
@@ -166,6 +167,7 @@ func (c *Calls) addMastersCalls() {
 	c.Examine = add[ExamineRequest, ExamineAnswer](c, "POST "+PathExamine, MaxExamineBytes, small, lenient)
 	c.Needs = add[NeedsRequest, NeedsAnswer](c, "POST "+PathNeeds, MaxExamineBytes, large, lenient)
 	c.TestStorage = add[StorageRequest, StorageAnswer](c, "POST "+PathTestStorage, MaxOrderBytes, large, lenient)
+	c.GuestNetworks = add[NetworksRequest, NetworksAnswer](c, "POST "+PathNetworks, MaxOrderBytes, large, lenient)
 	c.ReadFirmware = add[FirmwareRequest, FirmwareUpdate](c, "POST "+PathFirmwareRead, MaxOrderBytes, large, lenient)
 	c.LeavePill = add[LeavePillRequest, LeavePillAnswer](c, "POST "+PathPillLeave, small, large, strict)
 	c.ReleaseNFS = add[NFSRelease, NFSReleaseAnswer](c, "POST "+PathLockRelease, small, small, strict)

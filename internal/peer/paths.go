@@ -36,21 +36,22 @@ const (
 	PathOrders       = "/v1/agent/orders"
 	PathProbe        = "/v1/agent/probe"
 	PathTakeOver     = "/v1/agent/take-over"
-	PathDisks        = "/v1/agent/disks"         // are a suspect's VMs writing?
-	PathExamine      = "/v1/agent/examine"       // can this host read these disks?
-	PathRevise       = "/v1/agent/revise"        // is there a newer definition of this VM?
-	PathLockRelease  = "/v1/agent/locks/release" // end a dead host's NFSv4 locks
-	PathNeeds        = "/v1/agent/needs"         // which needs does this host meet?
-	PathTestStorage  = "/v1/agent/storage/test"  // does the storage of these disks work?
-	PathFirmwareRead = "/v1/agent/firmware/read" // read a VM's firmware state
-	PathStop         = "/v1/agent/stop"          // stop a VM and prove that it is gone
-	PathStopStale    = "/v1/agent/stop-stale"    // destroy stale copies after a storage cut
-	PathUnfence      = "/v1/agent/unfence"       // run the on command of an on_at_boot device
-	PathTreat        = "/v1/agent/treat"         // remediate a VM
-	PathPillLeave    = "/v1/agent/pill/leave"    // write a pill to the stores
-	PathMigrate      = "/v1/agent/migrate"       // start or poll a migration at its source
-	PathLand         = "/v1/agent/migrate/land"  // finish it at its target; the source also calls this
-	PathShutDown     = "/v1/agent/shut-down"     // ask a guest to shut down
+	PathDisks        = "/v1/agent/disks"          // are a suspect's VMs writing?
+	PathExamine      = "/v1/agent/examine"        // can this host read these disks?
+	PathRevise       = "/v1/agent/revise"         // is there a newer definition of this VM?
+	PathLockRelease  = "/v1/agent/locks/release"  // end a dead host's NFSv4 locks
+	PathNeeds        = "/v1/agent/needs"          // which needs does this host meet?
+	PathTestStorage  = "/v1/agent/storage/test"   // does the storage of these disks work?
+	PathNetworks     = "/v1/agent/guest-networks" // do the guests' networks work?
+	PathFirmwareRead = "/v1/agent/firmware/read"  // read a VM's firmware state
+	PathStop         = "/v1/agent/stop"           // stop a VM and prove that it is gone
+	PathStopStale    = "/v1/agent/stop-stale"     // destroy stale copies after a storage cut
+	PathUnfence      = "/v1/agent/unfence"        // run the on command of an on_at_boot device
+	PathTreat        = "/v1/agent/treat"          // remediate a VM
+	PathPillLeave    = "/v1/agent/pill/leave"     // write a pill to the stores
+	PathMigrate      = "/v1/agent/migrate"        // start or poll a migration at its source
+	PathLand         = "/v1/agent/migrate/land"   // finish it at its target; the source also calls this
+	PathShutDown     = "/v1/agent/shut-down"      // ask a guest to shut down
 )
 
 // Limits of the bodies of large requests and answers, in bytes.

@@ -75,6 +75,10 @@ type Config struct {
 	FailbackAfterFailure bool
 	FailbackDelay        time.Duration
 	FailbackMax          int
+	// NetworkLost is the default of the policy field network_lost, and NetworkLostDelay how long a
+	// network must be down before VMs migrate.
+	NetworkLost      haven.NetworkLostPolicy
+	NetworkLostDelay time.Duration
 	// OnShutdown is what becomes of the VMs of a host that shuts down, and
 	// ShutdownTimeout how long a guest is given then.
 	OnShutdown      map[haven.HostID]ShutdownPolicy

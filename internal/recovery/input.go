@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/guestnet"
 	"github.com/haven-ha/haven/internal/usage"
 )
 
@@ -24,6 +25,8 @@ type Input struct {
 	DiskSums map[HostBoot]haven.DiskSums
 	// AwaitingRelease are the VMs whose start would meet a lock that is about to be released.
 	AwaitingRelease map[haven.VMID]bool
+	// Networks says where the guests' networks work.
+	Networks guestnet.State
 }
 
 // HostView is what the master knows of a host right now.

@@ -46,13 +46,15 @@ type Machine struct {
 	migrations *migrator
 	shutdowns  *shutdownHandler
 
-	alerts *alerter
+	alerts        *alerter
+	networkAlerts *networkAlerter
 }
 
 // New returns a machine for a master that has just been elected.
 func New(cfg Config) *Machine {
 	sc := newStepContext(cfg)
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
+	m.networkAlerts = &networkAlerter{stepContext: sc, open: map[haven.HostID]*networkAlert{}}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
 	m.claims = &claimTracker{stepContext: sc, inventories: m.inventories, locations: m.locations, seen: map[haven.VMID]seenClaim{}}
@@ -118,6 +120,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.alerts.announceInterventions(s)
 	m.alerts.watchDisarm(s)
 	m.alerts.watchFirmware(s)
+	m.networkAlerts.step(s)
 	m.prune(s)
 	return m.out
 }

@@ -17,6 +17,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
 	empties := s.MaintenanceOf(h, vm) == ledger.MaintenanceMigrate
+	reconnect, cutOff := mg.networkRequest(s, vm)
 	switch {
 	case s.Shutdown.Active():
 		return moveRequest{}, false
@@ -26,6 +27,8 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
+	case cutOff:
+		return reconnect, true
 	case vm.Left != nil && mg.takesBack(s, vm.Left.Host):
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}, to: vm.Left.Host}, true
 	}
@@ -223,6 +226,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
 			vms[i].Failed = map[haven.HostID]int{last.To: 1}
 		}
+		mg.keepNetworks(s, l, &vms[i])
 		targets := mg.targets(hosts, l, vms[i].Allowed)
 		if len(targets) == 0 {
 			vms[i].Priority = haven.PriorityOff
@@ -231,6 +235,9 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		}
 		if vms[i].AllowedWhy = ""; l.want.Cause == ledger.MoveFailback {
 			vms[i].AllowedWhy = "it is not a failback target"
+		}
+		if l.want.Cause == ledger.MoveNetwork {
+			vms[i].AllowedWhy = "it is not an allowed host on which the VM's networks are steady"
 		}
 		if vms[i].Allowed = targets; vms[i].Priority == haven.PriorityOff {
 			vms[i].Priority = haven.PriorityLowest // Haven does not start it, and may move it
@@ -318,7 +325,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
 		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,
 	}})
-	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance {
+	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance || l.want.Cause == ledger.MoveNetwork {
 		p.Why = l.want.Reason
 	}
 	mg.notice(Notice{Kind: "vm-moves", Host: p.Host, VM: vm.ID, About: fmt.Sprint(n), Text: fmt.Sprintf("%s is migrating from %s to %s: %s", vm.Name, vm.Owner, p.Host, p.Why)})

@@ -19,6 +19,8 @@ type Outlook struct {
 	StartsTotal int
 	// Waits is how many VMs have no host already.
 	Waits int
+	// Offline has, for each VM, the hosts on which one of its networks is down, and the reason.
+	Offline map[haven.VMID]map[haven.HostID]string
 }
 
 // Look describes the cluster as it is.
@@ -38,6 +40,7 @@ func Look(s *ledger.State, in Input, cfg Config) Outlook {
 			o.VMs = append(o.VMs, want)
 		}
 	}
+	o.addNetworks(s, in.Networks, &cfg)
 	return o
 }
 

@@ -42,7 +42,8 @@ func needsNews(s *ledger.State, vm *ledger.VM, d Done) bool {
 	if !fresh.Listed { // Its firmware state is replicated all the same.
 		return vm.NeedsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
 	}
-	return mayListNeeds(vm, d.Info) && (needsOutdated(s, vm) || !slices.Equal(fresh.Host, vm.Facts.Needs.Host) || writesChanged(s, vm, fresh))
+	return mayListNeeds(vm, d.Info) && (needsOutdated(s, vm) || !slices.Equal(fresh.Host, vm.Facts.Needs.Host) || writesChanged(s, vm, fresh) ||
+		networksUnread(s, vm) && len(fresh.Connected) > 0)
 }
 
 // mayListNeeds reports whether a new list would be as good as the one in the ledger. libvirt

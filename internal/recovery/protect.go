@@ -123,7 +123,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
 	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
-		mayListNeeds(vm, info) && (needsOutdated(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
+		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
 }
 
 // lostLiveChanges reports whether a VM has ended although it is to run. libvirt has then dropped

@@ -33,6 +33,7 @@ func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vm
 			want.Lacks = lacks
 		}
 		v := vmrestart.BalanceVM{PlanVM: want, Fixed: !mayRebalance(s, in, cfg, vm), NoFailback: s.PolicyOfMove(vm).Failback == haven.FailbackOff}
+		v.NoTarget = NetworkUnfit(s, vm, &in, &cfg, true)
 		if last := vm.Migration; last != nil {
 			v.MovedRecently = in.Now.Sub(last.BegunAt) < RebalanceCooldown
 		}

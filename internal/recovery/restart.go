@@ -61,7 +61,7 @@ func (rs *restarter) step(s *ledger.State) {
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) {
+		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) && !rs.placement.awaitsNetworks(s, vm) {
 			queue = append(queue, queued{vm, turn, said})
 		}
 	}
@@ -174,6 +174,7 @@ func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	}
 	rs.placement.tryAnyway(vm, &want)
 	rs.placement.avoidFaultyStorage(vm, &want)
+	rs.placement.avoidLostNetworks(s, vm, &want)
 	return want
 }
 

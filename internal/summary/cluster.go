@@ -50,6 +50,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
+	all = append(all, ofLostNetworks(st.Readiness)...)
 	all = append(all, ofReadiness(st.Readiness, all)...)
 	for _, v := range f.Troubled {
 		if s, ok := f.ofTrouble(v); ok {

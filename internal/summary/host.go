@@ -134,7 +134,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	if f.Stale {
 		a = restoreMaster()
 	}
-	return a.into(s)
+	return withLostNetwork(a.into(s), h)
 }
 
 // healthyHost describes a host that responds, and what keeps new VMs from it.

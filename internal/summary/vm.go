@@ -42,7 +42,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 			}
 		}
 	}
-	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || v.StorageProblem != "" && v.Hold.Reason == "" && v.Incident == "") {
+	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "") {
 		s, a = t, advice{t.Severity, t.Next, t.Command, t.Step}
 	} else if v.Crashes != nil {
 		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.Crashed(*v.Crashes))

@@ -57,12 +57,14 @@ func ofStorageProblem(v client.VM) client.Summary {
 	})
 }
 
-// ofTrouble summarises a VM that cannot use its disks, was left saved, or runs after more than one crash.
+// ofTrouble summarises a VM that cannot use its disks or its network, was left saved, or runs after more than one crash.
 func (f Facts) ofTrouble(v client.VM) (client.Summary, bool) {
 	switch {
 	case f.Stale:
 	case v.StorageProblem != "":
 		return ofStorageProblem(v), true
+	case v.NetworkProblem != "":
+		return ofNetworkProblem(v), true
 	case v.LeftSaved != nil:
 		return f.OfLeftSaved(v), true
 	case runsAfterCrashes(v) && v.Crashes.Count > 1:

@@ -455,6 +455,21 @@ tests:
               description: The agents use another path. Run haven doctor, and repair that network.
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/network-paths.md#add-a-spare-path'
 
+  - name: an uplink fails
+    interval: 1m
+    input_series:
+      - {series: 'haven_vms_without_network{job="haven",instance="kvm-01"}', values: '0x5 2x20'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenVMsWithoutNetwork, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HavenVMsWithoutNetwork
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, instance: kvm-01}
+            exp_annotations:
+              summary: 'Protected VMs are cut off from their network'
+              description: Check the uplinks of the hosts. "haven status" names the VMs.
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/guest-networks.md#what-is-checked'
+
   - name: a data disk fills
     interval: 1m
     input_series:

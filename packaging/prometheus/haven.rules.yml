@@ -132,6 +132,15 @@ groups:
           description: The agents use another path. Run haven doctor, and repair that network.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/network-paths.md#add-a-spare-path
 
+      - alert: HavenVMsWithoutNetwork
+        expr: haven_vms_without_network > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Protected VMs are cut off from their network'
+          description: Check the uplinks of the hosts. "haven status" names the VMs.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/guest-networks.md#what-is-checked
+
       - alert: HavenDataDiskLow
         expr: haven_data_disk_low == 1 unless haven_data_disk_full == 1
         for: 1m

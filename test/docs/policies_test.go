@@ -106,6 +106,7 @@ func TestPolicySchema(t *testing.T) {
 			"io-error":          wordsOf(t, p, "IOErrorPolicy"),
 			"heartbeat":         wordsOf(t, p, "HeartbeatPolicy"),
 			"failback":          wordsOf(t, p, "FailbackPolicy"),
+			"network-lost":      wordsOf(t, p, "NetworkLostPolicy"),
 		},
 		"allow": {"host": host}, "prefer": {"host": host},
 		"group": {"name": {`pattern=[A-Za-z0-9._\-]{1,63}`}, "rule": wordsOf(t, p, "GroupRule"), "strength": wordsOf(t, p, "GroupStrength")},
@@ -177,14 +178,14 @@ func TestPolicyTable(t *testing.T) {
 		"priority": wordsOf(t, ".", "Priority"), "storage_lost": wordsOf(t, ".", "StorageLostPolicy"), "isolation": wordsOf(t, ".", "IsolationPolicy"),
 		"io_error": wordsOf(t, ".", "IOErrorPolicy"), "heartbeat": wordsOf(t, ".", "HeartbeatPolicy"), "groups": {"name", "rule", "keep-together", "keep-apart", "strength", "strict", "preferred"},
 		"start_after": {"vm", "ready", "running", "guest-agent", "tcp:PORT", "delay:SECONDS"}, "allowed_hosts": nil, "preferred_hosts": nil, "restarts_in_place": nil,
-		"failback": wordsOf(t, ".", "FailbackPolicy"),
+		"failback": wordsOf(t, ".", "FailbackPolicy"), "network_lost": wordsOf(t, ".", "NetworkLostPolicy"),
 	}
 	fallback := map[string]string{
 		"priority": "`" + string(defaults.Priority) + "`", "io_error": "`" + string(defaults.IOError) + "`", "heartbeat": "`" + string(defaults.Heartbeat) + "`", "restarts_in_place": fmt.Sprint(*defaults.RestartsInPlace),
 		"storage_lost": "the host's `response.storage_lost.action`", "isolation": "the host's `response.isolation.action`",
 		"groups":        fmt.Sprintf("none; `strength` is `%s`", haven.DefaultGroupStrength),
 		"start_after":   fmt.Sprintf("none; `ready` is `%s`, the timeout %d s", haven.ReadyRunning, haven.DefaultStartTimeoutS),
-		"allowed_hosts": "all", "preferred_hosts": "none", "failback": "`migration.failback_after_failure`",
+		"allowed_hosts": "all", "preferred_hosts": "none", "failback": "`migration.failback_after_failure`", "network_lost": "`response.network_lost.action`",
 	}
 	limits := map[string]int{
 		"allowed_hosts": haven.MaxPolicyHosts, "preferred_hosts": haven.MaxPolicyHosts, "groups": haven.MaxPolicyGroups, "start_after": haven.MaxPolicyStartAfter,

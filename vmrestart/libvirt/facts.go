@@ -73,6 +73,7 @@ func (p *Parsed) needs(d *libvirtxml.Domain) {
 	if d.Devices == nil {
 		return
 	}
+	p.Needs.Connected = guestNetworks(d.Devices.Interfaces)
 	for i := range d.Devices.Interfaces {
 		name := ""
 		switch s := d.Devices.Interfaces[i].Source; {

@@ -49,6 +49,7 @@ func TestFactsNeeds(t *testing.T) {
 	} {
 		got := facts(t, "", cpu).Needs
 		want := haven.VMNeeds{MachineType: "pc-q35-7.2", CPUModel: model, Networks: []string{"network:default", "bridge:br0"}, Disks: []string{"/srv/a.qcow2"}}
+		want.Connected = []haven.GuestNetwork{{Kind: haven.NetworkLibvirt, Name: "default"}, {Kind: haven.NetworkBridge, Name: "br0"}}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: needs %+v, want %+v", cpu, got, want)
 		}

@@ -69,17 +69,7 @@ func (c *Client) checkInterface(need haven.Need) haven.NeedCheck {
 // finding here, unless a portgroup is needed: HostOffers.Networks reports it.
 func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt network " + need.Name
-	var network libvirtxml.Network
-	text, err := call(ctx, c.leisure, "read network", func(_ context.Context, l *lv.Libvirt) (string, error) {
-		n, err := l.NetworkLookupByName(need.Name)
-		if err != nil {
-			return "", err
-		}
-		return l.NetworkGetXMLDesc(n, 0)
-	})
-	if err == nil {
-		err = network.Unmarshal(text)
-	}
+	network, err := c.readNetwork(ctx, need.Name)
 	if err != nil && !isLibvirtError(err, lv.ErrNoNetwork) && !driverMissing(err) {
 		return needUnanswered(what, err)
 	}

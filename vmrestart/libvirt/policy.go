@@ -165,6 +165,9 @@ func (r *policyReader) setting(name, value string) (one haven.Policy, err error)
 	case "failback":
 		one.Failback = haven.FailbackPolicy(value)
 		r.p.Failback = one.Failback
+	case "network-lost":
+		one.NetworkLost = haven.NetworkLostPolicy(value)
+		r.p.NetworkLost = one.NetworkLost
 	default:
 		return one, errUnknownAttribute
 	}

@@ -119,6 +119,7 @@ function one(id) {
       key: `${path.kind} ${path.name}`, cells: [path.name ? "Store " + path.name : pathName(path), el("div", { class: "path" }, word(path.text, PATH_TONES[path.state]))],
     }))), evidence(host)),
     facts(["Address", host.address], ["Zone", host.zone], ["Role", host.role], ["Boot ID", host.boot], ["System UUID", host.uuid], ["Networks for VMs", (host.networks || []).join(", ")],
+      ["Guest networks", (host.guest_networks || []).map((n) => `${n.name} is ${n.state} (${n.detail})`).join("; ")],
       ["Memory", host.connected && host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
       ["CPUs", host.connected && host.load.cpus > 0 && `${host.load.cpus}, with ${plural(host.load.vcpus_running, "vCPU")} in use`],
       ["Watchdog", host.watchdog && watchdogNote(host.watchdog)], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),

@@ -16,6 +16,7 @@ import { plural } from "./words.js";
  * @property {string} [manager]
  * @property {string} [why] why it is not started
  * @property {string} [storage_problem] why it cannot use its disks
+ * @property {string} [network_problem] why it is cut off from its network
  */
 
 /**
@@ -102,7 +103,7 @@ export const pathName = (path) => path.name || { network: "Network", bmc: "BMC",
 export const isDark = (host) => host.state === "down" || host.state === "off";
 
 /** @type {(vm: MapVM) => boolean} */
-export const isQuiet = (vm) => (vm.state === "running" && !vm.storage_problem) || vm.state === "stopped";
+export const isQuiet = (vm) => (vm.state === "running" && !vm.storage_problem && !vm.network_problem) || vm.state === "stopped";
 
 /**
  * @param {MapHost} host
@@ -112,7 +113,7 @@ export function urgency(host) {
   const vms = host.vms || [];
   if (vms.some((vm) => vm.state === "down")) return 4;
   if (isDark(host)) return 3;
-  if (host.state !== "up" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || vm.storage_problem)) return 2;
+  if (host.state !== "up" || vms.some((vm) => vm.state === "paused" || vm.state === "unknown" || vm.storage_problem || vm.network_problem)) return 2;
   return (host.paths || []).some(isBroken) ? 1 : 0;
 }
 

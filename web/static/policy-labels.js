@@ -8,6 +8,7 @@ const CHOICES = {
   io_error: { report: "Only report it", resume: "Resume when storage is back", restart: "Restart on another host" },
   heartbeat: { off: "Not monitored", reset: "Reset the VM", restart: "Restart the VM" },
   failback: { on: "Yes", off: "No" },
+  network_lost: { report: "Only report it", migrate: "Migrate to another host", ignore: "Ignore it" },
 };
 
 /** @type {Record<string, string>} */

@@ -14,6 +14,7 @@ const CHOICES = {
   io_error: ["After a disk I/O error", ["report", "resume", "restart"]],
   heartbeat: ["If the guest hangs", ["off", "reset", "restart"]],
   failback: ["Migrate back after a failover", ["on", "off"]],
+  network_lost: ["If its host loses its network", ["report", "migrate", "ignore"]],
 };
 const LISTS = {
   allowed_hosts: ["Allowed hosts", "kvm-01, kvm-02", (s) => s, (s) => s],

@@ -16,8 +16,11 @@ import { memory, when } from "./words.js";
 // state is one word on how a VM stands: a protected one that has no host has no state.
 const state = (vm) => (vm.protected && vm.phase !== "owned" ? vm.phase : vm.state);
 
-/** @param {{state: string, storage_problem?: string}} vm */
-const health = (vm) => (vm.storage_problem && state(vm) === "running" ? word("running, storage fault", "bad") : stateWord(state(vm)));
+/** @param {{state: string, storage_problem?: string, network_problem?: string}} vm */
+function health(vm) {
+  const fault = vm.storage_problem ? "storage fault" : vm.network_problem && "network down";
+  return fault && state(vm) === "running" ? word("running, " + fault, "bad") : stateWord(state(vm));
+}
 
 function remarks(vm) {
   const move = vm.migration;
@@ -25,6 +28,7 @@ function remarks(vm) {
     vm.hold && (vm.hold_text || vm.hold.detail || vm.hold.reason),
     vm.protected && !vm.hold_text && vm.why,
     vm.storage_problem && `Not healthy: ${vm.storage_problem}. Fix: ${vm.storage_remedy}`,
+    vm.network_problem && `Cut off: ${vm.network_problem}. ${vm.network_response}`,
     vm.adapted,
     vm.firmware_warning,
     vm.failback && `Failback: ${vm.failback}`,
@@ -36,8 +40,8 @@ function remarks(vm) {
   ].filter(Boolean);
 }
 
-/** @param {{hold?: object, failover?: string, firmware_warning?: string, storage_problem?: string}} vm */
-const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning || vm.storage_problem) || vm.failover === "blocked";
+/** @param {{hold?: object, failover?: string, firmware_warning?: string, storage_problem?: string, network_problem?: string}} vm */
+const troubled = (vm) => Boolean(vm.hold || vm.firmware_warning || vm.storage_problem || vm.network_problem) || vm.failover === "blocked";
 
 const protection = (vm) => (vm.protected ? word("yes") : vm.recovered_by ? [word("yes"), " by " + vm.recovered_by] : [word("no", "none"), " ", el("span", { class: "dim long" }, vm.why || vm.not_protected)]);
 

@@ -41,6 +41,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ReportAfter: reportTroubleAfter, ReturnAfter: returnAfter, AbsenceAge: absenceAge, UnknownAfter: orderUnknownAfter,
 		HoldAlarmAfter: cfg.Holds.AlarmAfter, HoldAlarmEvery: cfg.Holds.RepeatEvery,
 		StorageLostDelay: cfg.Response.StorageLost.Delay, ShutdownTimeout: cfg.Response.Shutdown.Timeout / 2,
+		NetworkLost: cfg.Response.NetworkLost.Action, NetworkLostDelay: cfg.Response.NetworkLost.Delay,
 		RestartAfterShutdown: cfg.Response.Shutdown.RestartAfter, FenceAfterShutdown: map[haven.HostID]bool{},
 
 		DarkAfter: detect.LivenessInterval(cfg), WaitForDark: cfg.Restart.WaitForDarkHosts, HasStores: cfg.ExpectedStores() > 0,

@@ -59,6 +59,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		in.Hosts[h.Host] = v
 	}
 	in.Starting = j.Starting
+	in.Networks = m.Networks()
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {

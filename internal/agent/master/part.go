@@ -88,6 +88,8 @@ type Reconciler struct {
 	decided atomic.Uint64 // the ledger's index after the latest decisions
 	results chan *actionResult
 	current atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
+	// askNetworks requests a round of questions about the guests' networks.
+	askNetworks chan struct{}
 }
 
 // Server answers what hosts send to the master: reports, and requests to confirm an action.
@@ -121,7 +123,7 @@ func New(d Deps) *Parts {
 	reconciler := &Reconciler{
 		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
 		Boots: &BootCheck{d: &d, claims: map[haven.HostID][]openClaim{}},
-		turn:  make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit),
+		turn:  make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit), askNetworks: make(chan struct{}, 1),
 	}
 	actions.reconciler = reconciler
 	return &Parts{

@@ -73,6 +73,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.awaited.Store(&awaited)
 		rn.guarded.Store(guardSum(s))
 		m.input.Store(&in)
+		rn.hurryNetworks(m)
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
 	})

@@ -30,9 +30,10 @@ const (
 
 // Run runs survey rounds while this agent is the master, until ctx ends.
 func (sv *Surveyor) Run(ctx context.Context) {
-	var storage sync.WaitGroup
-	defer storage.Wait()
-	storage.Go(func() { sv.watchStorage(ctx) })
+	var watches sync.WaitGroup
+	defer watches.Wait()
+	watches.Go(func() { sv.watchNetworks(ctx) })
+	watches.Go(func() { sv.watchStorage(ctx) })
 	timer := time.NewTimer(surveyInterval)
 	defer timer.Stop()
 	for {

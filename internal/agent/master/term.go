@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/guestnet"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -28,6 +29,8 @@ type Term struct {
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
+	// networks says where the guests' networks work.
+	networks atomic.Pointer[guestnet.State]
 }
 
 // updateTerm begins or ends a term to match the election. It returns the term once that is ready

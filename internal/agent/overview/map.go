@@ -174,6 +174,7 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	t := client.MapVM{
 		VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, State: runState(vm, on.State, f.stopped[placedVM{vm.Owner, vm.VM}]),
 		Unprotected: !failover.MeantToRestart(vm), Manager: vm.Manager, Hold: vm.Hold.Reason, StorageProblem: vm.StorageProblem,
+		NetworkProblem: vm.NetworkProblem,
 	}
 	if t.Hold != "" {
 		t.Why = plain.Sentence(plain.HoldTitle(t.Hold))

@@ -24,6 +24,7 @@ type placements struct {
 	stranded  map[haven.HostID][]failover.VM
 	unchecked map[haven.HostID]int
 	locks     map[haven.HostID]hostLocks
+	offline   map[haven.HostID][]string
 }
 
 // runReadiness refreshes the expensive readiness facts while this agent is the master, and sends
@@ -73,6 +74,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 		last = &placements{}
 	}
 	unplaced := o.Unplaced()
+	p.offline = o.RestartedOffline(unplaced)
 	worked := time.Since(begun)
 	p.locks = pl.refreshLocks(ctx, o, last.locks)
 	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
@@ -111,10 +113,14 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			}
 			f.Hosts = append(f.Hosts, h)
 		}
+		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
 		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})
 	p := pl.placementsOf(m)
 	f.Planned, f.Platform = p != nil, pl.d.Platform.Problems()
+	if p != nil {
+		f.Networks.Offline = p.offline
+	}
 	for i := range f.Hosts {
 		h := &f.Hosts[i]
 		pl.addReportedFacts(h, f.Now)

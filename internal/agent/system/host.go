@@ -225,6 +225,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	storage := storagewatch.NewSystem(r.StoreChild)
 	*closers = append(*closers, storage.Close)
 	d.VMStorage = storagewatch.New(storage)
+	d.GuestNetworks = &guestNetworks{virt: virt}
 	r.openVMParts(d, hyp, disks)
 	r.openGuard(d, virt, closers)
 	d.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: d.Needs, WritableDisks: d.WritableDisks, Uptime: d.Boottime, Log: r.Log}

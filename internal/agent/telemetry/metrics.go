@@ -30,6 +30,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.countArmed(m)
 	mt.d.Planner.RegisterCapacityMetrics(m)
 	mt.measureReadiness(m)
+	mt.measureGuestNetworks(m)
 }
 
 // measureSelf registers the metrics about this agent.

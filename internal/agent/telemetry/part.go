@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/evidence"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/paths"
@@ -43,6 +44,7 @@ type Deps struct {
 	Paths      *paths.Monitor
 	Hosts      *members.List
 	Notices    *notices.Sender
+	Master     *master.Reconciler
 	Planner    *predict.Planner
 	Power      *power.Devices
 	SelfCheck  *detect.SelfCheck

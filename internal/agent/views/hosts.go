@@ -44,6 +44,7 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 		in := r.bareIncident(newest)
 		latest = &in
 	}
+	v.GuestNetworks = r.vw.guestNetworks(id)
 	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), v.Explanation, holdText(r.s, v.Hold)
 	v.QuarantineText, v.WrongDeviceText, v.Devices = v.Quarantine, v.WrongDevice, DescribeDevices(v.Devices)
 	return v

@@ -15,6 +15,7 @@ func configuredPolicy(cfg *config.Config, host haven.HostID) haven.Policy {
 		StorageLost: haven.StorageLostPolicy(cmp.Or(own.StorageLost, cfg.Response.StorageLost.Action)),
 		Isolation:   haven.IsolationPolicy(cmp.Or(own.Isolation, cfg.Response.Isolation.Action)),
 		Failback:    haven.FailbackOff,
+		NetworkLost: cfg.Response.NetworkLost.Action,
 	}
 	if cfg.Migration.FailbackAfterFailure {
 		p.Failback = haven.FailbackOn

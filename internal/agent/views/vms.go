@@ -37,6 +37,7 @@ func (vw *Views) VMs() []client.VM {
 				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
 			}
 			assessed.Describe(&v)
+			vw.addNetworkProblem(&v, s, vm, &cfg)
 			describeFirmware(&v, vm)
 			addTrouble(&v, s, vm, time.Now())
 			v.Backups = backupsView(vm.History)

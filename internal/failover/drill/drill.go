@@ -202,7 +202,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 	if after < p.s.Election {
 		return nil // Only a master decides.
 	}
-	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.ClusterHolds(now, out), Hosts: maps.Clone(p.hosts), Done: p.done}
+	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.ClusterHolds(now, out), Hosts: maps.Clone(p.hosts), Done: p.done, Networks: p.s.View.Networks}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		if j.Host != p.s.Host {

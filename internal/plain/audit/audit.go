@@ -46,6 +46,9 @@ func Sentence(e Entry) string {
 	if vm, ok := strings.CutPrefix(e.By, "rebalance of "); ok && strings.HasPrefix(e.What, "migrate from ") {
 		by, a = "Haven", action{"migrate", "migrated", vm + strings.TrimPrefix(e.What, "migrate") + " in a rebalance"}
 	}
+	if vm, ok := strings.CutPrefix(e.By, "network_lost policy of "); ok && strings.HasPrefix(e.What, "migrate from ") {
+		by, a = "Haven", action{"migrate", "migrated", vm + strings.TrimPrefix(e.What, "migrate")}
+	}
 	verb := a.past
 	switch e.Outcome {
 	case "refused", "failed":

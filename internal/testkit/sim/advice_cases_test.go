@@ -198,6 +198,18 @@ func readinessAdvice() []adviceCase {
 				}
 			},
 		},
+		{
+			name: "uplink fails", shows: []any{client.CauseVMNetwork}, setUp: func(s *sim.Scenario) { s.GuestNetwork = true },
+			fault: func(d *desk) { d.BreakUplink(d.h, sim.NoCarrier) }, run: "haven vm migrate {vm}",
+		},
+		{
+			name: "other uplinks fail", shows: []any{client.CauseNoNetworkTarget, client.CauseNetworkDown}, setUp: func(s *sim.Scenario) { s.GuestNetwork, s.VMs = true, 1 },
+			fault: func(d *desk) { d.BreakUplink(d.At(2), sim.NoCarrier); d.BreakUplink(d.At(3), sim.NoCarrier) }, repair: repairAll,
+		},
+		{
+			name: "guests' switch fails", shows: []any{client.CauseNetworkUnheard}, setUp: func(s *sim.Scenario) { withGuestNetwork(s, "probe: true") },
+			fault: func(d *desk) { d.BreakUplink(d.At(2), sim.DropsFrames); d.BreakUplink(d.At(3), sim.DropsFrames) }, repair: repairAll,
+		},
 		{name: "VM not checked", shows: []any{client.CauseVMsUnchecked}, setUp: withDatastore, fault: func(d *desk) { d.UserStart(d.h, 4) }},
 		{
 			name: "datastore fails", shows: []any{client.CauseStorageUnusable, client.CauseVMStorage}, setUp: withDatastore,

@@ -53,11 +53,12 @@ type Host struct {
 	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
 	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
 
-	spare     atomic.Bool   // it is no member; see Scenario.Founders
-	full      atomic.Bool   // its data directory is
-	broken    atomic.Bool   // see Fail
-	noRelease atomic.Bool   // see BreakLockRelease
-	noFilter  atomic.Bool   // see RemoveFilter
+	spare     atomic.Bool // it is no member; see Scenario.Founders
+	full      atomic.Bool // its data directory is
+	broken    atomic.Bool // see Fail
+	noRelease atomic.Bool // see BreakLockRelease
+	noFilter  atomic.Bool // see RemoveFilter
+	uplink    guestUplink
 	records   atomic.Uint64 // read from stores
 
 	mu      sync.Mutex
@@ -380,6 +381,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		vms := hypervisor{l, h.Machine.Hypervisor()}
 		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
 		d.Mover = vms
+		d.GuestNetworks = guestPort{l}
 		d.Revisions = revision.Host{ID: h.ID, Hypervisor: vms, Images: vmDisks{c.pool, l}, Uptime: d.Boottime, Log: d.Log}
 		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
 		d.Probe = diskProbe{device{c.stores[0], l}}

@@ -140,6 +140,7 @@ func TestPredictionSeeds(t *testing.T) {
 
 func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story string) {
 	faults := c.LeaveFaults(r.IntN(3), []int{0, 1, 1, 1, 1, 2, 2, 2, 3}[r.IntN(9)])
+	faults = append(faults, c.LeaveUplinkFaults()...)
 	c.Sleep(noticedWithin + time.Duration(r.Int64N(int64(20*time.Second))))
 	hosts := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h.Frozen() || len(protectedOn(c, h)) == 0 })
 	if len(hosts) == 0 {
@@ -150,6 +151,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	promises := tr.definite(tr.status, tr.plan)
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
 	o := tr.fail()
+	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
 		result := "right"
 		switch wrong := o.contradicts(p); {

@@ -35,6 +35,8 @@ type promise struct {
 	why      string
 	// open is set for an unknown answer that fails the check and blames an unreliable connection.
 	open bool
+	// reachable is set if the plan promises a host with the VM's network.
+	reachable bool
 }
 
 // trial asks what the failure of a host would lead to, and then makes it happen.
@@ -85,6 +87,7 @@ func (tr trial) plan() []promise {
 	for _, vm := range plan.VMs {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
 		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
+		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
 		if vm.Runs != nil {
 			p.within = (plan.Proved + *vm.Runs).Duration()
 		}

@@ -89,6 +89,9 @@ func (x Chaos) Script(c *Cluster) {
 	if until := c.Now() + x.For; c.s.SparePaths > 0 {
 		c.wg.Go(func() { c.pathChaos(until) })
 	}
+	if until := c.Now() + x.For; c.s.GuestNetwork {
+		c.wg.Go(func() { c.uplinkChaos(until) })
+	}
 	c.changeDisks(c.Now() + x.For)
 	if c.s.HandStarts {
 		c.startByHandUntil(c.Now() + x.For)

@@ -25,10 +25,13 @@ const (
 )
 
 func (c *Cluster) withRequirements(xml []byte, n int) []byte {
-	if len(c.datastores) == 0 || n%2 == 1 {
+	filter := ""
+	if len(c.datastores) > 0 && n%2 == 0 {
+		filter = "<filterref filter='" + guestFilter + "'/>"
+	} else if !c.s.GuestNetwork {
 		return xml
 	}
-	const nic = "<interface type='bridge'><source bridge='" + guestBridge + "'/><filterref filter='" + guestFilter + "'/></interface>"
+	nic := "<interface type='bridge'><source bridge='" + guestBridge + "'/>" + filter + "</interface>"
 	return bytes.Replace(xml, []byte("</devices>"), []byte(nic+"</devices>"), 1)
 }
 

@@ -34,6 +34,8 @@ type Scenario struct {
 	// Datastores, if set, hold the VMs' disks instead; see DatastoreOf. Agents then also list and
 	// check what VMs require of a host.
 	Datastores []Datastore
+	// GuestNetwork connects every VM to the guests' bridge, and makes Chaos break its uplinks.
+	GuestNetwork bool
 	// Cuts gives every hypervisor the storage devices pool and lun. Unless PoolApart is set, a cut
 	// of the pool takes the first store along.
 	Cuts bool

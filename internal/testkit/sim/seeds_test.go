@@ -81,14 +81,17 @@ func chaos(seed uint64, without map[int]bool) sim.Scenario {
 	return s
 }
 
-// guardedChaos adds the start guard, starts by hand at any moment, and spare paths. The seeds that found bugs
-// without them stay as they were.
+// guardedChaos adds the start guard, starts by hand at any moment, spare paths, and faults of the guests' uplinks.
+// The seeds that found bugs without them stay as they were.
 func guardedChaos(seed uint64, without map[int]bool) sim.Scenario {
 	s := chaos(seed, without)
 	s.Guard = !slices.Contains([]uint64{20814166, 20814905, 20814961}, seed)
 	s.HandStarts = s.Guard
 	if s.Guard {
 		s.SparePaths = sparePaths(seed)
+	}
+	if s.GuestNetwork = s.Guard && seed > 20 && seed/4%3 == 0; s.GuestNetwork {
+		configure(&s, replaced("response: {", fmt.Sprintf("response: {network_lost: {action: migrate, delay: 10s, probe: %t}, ", seed/12%2 == 0)))
 	}
 	return s
 }

@@ -6,6 +6,7 @@
 //	lab power HOST on|off|mains|restore|shutdown
 //	lab hang HOST | unhang HOST
 //	lab cut HOST mgmt|stor|oob|in|out | heal HOST mgmt|stor|oob|in|out
+//	lab uplinks                        connect the guests' bridges; then: lab cut|block|heal HOST uplink
 //	lab lose HOST PERCENT | flap HOST PERIOD DURING
 //	lab partition HOST... | whole       whole ends all partitions and one-way cuts
 //	lab switch off|on
@@ -86,6 +87,8 @@ func do(ctx context.Context, dir, verb string, args []string) error {
 	switch {
 	case verb == "status":
 		return status(ctx, l)
+	case verb == "uplinks":
+		return l.ConnectGuests(ctx)
 	case verb == "whole":
 		return l.HealCuts(ctx)
 	case len(args) == 0:
@@ -194,6 +197,8 @@ func breakHost(ctx context.Context, h *lab.Host, verb string, args []string) err
 		"cut in": func() error { return h.Deafen(ctx) }, "heal in": func() error { return h.Undeafen(ctx) },
 		"cut out": func() error { return h.Mute(ctx) }, "heal out": func() error { return h.Unmute(ctx) },
 		"cut oob": h.CutOOB, "heal oob": func() error { return h.HealOOB(ctx) },
+		"cut uplink": h.CutUplink, "heal uplink": func() error { return h.HealUplink(ctx) },
+		"block uplink": func() error { return h.BlockUplink(ctx) },
 	}
 	if f, ok := verbs[strings.Join(append([]string{verb}, args...), " ")]; ok {
 		return f()

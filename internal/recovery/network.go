@@ -1,0 +1,144 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// networkNoReturn is how long Haven does not by itself move a VM back to the host that it left for
+// a lost network. The ledger has that move, so the limit outlasts a change of master.
+const networkNoReturn = time.Hour
+
+func networkPolicy(s *ledger.State, vm *ledger.VM, cfg *Config) haven.NetworkLostPolicy {
+	if w := s.Wishes[vm.ID]; w != nil && w.Policy.NetworkLost != "" {
+		return w.Policy.NetworkLost
+	}
+	return cmp.Or(vm.Facts.Policy.NetworkLost, cfg.NetworkLost)
+}
+
+// WatchedNetworks returns a VM's networks, unless its policy ignores them.
+func WatchedNetworks(s *ledger.State, vm *ledger.VM, cfg *Config) []haven.GuestNetwork {
+	if networkPolicy(s, vm, cfg) == haven.NetworkLostIgnore {
+		return nil
+	}
+	return vm.Facts.Needs.GuestNetworks()
+}
+
+// LostNetworks returns the networks from which a running, protected VM is cut off.
+func LostNetworks(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) []haven.GuestNetwork {
+	if !in.Networks.Faults || !vm.Runs() || vm.Passenger || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
+		return nil
+	}
+	return in.Networks.Down(WatchedNetworks(s, vm, cfg), vm.Owner)
+}
+
+// NetworkProblems describes networks that are down on a host.
+func NetworkProblems(state guestnet.State, down []haven.GuestNetwork, host haven.HostID) string {
+	all := make([]string, len(down))
+	for i, n := range down {
+		all[i] = state.Problem(n, host)
+	}
+	return plain.JoinSome(all, 3)
+}
+
+// networksUnread reports whether the ledger has a VM's networks only as an older version read them.
+func networksUnread(s *ledger.State, vm *ledger.VM) bool {
+	return s.Level >= ledger.NetworkLevel && len(vm.Facts.Needs.Connected) == 0 && len(vm.Facts.Needs.GuestNetworks()) > 0
+}
+
+// networkMove returns the migration that is due for a VM that is cut off, or why there is none.
+func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []haven.GuestNetwork) (want moveRequest, whyNot string) {
+	state := in.Networks
+	lost = slices.DeleteFunc(slices.Clone(lost), func(n haven.GuestNetwork) bool { return state.Networks[n].Widespread })
+	switch {
+	case len(lost) == 0:
+		return want, "most hosts have lost that network"
+	case networkPolicy(s, vm, cfg) != haven.NetworkLostMigrate:
+		return want, "its network_lost policy is report"
+	case s.Level < ledger.NetworkLevel:
+		return want, "not all hosts are upgraded"
+	case s.Disarm != nil:
+		return want, "recovery is disarmed"
+	case s.Hosts[vm.Owner].Maintenance != nil:
+		return want, "its host is in maintenance"
+	}
+	since := in.Now
+	for _, n := range lost {
+		if at := state.Of(n, vm.Owner).Since; at.Before(since) {
+			since = at
+		}
+	}
+	if in.Now.Sub(since) < cfg.NetworkLostDelay {
+		return want, "the network has not been down for " + plain.Duration(cfg.NetworkLostDelay) + " yet"
+	}
+	unfit := NetworkUnfit(s, vm, in, cfg, true)
+	for host := range state.Networks[lost[0]].Hosts {
+		if unfit[host] == "" && !slices.ContainsFunc(lost, func(n haven.GuestNetwork) bool { return !state.Of(n, host).Steady }) {
+			want.among = append(want.among, host)
+		}
+	}
+	if len(want.among) == 0 {
+		return want, "no other host has had its networks for long enough"
+	}
+	want.Errand = ledger.Errand{Cause: ledger.MoveNetwork, Since: since, Reason: fmt.Sprintf("on %s, %s", vm.Owner, NetworkProblems(state, lost, vm.Owner))}
+	return want, ""
+}
+
+// networkRequest returns the migration that a lost network calls for, if any.
+func (mg *migrator) networkRequest(s *ledger.State, vm *ledger.VM) (moveRequest, bool) {
+	lost := LostNetworks(s, vm, &mg.in, &mg.cfg)
+	if len(lost) == 0 {
+		return moveRequest{}, false
+	}
+	want, whyNot := networkMove(s, vm, &mg.in, &mg.cfg, lost)
+	return want, whyNot == ""
+}
+
+// NetworkStatus says why a VM is cut off, and what Haven does about it. Both are empty if it is not.
+func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (problem, response string) {
+	lost := LostNetworks(s, vm, in, cfg)
+	if len(lost) == 0 {
+		return "", ""
+	}
+	problem = NetworkProblems(in.Networks, lost, vm.Owner)
+	want, whyNot := networkMove(s, vm, in, cfg, lost)
+	switch last := vm.Migration; {
+	case vm.Moving() != nil:
+		return problem, "Haven is moving it to " + string(last.To)
+	case whyNot != "":
+		return problem, "Haven does not move it, because " + whyNot
+	case last != nil && last.Errand.Same(want.Errand) && last.Detail != "":
+		return problem, "Haven could not move it: " + strings.TrimSuffix(last.Detail, ".")
+	}
+	return problem, "Haven is about to move it"
+}
+
+// NetworkUnfit returns the hosts to which a running VM should not migrate, with the reason: it would
+// lose a network there. A move that nobody asked for also avoids links that may be flapping.
+func NetworkUnfit(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, unasked bool) map[haven.HostID]string {
+	unfit := map[haven.HostID]string{}
+	if left := vm.LostNetwork; unasked && left != nil && in.Now.Sub(left.At) < networkNoReturn {
+		unfit[left.Host] = "the VM lost a network there within the last hour"
+	}
+	for _, n := range WatchedNetworks(s, vm, cfg) {
+		if in.Networks.Of(n, vm.Owner).Works == haven.No {
+			continue
+		}
+		for _, host := range in.Networks.Networks[n].Faulty {
+			if !in.Networks.Of(n, host).Recovering() {
+				unfit[host] = in.Networks.Problem(n, host)
+			} else if unasked {
+				unfit[host] = n.String() + " was down a short time ago"
+			}
+		}
+	}
+	return unfit
+}

@@ -1,0 +1,122 @@
+package recovery
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/natural"
+)
+
+// networkAlertAfter is how long a network must be down before people are notified, unless it is flapping.
+const networkAlertAfter = 5 * time.Second
+
+// NetworkFault is a network that is down on a host.
+type NetworkFault struct {
+	Network haven.GuestNetwork
+	// VMs has the names of the VMs there that it cuts off, sorted.
+	VMs []string
+}
+
+// NetworkFaults returns the networks that are down on each host that reports, sorted by name.
+func NetworkFaults(s *ledger.State, in *Input, cfg *Config) map[haven.HostID][]NetworkFault {
+	if !in.Networks.Faults {
+		return nil
+	}
+	all := map[haven.HostID][]NetworkFault{}
+	for n, network := range in.Networks.Networks {
+		for _, host := range network.Faulty {
+			if network.Hosts[host].Works == haven.No && in.Hosts[host].Connected {
+				all[host] = append(all[host], NetworkFault{Network: n})
+			}
+		}
+	}
+	for _, vm := range s.VMs {
+		if faults := all[vm.Owner]; len(faults) > 0 {
+			for _, n := range LostNetworks(s, vm, in, cfg) {
+				f := &faults[slices.IndexFunc(faults, func(f NetworkFault) bool { return f.Network == n })]
+				f.VMs = append(f.VMs, vm.Name)
+			}
+		}
+	}
+	for _, faults := range all {
+		slices.SortFunc(faults, func(a, b NetworkFault) int { return cmp.Compare(a.Network.String(), b.Network.String()) })
+		for _, f := range faults {
+			slices.SortFunc(f.VMs, natural.Compare)
+		}
+	}
+	return all
+}
+
+// networkAlerter notifies once of each lost network and each VM that is cut off, until the host's
+// networks are steady again. A flapping link therefore causes one notification.
+type networkAlerter struct {
+	*stepContext
+	open map[haven.HostID]*networkAlert
+}
+
+// networkAlert is what has been reported about one host.
+type networkAlert struct {
+	since    time.Time
+	networks map[haven.GuestNetwork]bool
+	vms      map[string]bool
+}
+
+func (na *networkAlerter) step(s *ledger.State) {
+	faults := NetworkFaults(s, &na.in, &na.cfg)
+	maps.DeleteFunc(na.open, func(id haven.HostID, _ *networkAlert) bool { return s.Hosts[id] == nil })
+	for _, host := range na.hostIDs {
+		if len(faults[host]) > 0 {
+			na.raise(host, faults[host])
+		} else if na.open[host] != nil {
+			na.end(host)
+		}
+	}
+}
+
+func (na *networkAlerter) raise(host haven.HostID, faults []NetworkFault) {
+	a := na.open[host]
+	if a == nil {
+		a = &networkAlert{since: na.now, networks: map[haven.GuestNetwork]bool{}, vms: map[string]bool{}}
+	}
+	var down []haven.GuestNetwork
+	var vms []string
+	reported := len(a.networks) + len(a.vms)
+	for _, f := range faults {
+		if st := na.in.Networks.Of(f.Network, host); st.Failures > 2 || na.now.Sub(st.Since) >= networkAlertAfter {
+			down, vms, a.networks[f.Network] = append(down, f.Network), append(vms, f.VMs...), true
+		}
+	}
+	for _, name := range vms {
+		a.vms[name] = true
+	}
+	if len(a.networks)+len(a.vms) == reported {
+		return
+	}
+	na.open[host] = a
+	n := Notice{Kind: "host-network-lost", Alarm: true, Host: host, About: fmt.Sprint(a.since.Unix(), reported)}
+	effect := "No protected VM there uses it."
+	if slices.SortFunc(vms, natural.Compare); len(vms) > 0 {
+		n.Kind, effect = "vm-network-lost", "This cuts off "+SomeNames(slices.Compact(vms))+"."
+	}
+	n.Text = fmt.Sprintf("On %s, %s. %s", host, NetworkProblems(na.in.Networks, down, host), effect)
+	na.notice(n)
+}
+
+func (na *networkAlerter) end(host haven.HostID) {
+	a, repaired := na.open[host], false
+	for n := range a.networks {
+		network, watched := na.in.Networks.Networks[n]
+		if watched && !network.Hosts[host].Steady {
+			return
+		}
+		repaired = repaired || watched
+	}
+	if delete(na.open, host); repaired {
+		na.notice(Notice{Kind: "host-network-back", Host: host, About: fmt.Sprint(a.since.Unix()), Text: fmt.Sprintf("The guests' networks work again on %s.", host)})
+	}
+}

@@ -1,0 +1,141 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// NetworksWait is how long a new master delays restarts until it has asked about the networks.
+	NetworksWait = 2 * time.Second
+	// networkPatience is the number of failed starts after which a VM also tries hosts without its network.
+	networkPatience = 3
+	// offlineRank places a host behind all those on which a start has failed.
+	offlineRank = ledger.MaxAttempts + 2
+)
+
+// rankByNetworks adds to the planner's ranks, so that hosts on which one of the networks is down
+// come last among those that can start the VM.
+func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks []haven.GuestNetwork) map[haven.HostID]int {
+	all := map[haven.HostID]int{}
+	for _, n := range networks {
+		for _, host := range state.Networks[n].Faulty {
+			if state.Of(n, host).Recovering() {
+				all[host] = max(all[host], 1)
+			} else {
+				all[host] += offlineRank
+			}
+		}
+	}
+	if len(all) == 0 {
+		return ranks
+	}
+	for host, rank := range ranks {
+		if all[host] += rank; rank > ledger.MaxAttempts { // It lacks something, so a start would fail.
+			all[host] += offlineRank * len(networks)
+		}
+	}
+	return all
+}
+
+// avoidLostNetworks makes hosts without a VM's networks the last choice for its start.
+func (pl *placer) avoidLostNetworks(s *ledger.State, vm *ledger.VM, want *vmrestart.PlanVM) {
+	failed := 0
+	for _, a := range vm.Attempts {
+		if !a.Locked && !a.Ended && !a.At.Before(vm.Queued) {
+			failed += 1 + a.More
+		}
+	}
+	if failed < networkPatience {
+		want.Failed = rankByNetworks(want.Failed, pl.in.Networks, WatchedNetworks(s, vm, &pl.cfg))
+	}
+}
+
+// awaitsNetworks reports whether a VM's start waits for a new master's first questions about networks.
+func (pl *placer) awaitsNetworks(s *ledger.State, vm *ledger.VM) bool {
+	if pl.now.Sub(pl.firstStep) >= NetworksWait || len(WatchedNetworks(s, vm, &pl.cfg)) == 0 {
+		return false
+	}
+	pl.wake(100 * time.Millisecond)
+	return slices.ContainsFunc(pl.hostIDs, func(id haven.HostID) bool {
+		return pl.in.Hosts[id].Connected && s.Hosts[id].Role != haven.RoleWitness && !pl.in.Networks.Asked[id]
+	})
+}
+
+// keepNetworks keeps a migration from cutting a VM off. Only the VM of a host that shuts down cannot wait.
+func (mg *migrator) keepNetworks(s *ledger.State, l pendingMove, want *vmrestart.PlanVM) {
+	want.Failed = rankByNetworks(want.Failed, mg.in.Networks, WatchedNetworks(s, l.vm, &mg.cfg))
+	if l.want.Cause != ledger.MoveShutdown {
+		asked := l.want.Cause == "" || l.want.Cause == ledger.MoveOperator || l.want.Cause == ledger.MoveMaintenance
+		want.Lacks = withReasons(want.Lacks, NetworkUnfit(s, l.vm, &mg.in, &mg.cfg, !asked))
+	}
+}
+
+// withReasons returns both sets of reasons, and changes neither.
+func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
+	switch {
+	case len(more) == 0:
+		return first
+	case len(first) == 0:
+		return more
+	}
+	all := maps.Clone(more)
+	maps.Copy(all, first)
+	return all
+}
+
+// addNetworks ranks the hosts for each VM as a restart would. VMs with the same networks share their maps.
+func (o *Outlook) addNetworks(s *ledger.State, state guestnet.State, cfg *Config) {
+	if !state.Faults {
+		return
+	}
+	o.Offline = map[haven.VMID]map[haven.HostID]string{}
+	first := map[string]*vmrestart.PlanVM{}
+	for i := range o.VMs {
+		vm := &o.VMs[i]
+		networks := WatchedNetworks(s, s.VMs[vm.ID], cfg)
+		key := fmt.Sprint(networks)
+		if same := first[key]; same != nil {
+			vm.Failed, o.Offline[vm.ID] = same.Failed, o.Offline[same.ID]
+			continue
+		}
+		first[key], vm.Failed, o.Offline[vm.ID] = vm, rankByNetworks(nil, state, networks), map[haven.HostID]string{}
+		for host := range vm.Failed {
+			if down := state.Down(networks, host); len(down) > 0 {
+				o.Offline[vm.ID][host] = NetworkProblems(state, down, host)
+			}
+		}
+	}
+}
+
+// RestartedOffline returns, by host, the names of the VMs that have their networks now, and that
+// its failure would restart without one. unplaced is the result of Unplaced.
+func (o Outlook) RestartedOffline(unplaced map[haven.HostID][]vmrestart.Placement) map[haven.HostID][]string {
+	if len(o.Offline) == 0 {
+		return nil
+	}
+	names := map[haven.VMID]string{}
+	o.VMs = slices.Clone(o.VMs)
+	for i := range o.VMs {
+		vm := &o.VMs[i]
+		if offline := o.Offline[vm.ID]; len(offline) > 0 && offline[vm.Last] == "" {
+			vm.Lacks, names[vm.ID] = withReasons(vm.Lacks, offline), vm.Name
+		}
+	}
+	all := map[haven.HostID][]string{}
+	for host, left := range o.Unplaced() {
+		for _, p := range left {
+			if name, ok := names[p.VM]; ok && !slices.ContainsFunc(unplaced[host], func(q vmrestart.Placement) bool { return q.VM == p.VM }) {
+				all[host] = append(all[host], name)
+			}
+		}
+	}
+	return all
+}

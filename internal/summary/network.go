@@ -1,0 +1,44 @@
+package summary
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+const checkUplink = "Check the cable, the switch port and the VLANs of %s."
+
+// ofLostNetworks summarises each host with VMs that are cut off from their network.
+func ofLostNetworks(r *client.Readiness) (all []client.Summary) {
+	if r == nil {
+		return nil
+	}
+	for _, p := range r.Problems {
+		if p.Cause == client.CauseVMNetwork {
+			all = append(all, client.Summary{
+				Of: "cluster", Severity: client.SeverityCritical, Title: "VMs are cut off from their network", Happened: "On " + p.Text() + ".",
+				Affected: "They keep running, but cannot be reached on that network.", Next: plain.Sentence(p.Fix),
+			})
+		}
+	}
+	return all
+}
+
+func ofNetworkProblem(v client.VM) client.Summary {
+	return advise(client.SeverityCritical, checkUplink, v.Owner).into(client.Summary{
+		Of: "vm", Host: v.Owner, Title: v.Name + " is cut off from its network", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.NetworkProblem),
+		Affected: fmt.Sprintf("%s keeps running, but cannot be reached on that network. %s.", v.Name, v.NetworkResponse),
+	})
+}
+
+// withLostNetwork replaces the summary of a host that is fine, except for a network of the guests.
+func withLostNetwork(s client.Summary, h client.Host) client.Summary {
+	for _, n := range h.GuestNetworks {
+		if n.State == "down" && s.Severity == client.SeverityOK {
+			s.Title, s.Happened = fmt.Sprintf("A guest network is down on %s", h.Host), fmt.Sprintf("%s responds, but %s is down (%s).", h.Host, n.Name, n.Detail)
+			return advise(client.SeverityWarning, checkUplink, h.Host).into(s)
+		}
+	}
+	return s
+}
