@@ -2,6 +2,7 @@ package rolling
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -80,7 +81,11 @@ func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *c
 		return nil, err
 	}
 	if !dr.d.Consensus.IsMaster() {
-		return dr.d.Audit.Forward(ctx, c, request)
+		answer, err := dr.d.Audit.Forward(ctx, c, request)
+		if _, answered := errors.AsType[*client.Error](err); err != nil && !answered {
+			err = fmt.Errorf("the master did not answer, and may have accepted the request; see 'haven status': %w", haven.ErrUnavailable)
+		}
+		return answer, err
 	}
 	if level := dr.d.Ledger.Level(); level < ledger.RolloutLevel {
 		return nil, api.Refused("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", ledger.RolloutLevel, level)

@@ -117,6 +117,7 @@ func TestMasterDiesDuringRoll(t *testing.T) {
 				}
 			})
 			if r.State == ledger.RollPaused {
+				d.at = d.Master()
 				d.expect("haven roll status", 0, "has an incident")
 				d.haven("haven roll resume --detach", false)
 			}
@@ -234,8 +235,8 @@ func rollWithHungHost(d *desk) {
 func rollWithFailingMigration(d *desk) {
 	d.h.Machine.MoveTakes(2 * time.Second)
 	off := d.On(func(e sim.Event) {
-		if _, begins := e.Command.(ledger.BeginMigration); begins {
-			d.After(time.Second, func() { d.h.Machine.BreakMigration(d.vm()) })
+		if m, begins := e.Command.(ledger.BeginMigration); begins {
+			d.After(time.Second, func() { d.Host(m.Migration.To).Machine.BreakMigration(d.vm()) })
 		}
 	})
 	d.expect(fullRoll+" --hosts {host}", cli.ExitFailed, "step drain", "{vm} could not migrate")
