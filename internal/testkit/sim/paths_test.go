@@ -140,6 +140,11 @@ func TestSetAddress(t *testing.T) {
 		d.Adopt()
 		d.expect("haven host set-address {host} 10.0.0.999", 2, "is not an IP address")
 		d.expect("haven host set-address {host} 10.0.0.99", cli.ExitRefused, "no interface of {host} has the address 10.0.0.99")
+		for other, why := range map[string]string{"10.0.0.11": "first address of this host", "10.0.0.12": "also an address of host kvm-2", "127.0.0.1": "loopback", "10.1.0.12": "not of a BMC"} {
+			if code, out := d.haven("haven host set-address kvm-1 --force --other "+other, false); code == 0 || !strings.Contains(out, why) {
+				d.Broken("--other %s: exit %d: %s", other, code, out)
+			}
+		}
 		d.expect("haven config set hosts.kvm-1.address=10.0.0.98 hosts.kvm-2.address=10.0.0.99", cli.ExitRefused, "one at a time")
 		for i, h := range d.Hosts() { // the master, voters and a non-voter
 			first, other := netip.AddrFrom4([4]byte{10, 30, 0, byte(1 + i)}), netip.AddrFrom4([4]byte{10, 31, 0, byte(1 + i)})
