@@ -24,6 +24,7 @@ var ranks = map[string]int{
 
 	"internal/holds": -1,
 
+	"internal/handover":     0, // what haven reset and havend share
 	"internal/sys/fileform": 0, // encodings of text and PEM files
 
 	"internal/version": 0, "internal/natural": 0, "internal/suggest": 0, "internal/sys/stdflag": 1,

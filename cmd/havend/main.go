@@ -31,6 +31,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -80,8 +81,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) == 3 && args[0] == libvirtHook {
 		return runHook(args[1], args[2], os.Stdin, stderr)
 	}
-	if len(args) == 3 && args[0] == service.ReleaseArg {
-		return exitCode(system.ReleaseVMs(context.Background(), service.Release(args[1]), args[2], stdout), stderr)
+	if len(args) == 3 && args[0] == handover.ReleaseArg {
+		return exitCode(system.ReleaseVMs(context.Background(), handover.Release(args[1]), args[2], stdout), stderr)
 	}
 	if len(args) > 0 && args[0] == holdWatchdog {
 		stop := make(chan os.Signal, 1)

@@ -167,7 +167,7 @@ docs/disaster-recovery.md.`,
 // the error output, which stays on the terminal.
 func (a *app) askToRestore(h backup.Header) error {
 	writeWrapped(a.Stderr, "", fmt.Sprintf("The ledger of cluster %s will be as it was %s ago, with %s and %s. What was recorded since is lost.",
-		h.Cluster, ago(a.Now().Sub(h.TakenAt)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
+		h.Cluster, ago(max(a.Now().Sub(h.TakenAt), time.Second)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
 	return a.askFor("cluster", h.Cluster)
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/setup"
-	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // resetFlags always mean this host and its own agent, whatever HAVEN_SERVER says.
@@ -95,7 +95,7 @@ func (f *resetFlags) machine(ctx context.Context) (*setup.Host, error) {
 	if !filepath.IsAbs(dataDir) || strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dataDir), "/")+"/") {
 		return nil, fmt.Errorf("data_dir in %s is %q, which is not a directory of its own; nothing was changed", path, dataDir)
 	}
-	h, _, err := (&setupFlags{a: f.a, noStart: f.noStop, host: setup.Host{DataDir: dataDir, Timeout: time.Minute}}).machine(ctx)
+	h, _, err := (&setupFlags{a: f.a, noStart: f.noStop, host: setup.Host{DataDir: dataDir, Timeout: time.Minute, WatchdogFile: handover.WatchdogFile}}).machine(ctx)
 	return h, err
 }
 
@@ -131,11 +131,11 @@ func (f *resetFlags) leave(ctx context.Context, host haven.HostID) error {
 // releaseTimeout leaves time for hundreds of VMs.
 const releaseTimeout = 5 * time.Minute
 
-func (f *resetFlags) release(ctx context.Context, which service.Release) ([]string, error) {
+func (f *resetFlags) release(ctx context.Context, which handover.Release) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, f.a.Agent, service.ReleaseArg, string(which), f.a.configPath)
+	cmd := exec.CommandContext(ctx, f.a.Agent, handover.ReleaseArg, string(which), f.a.configPath)
 	cmd.Stderr, cmd.WaitDelay = &stderr, time.Second
 	out, err := cmd.Output()
 	switch {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/setup"
-	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // Paths that the packages and libvirt use.
@@ -61,7 +61,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 		if err := (setup.Systemd{}).Usable(ctx); err != nil {
 			return nil, address, err
 		}
-		h.Services, h.WatchdogFile = setup.Systemd{}, service.WatchdogFile
+		h.Services, h.WatchdogFile = setup.Systemd{}, handover.WatchdogFile
 	}
 	if _, err := os.Stat(config.Default(config.ProfileNormal).Libvirt.Socket); err != nil && h.LibvirtSocket == "" {
 		if _, err := os.Stat(virtqemudSocket); err == nil {

@@ -116,9 +116,12 @@ func (f *changeFlags) changeStores(ctx context.Context, act client.SettingsAct, 
 	if err != nil {
 		return err
 	}
-	if a.json() {
+	switch {
+	case a.json():
 		err = a.printJSON(result)
-	} else {
+	case result.Committed: // The changed keys would mislead: the entries after a removed one move up.
+		a.printf("The settings are now version %d.\n", result.Version)
+	default:
 		f.showResult(result)
 	}
 	if err != nil || f.dryRun {
@@ -193,6 +196,9 @@ can unmount it. The storage need not work, and is not changed.`,
 	return cmd
 }
 
+// helperLag is longer than the helpers go on writing to a store that was just removed.
+const helperLag = 10 * time.Second
+
 func (a *app) storeDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete PATH", Short: "Erase a store that no cluster uses", Args: cobra.ExactArgs(1),
@@ -219,7 +225,7 @@ the named one, or has a heartbeat that still changes.`,
 		case *cluster == "":
 			return usagef("cannot get the cluster's name from %s; give it with --cluster", a.configPath)
 		}
-		if err := h.DeleteStore(cmd.Context(), s, *cluster); err != nil {
+		if err := h.DeleteStore(cmd.Context(), s, *cluster, helperLag); err != nil {
 			return err
 		}
 		if a.json() {

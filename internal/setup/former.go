@@ -37,13 +37,9 @@ func (h *Host) retire(ctx context.Context, more ...string) error {
 
 // moveAside moves a cluster's files into new subdirectories, and returns those. The configuration,
 // which names the data directory, and the marker go last, so the next run finishes an interrupted one.
+// The last of more goes first.
 func (h *Host) moveAside(more ...string) (dirs []string, err error) {
 	l := h.layout()
-	if !l.removed() {
-		if err := writeFile(l.data(removedFile), nil, 0o600); err != nil {
-			return nil, err
-		}
-	}
 	data, err := l.clusterData()
 	if err != nil {
 		return nil, err
@@ -53,9 +49,15 @@ func (h *Host) moveAside(more ...string) (dirs []string, err error) {
 	for n := 2; exists(l.file(name)) || exists(l.data(name)); n++ {
 		name = fmt.Sprintf("%s-%d", stamp, n)
 	}
-	for _, path := range slices.Backward(slices.Concat([]string{l.data(removedFile)}, l.hostFiles(), more, data)) {
+	for _, path := range slices.Backward(slices.Concat([]string{l.data(removedFile)}, l.hostFiles(), data, more)) {
 		if !exists(path) {
 			continue
+		}
+		// The boot gate's list goes before the marker is written: a removed host owns none of its VMs.
+		if path != l.data(takenFile) && !l.removed() {
+			if err := writeFile(l.data(removedFile), nil, 0o600); err != nil {
+				return nil, err
+			}
 		}
 		dir := filepath.Join(filepath.Dir(path), name)
 		if err = os.MkdirAll(dir, 0o700); err == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -28,7 +28,7 @@ type ResetPlan struct {
 	// Leave has the cluster remove this host, and waits for that.
 	Leave func(context.Context, haven.HostID) error
 	// Release has havend hand VMs back to libvirt. It returns a sentence for each VM that is affected.
-	Release func(context.Context, service.Release) ([]string, error)
+	Release func(context.Context, handover.Release) ([]string, error)
 }
 
 // ResetResult says what Reset did.
@@ -115,7 +115,7 @@ func (r *resetting) reset(ctx context.Context) error {
 	if r.result.VMs, err = r.Release(ctx, release); err != nil {
 		return fmt.Errorf("%w. The files are still in place: fix the cause and repeat this command", err)
 	}
-	if release != service.ReleaseNone {
+	if release != handover.ReleaseNone {
 		r.dropStores(ctx, m)
 	}
 	if r.result.Saved, err = r.moveAside(more...); err != nil {
@@ -164,19 +164,19 @@ func (r *resetting) survey(ctx context.Context) membership {
 }
 
 // endMembership makes sure that no cluster counts on this host, and returns which VMs are its own.
-func (r *resetting) endMembership(ctx context.Context, m membership) (service.Release, error) {
+func (r *resetting) endMembership(ctx context.Context, m membership) (handover.Release, error) {
 	switch {
 	case m.alone():
-		return service.ReleaseAll, r.Confirm(fmt.Sprintf("Cluster %s has no other host, and ends. VMs keep running, unprotected.", m.cluster))
+		return handover.ReleaseAll, r.Confirm(fmt.Sprintf("Cluster %s has no other host, and ends. VMs keep running, unprotected.", m.cluster))
 	case m.joining:
 		r.warn("A join was interrupted. If 'haven host list' in cluster %s shows this host, remove it there with 'haven host remove'.", m.cluster)
-		return service.ReleaseNone, nil
+		return handover.ReleaseNone, nil
 	case !m.bound():
-		return service.ReleaseNone, nil
+		return handover.ReleaseNone, nil
 	case m.managed && m.self != "" && r.awaitMaster(ctx):
-		return service.ReleaseNone, r.leave(ctx, m)
+		return handover.ReleaseNone, r.leave(ctx, m)
 	case r.removed():
-		return service.ReleaseNone, nil
+		return handover.ReleaseNone, nil
 	case r.Force:
 		return r.abandon(ctx, m)
 	}
@@ -213,9 +213,9 @@ func (r *resetting) awaitMaster(ctx context.Context) (reached bool) {
 // leave has the master remove this host, which it refuses while VMs depend on it. The agent then
 // hands back the VMs that stay, wipes the cluster's secrets and exits.
 func (r *resetting) leave(ctx context.Context, m membership) error {
-	text := fmt.Sprintf("%s leaves cluster %s.", m.self, m.cluster)
+	text := fmt.Sprintf("It leaves cluster %s.", m.cluster)
 	if len(m.others) < 3 {
-		text += fmt.Sprintf(" That leaves it with %s, and a failover needs three.", plain.Count(len(m.others), "host"))
+		text += fmt.Sprintf(" The cluster then has %s, and a failover needs three.", plain.Count(len(m.others), "host"))
 	}
 	if err := r.Confirm(text); err != nil {
 		return err
@@ -234,22 +234,26 @@ func (r *resetting) leave(ctx context.Context, m membership) error {
 
 // abandon ends a membership without the cluster. This host's VMs are its own only if no other agent
 // is left to restart them (P1).
-func (r *resetting) abandon(ctx context.Context, m membership) (service.Release, error) {
+func (r *resetting) abandon(ctx context.Context, m membership) (handover.Release, error) {
 	r.Progress("Looking for other agents of the cluster.")
-	release := service.ReleaseNone
+	release, text := handover.ReleaseNone, "Its cluster is not asked. If that runs and still lists this host, it may POWER IT OFF."
 	switch other, err := r.otherAgent(ctx, m); {
 	case other != "":
-		if _, err := r.Release(ctx, service.ReleaseCheck); err != nil {
+		if _, err := r.Release(ctx, handover.ReleaseCheck); err != nil {
 			return "", UnsafeError{fmt.Errorf("%w. The agent on %s still runs, and could start them a second time. Nothing was changed. "+
 				"Run 'systemctl start havend' and repeat this command; or, to end the whole cluster, first stop havend on every host", err, other)}
 		}
 		r.warn("The cluster still runs on %s. If it lists this host, it may power it off; see \"Remove a host\" in docs/operations.md.", other)
 	case err != nil:
+		text += fmt.Sprintf(" Other agents may still run: %v.", err)
+		if _, owns := r.Release(ctx, handover.ReleaseCheck); owns != nil {
+			text += fmt.Sprintf(" Also, %v. Their autostart stays off.", owns)
+		}
 		r.warn("No autostart was restored, because other agents may still run: %v.", err)
 	default:
-		release = service.ReleaseCurrent
+		release = handover.ReleaseCurrent
 	}
-	return release, r.Confirm("This host is reset without its cluster's knowledge. If the cluster runs and still lists this host, it may POWER IT OFF.")
+	return release, r.Confirm(text)
 }
 
 // otherAgent returns a host whose agent answers or writes heartbeats. An error means that there may be one.
@@ -265,6 +269,10 @@ func (r *resetting) otherAgent(ctx context.Context, m membership) (string, error
 		for _, to := range seen.Facts[i].Reach {
 			if to.GossipTCP == doctor.AnswerOpen {
 				return string(to.To), nil
+			}
+			// Without a store, only a refused connection shows that an agent is stopped (P5).
+			if to.GossipTCP != doctor.AnswerRefused && len(m.stores) == 0 {
+				failed = fmt.Errorf("%s does not answer", to.To)
 			}
 		}
 	}
@@ -291,7 +299,7 @@ func (r *resetting) dropStores(ctx context.Context, m membership) {
 		case slices.ContainsFunc(found.Beats, func(b storagebeat.RawBeat) bool { return b.Host != m.self }):
 			err = errors.New("other hosts have used it")
 		default:
-			err = r.DeleteStore(ctx, s, m.cluster)
+			err = r.DeleteStore(ctx, s, m.cluster, 0)
 		}
 		if err != nil {
 			r.warn("The store %s was kept: %v. When no host needs it, %s", s.Place(), err, deleteAdvice(s, m.cluster))

@@ -14,17 +14,18 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
 // resetPlan is that of a host with a protected VM, and fails on any other release than the wanted one.
-func (m *machine) resetPlan(want service.Release) ResetPlan {
+func (m *machine) resetPlan(want handover.Release) ResetPlan {
 	return ResetPlan{
 		Confirm: func(string) error { return nil },
 		Leave:   func(context.Context, haven.HostID) error { return errors.New("add --drain") },
-		Release: func(_ context.Context, which service.Release) ([]string, error) {
-			if which == service.ReleaseCheck {
+		Release: func(_ context.Context, which handover.Release) ([]string, error) {
+			if which == handover.ReleaseCheck {
 				return nil, errors.New("db1 is protected")
 			}
 			if which != want || m.running[agentUnit] {
@@ -86,11 +87,11 @@ func TestResetUndoesInit(t *testing.T) {
 		m.refusesReset(ResetPlan{Confirm: errors.New}, "has no other host")
 
 		broken := m.resetPlan("")
-		broken.Release = func(context.Context, service.Release) ([]string, error) { return nil, errors.New("no libvirt") }
+		broken.Release = func(context.Context, handover.Release) ([]string, error) { return nil, errors.New("no libvirt") }
 		_, err = m.Reset(t.Context(), broken)
 		wantError(t, err, "no libvirt", "repeat")
 
-		r := m.resets(m.resetPlan(service.ReleaseAll))
+		r := m.resets(m.resetPlan(handover.ReleaseAll))
 		if left, err := os.ReadDir(p.Store); err != nil || len(left) > 0 || !slices.Equal(r.DeletedStores, made.Stores) {
 			t.Errorf("%+v leaves %v on the storage: %v", r, left, err)
 		}
@@ -113,7 +114,7 @@ func TestResetAfterFilesWereDamaged(t *testing.T) {
 		_, err := m.Init(t.Context(), newPlan(t))
 		check(t, err)
 		damage(m)
-		if r := m.resets(m.resetPlan(service.ReleaseAll)); len(r.DeletedStores) != 1 {
+		if r := m.resets(m.resetPlan(handover.ReleaseAll)); len(r.DeletedStores) != 1 {
 			t.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -123,7 +124,7 @@ func TestResetOfAMemberLeavesFirst(t *testing.T) {
 	t.Parallel()
 	c, m := newInviter(t, haven.RoleWitness), newMachine(t, "kvm-02")
 	c.joins(m, agentUnit)
-	p := m.resetPlan(service.ReleaseNone)
+	p := m.resetPlan(handover.ReleaseNone)
 	p.Force = true // It does not override a master.
 	m.refusesReset(p, "--drain")
 	p.Leave = func(ctx context.Context, _ haven.HostID) error {
@@ -149,7 +150,7 @@ func (c *inviter) lastBeat() {
 
 func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 	t.Parallel()
-	for _, release := range []service.Release{service.ReleaseCurrent, service.ReleaseNone} {
+	for _, release := range []handover.Release{handover.ReleaseCurrent, handover.ReleaseNone} {
 		c, m := newInviter(t, haven.RoleHypervisor), newMachine(t, "kvm-02")
 		c.joins(m, helperUnit, agentUnit)
 		delete(m.running, agentUnit)
@@ -164,11 +165,26 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 		reach[0].GossipTCP = doctor.AnswerOpen
 		m.refusesReset(p, "db1", "kvm-01 still runs")
 
-		if reach[0].GossipTCP = ""; release == service.ReleaseNone { // The host is cut off from both.
+		if reach[0].GossipTCP = ""; release == handover.ReleaseNone { // The host is cut off from both.
 			check(t, os.RemoveAll(c.store.Path))
+			m.refusesReset(ResetPlan{Force: true, Confirm: errors.New, Release: p.Release}, "may still run", "db1")
 		}
 		if r := m.resets(p); len(r.DeletedStores) > 0 || len(r.Warnings) != 1 {
 			t.Errorf("%s: %+v", release, r)
+		}
+	}
+}
+
+func TestResetWithoutAStoreTakesSilenceForUnknown(t *testing.T) {
+	t.Parallel()
+	for answer, want := range map[doctor.Answer]handover.Release{doctor.AnswerRefused: handover.ReleaseCurrent, doctor.AnswerSilent: handover.ReleaseNone} {
+		m := newMachine(t, "kvm-02")
+		m.Examine = func(context.Context, string) (doctor.Seen, error) {
+			return doctor.Seen{Facts: []doctor.Facts{{Reach: []doctor.Reach{{To: "kvm-01", GossipTCP: answer}}}}}, nil
+		}
+		r := resetting{Host: &m.Host, ResetPlan: m.resetPlan("")}
+		if got, err := r.abandon(t.Context(), membership{others: []haven.HostID{"kvm-01"}}); err != nil || got != want {
+			t.Errorf("%s: got %s, %v", answer, got, err)
 		}
 	}
 }
@@ -183,8 +199,11 @@ func TestResetKeepsAnArmedWatchdogFed(t *testing.T) {
 	check(t, err)
 	check(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot, Armed: true, Device: "/dev/watchdog0"}))
 	m.refusesReset(m.resetPlan(""), "still armed")
+	m.Services = nil // --no-stop
+	m.refusesReset(m.resetPlan(""), "still armed")
+	m.Services = m
 	check(t, watchdog.File(m.WatchdogFile).Save(watchdog.Record{Boot: boot}))
-	if m.resets(m.resetPlan(service.ReleaseAll)); exists(m.WatchdogFile) {
+	if m.resets(m.resetPlan(handover.ReleaseAll)); exists(m.WatchdogFile) {
 		t.Error("the next agent would read the old cluster's record")
 	}
 }
@@ -211,11 +230,11 @@ func TestStoreInUseIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	c, m := newInviter(t, haven.RoleHypervisor), newMachine(t, "kvm-02")
 	c.joins(m, helperUnit, agentUnit) // It has seen the first heartbeats.
-	wantError(t, m.DeleteStore(t.Context(), c.store, "prod"), "kvm-01 writes")
-	wantError(t, m.DeleteStore(t.Context(), c.store, "test"), "of cluster prod")
+	wantError(t, m.DeleteStore(t.Context(), c.store, "prod", 0), "kvm-01 writes")
+	wantError(t, m.DeleteStore(t.Context(), c.store, "test", 0), "of cluster prod")
 	wantError(t, m.PrepareStore(t.Context(), StorePlan{Store: c.store, Cluster: "prod"}), "kvm-01 writes")
 	// This one is a copy of the machine that writes.
-	if r := c.first.resets(c.first.resetPlan(service.ReleaseAll)); !exists(c.store.Path) {
+	if r := c.first.resets(c.first.resetPlan(handover.ReleaseAll)); !exists(c.store.Path) {
 		t.Errorf("%+v", r)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 const (
@@ -42,6 +41,10 @@ func (h *Host) startServices(ctx context.Context, role haven.Role) (started bool
 // stopServices stops the agent first, so that the helper answers while it leaves.
 func (h *Host) stopServices(ctx context.Context) (err error) {
 	if h.Services == nil {
+		if h.watchdogArmed() {
+			return UnsafeError{errors.New("the watchdog is still armed, and will REBOOT this host unless havend runs. " +
+				"Start it now if it is stopped, stop it while it reaches a master or a store, and repeat this command")}
+		}
 		return nil
 	}
 	for _, unit := range []string{agentUnit, helperUnit} {
@@ -62,15 +65,13 @@ func (h *Host) running(ctx context.Context, unit string) bool {
 // watchdogArmed reports whether an agent has left the watchdog armed. It disarms it when it stops,
 // but only after the master or a store has recorded that (P2).
 func (h *Host) watchdogArmed() bool {
-	boot, _ := service.BootID("") // No agent runs without one.
 	// This is a part of watchdog.Record, whose package the CLI must not link. "auto" means that no device was found.
 	var left struct {
-		Boot   haven.BootID `json:"boot"`
-		Armed  bool         `json:"armed"`
-		Device string       `json:"device"`
+		Armed  bool   `json:"armed"`
+		Device string `json:"device"`
 	}
-	data, err := os.ReadFile(h.WatchdogFile)
-	return err == nil && json.Unmarshal(data, &left) == nil && left.Boot == boot && left.Armed && left.Device != "auto"
+	data, err := os.ReadFile(h.WatchdogFile) // It does not outlive a boot.
+	return err == nil && json.Unmarshal(data, &left) == nil && left.Armed && left.Device != "auto"
 }
 
 // feedWatchdog starts the agent again before the watchdog fires, and returns the refusal.

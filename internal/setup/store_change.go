@@ -84,9 +84,12 @@ func (h *Host) PrepareStore(ctx context.Context, p StorePlan) error {
 	})
 }
 
-// DeleteStore erases a store of a cluster, unless a heartbeat on it changes.
-func (h *Host) DeleteStore(ctx context.Context, s config.Store, cluster string) error {
+// DeleteStore erases a store of a cluster, unless a heartbeat on it still changes after the wait.
+func (h *Host) DeleteStore(ctx context.Context, s config.Store, cluster string, wait time.Duration) error {
 	id, err := h.unusedStore(ctx, s, cluster)
+	for end := time.Now().Add(wait); errors.Is(err, errInUse) && time.Now().Before(end); {
+		id, err = h.unusedStore(ctx, s, cluster)
+	}
 	if errors.Is(err, storagebeat.ErrNoIdentity) {
 		return fmt.Errorf("there is no store at %s; check the path, and that the storage is mounted", s.Place())
 	} else if err != nil {
@@ -94,6 +97,8 @@ func (h *Host) DeleteStore(ctx context.Context, s config.Store, cluster string) 
 	}
 	return h.withStore(s, cluster, func(c *storagebeat.Child) error { return c.Delete(ctx, id) })
 }
+
+var errInUse = errors.New("in use")
 
 // unusedStore returns the identity of a store of this cluster on which no heartbeat changes. The name
 // alone is not enough: two clusters can have one name, and one store two paths.
@@ -108,7 +113,7 @@ func (h *Host) unusedStore(ctx context.Context, s config.Store, cluster string) 
 	}
 	writer, err := h.activeWriter(ctx, s, func(storagebeat.Entry) bool { return true })
 	if err == nil && writer != "" {
-		err = fmt.Errorf("%s is in use: %s writes heartbeats to it. If you have just removed the store, try again in a few seconds", s.Place(), writer)
+		err = fmt.Errorf("%s is %w: %s writes heartbeats to it", s.Place(), errInUse, writer)
 	}
 	return id, err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -20,12 +21,12 @@ import (
 
 // ReleaseVMs hands this host's VMs back to libvirt for 'haven reset', which then moves the boot gate's
 // list aside. The configuration may be missing or broken.
-func ReleaseVMs(ctx context.Context, which service.Release, configPath string, out io.Writer) (err error) {
+func ReleaseVMs(ctx context.Context, which handover.Release, configPath string, out io.Writer) (err error) {
 	dataDir, err := config.DataDir(configPath)
 	if err != nil {
 		return err
 	}
-	if which != service.ReleaseCheck {
+	if which != handover.ReleaseCheck {
 		unlock, err := lockDir(dataDir)
 		if err != nil {
 			return err
@@ -51,19 +52,19 @@ func ReleaseVMs(ctx context.Context, which service.Release, configPath string, o
 
 // releaseVMs restores the autostart of this host's own VMs. It switches that of the others off once
 // more, because the boot gate will no longer do so (P1).
-func releaseVMs(ctx context.Context, which service.Release, all map[haven.VMID]vms.Taken, boot haven.BootID,
+func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]vms.Taken, boot haven.BootID,
 	set func(context.Context, haven.VMID, bool) error, out io.Writer,
 ) error {
 	var owned []string
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
-		if which == service.ReleaseCheck {
+		if which == handover.ReleaseCheck {
 			if was.Ours(boot) {
 				owned = append(owned, was.Name)
 			}
 			continue
 		}
-		own := which == service.ReleaseAll && was.Here || which == service.ReleaseCurrent && was.Ours(boot)
+		own := which == handover.ReleaseAll && was.Here || which == handover.ReleaseCurrent && was.Ours(boot)
 		if own && !was.Autostart {
 			continue
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/handover"
 )
 
 // P1: after a reset, libvirt starts only the VMs that no other host can have.
@@ -20,23 +20,23 @@ func TestReleaseVMs(t *testing.T) {
 		"earlier":   {Name: "earlier", Autostart: true, Here: true, Boot: "before"},
 		"elsewhere": {Name: "elsewhere", Autostart: true, Boot: "now"},
 	}
-	for which, want := range map[service.Release]map[haven.VMID]bool{
-		service.ReleaseCheck:   {},
-		service.ReleaseNone:    {"own": false, "manual": false, "earlier": false, "elsewhere": false},
-		service.ReleaseCurrent: {"own": true, "earlier": false, "elsewhere": false},
-		service.ReleaseAll:     {"own": true, "earlier": true, "elsewhere": false},
+	for which, want := range map[handover.Release]map[haven.VMID]bool{
+		handover.ReleaseCheck:   {},
+		handover.ReleaseNone:    {"own": false, "manual": false, "earlier": false, "elsewhere": false},
+		handover.ReleaseCurrent: {"own": true, "earlier": false, "elsewhere": false},
+		handover.ReleaseAll:     {"own": true, "earlier": true, "elsewhere": false},
 	} {
 		got := map[haven.VMID]bool{}
 		err := releaseVMs(t.Context(), which, all, "now", func(_ context.Context, id haven.VMID, on bool) error {
 			got[id] = on
 			return nil
 		}, io.Discard)
-		if !maps.Equal(got, want) || (err != nil) != (which == service.ReleaseCheck) || err != nil && strings.Contains(err.Error(), "earlier") {
+		if !maps.Equal(got, want) || (err != nil) != (which == handover.ReleaseCheck) || err != nil && strings.Contains(err.Error(), "earlier") {
 			t.Errorf("%s: got %v, %v; want %v", which, got, err, want)
 		}
 	}
 	for cause, fails := range map[error]bool{haven.ErrNotFound: false, haven.ErrUnavailable: true} {
-		err := releaseVMs(t.Context(), service.ReleaseAll, all, "now", func(context.Context, haven.VMID, bool) error { return cause }, io.Discard)
+		err := releaseVMs(t.Context(), handover.ReleaseAll, all, "now", func(context.Context, haven.VMID, bool) error { return cause }, io.Discard)
 		if (err != nil) != fails {
 			t.Errorf("libvirt answers %v: got %v", cause, err)
 		}

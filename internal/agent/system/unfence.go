@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/service"
 )
 
@@ -16,7 +17,7 @@ import (
 func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[haven.HostID][]power.Device, boot haven.BootID) vms.Unfencer {
 	return vms.Unfencer{
 		Devices: append(slices.Concat(fences[r.Host]...), storage[r.Host]...), Boot: boot, Log: r.Log,
-		DoneFile: filepath.Join(filepath.Dir(service.WatchdogFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
+		DoneFile: filepath.Join(filepath.Dir(handover.WatchdogFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
 	}
 }
 

@@ -12,15 +12,15 @@ import (
 	"github.com/haven-ha/haven/fencing/watchdog"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
-	"github.com/haven-ha/haven/internal/sys/service"
 )
 
 // openWatchdog returns this host's watchdog, also if none is configured yet. It does not open the
 // device, because that starts it.
 func (r Real) openWatchdog(boot haven.BootID) (*selffence.Watchdog, error) {
 	host, _ := r.Config.Host(r.Host)
-	file := watchdog.File(service.WatchdogFile)
+	file := watchdog.File(handover.WatchdogFile)
 	left, err := file.Load(boot)
 	left.Armed = left.Armed && left.Device != watchdog.Auto // No device was found, so none was opened.
 	if err != nil {

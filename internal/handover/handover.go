@@ -1,4 +1,5 @@
-package service
+// Package handover has the names that 'haven reset' and havend share.
+package handover
 
 // WatchdogFile tells the agent's next process what this one left armed. It is on a tmpfs, and
 // RuntimeDirectoryPreserve in the unit keeps its directory.
