@@ -52,12 +52,13 @@ func TestRebalanceLeavesAlone(t *testing.T) {
 		change()
 		return len(vmrestart.Rebalance(Look(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
 	}, map[string]func(*quietPair){
-		"a pending failback":    func(p *quietPair) { p.vm.Displaced, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true },
-		"failback is off":       func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
-		"a pending return":      func(p *quietPair) { p.vm.Left = &ledger.Departure{Host: "b"} },
-		"an operator's request": func(p *quietPair) { p.vm.Move = &ledger.MoveWish{} },
-		"paused":                func(p *quietPair) { p.in.Hosts["a"].Inventory.VMs[0].State = haven.VMPaused },
-		"target in maintenance": func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
+		"a pending failback":     func(p *quietPair) { p.vm.Displaced, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true },
+		"failback is off":        func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
+		"a pending return":       func(p *quietPair) { p.vm.Left = &ledger.Departure{Host: "b"} },
+		"lost its network there": func(p *quietPair) { p.vm.LostNetwork = &ledger.Departure{Host: "b", At: p.in.Now} },
+		"an operator's request":  func(p *quietPair) { p.vm.Move = &ledger.MoveWish{} },
+		"paused":                 func(p *quietPair) { p.in.Hosts["a"].Inventory.VMs[0].State = haven.VMPaused },
+		"target in maintenance":  func(p *quietPair) { p.s.Hosts["b"].Maintenance = &ledger.Maintenance{} },
 	})
 }
 
