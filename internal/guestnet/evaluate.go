@@ -112,7 +112,8 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 		}
 	}
 	for _, p := range senders {
-		if slices.ContainsFunc(senders, func(q *Probe) bool { return p.hears(q) && q.hears(p) }) {
+		// Hosts behind a switch that has lost its own uplink still hear each other.
+		if slices.ContainsFunc(senders, func(q *Probe) bool { return p.hears(q) && q.hears(p) && (!gateway || p.Gateway || q.Gateway) }) {
 			connected = append(connected, p)
 		}
 		if !p.Failed {
@@ -126,12 +127,12 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 		p := seen[host].Probe
 		hears := slices.ContainsFunc(connected, p.hears)
 		switch {
-		case slices.Contains(connected, p), hears && !p.Sent:
+		case slices.Contains(connected, p), hears && !p.Sent && (!p.Sending || !p.Failed):
 			st.probeFailed, st.Detail = haven.No, "it hears the probes of other hosts"
+		case p.Gateway:
+			st.probeFailed, st.Detail = haven.No, "a gateway answers"
 		case hears:
 			st.fail("it has a link, but other hosts do not hear its probes")
-		case len(connected) == 0 && p.Gateway:
-			st.probeFailed, st.Detail = haven.No, "a gateway answers"
 		case len(connected) == 0 && gateway && p.Sent:
 			st.fail("it has a link, but does not reach the gateway")
 		case len(connected) > 0 && p.Listened, p.Failed:

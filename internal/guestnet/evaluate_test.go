@@ -20,7 +20,7 @@ func round(seconds int64, hosts string) Round {
 	for i, word := range strings.Fields(hosts) {
 		o := Observation{Link: Link{Carrier: Carrier(word), Physical: word == "up" || word == "down"}}
 		if has := func(flags string) bool { return strings.ContainsAny(word, flags) }; has("+") {
-			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Own: Stamp{uint64(i), 100}, Gateway: has("g"), Failed: has("f")}
+			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Sending: !has("l"), Own: Stamp{uint64(i), 100}, Gateway: has("g"), Failed: has("f")}
 			count := uint64(99)
 			for _, c := range word[1:] {
 				if c == 'r' {
@@ -53,7 +53,10 @@ func TestVerdicts(t *testing.T) {
 		"down +":                 "down up",
 		"up +":                   "up up",
 		"+ +g":                   "down up",
-		"+g +2 +1":               "down up up",
+		"+g +2 +1":               "up down down widespread",
+		"+g1 +0 +3 +2":           "up up down down",
+		"+nf12 +2 +1":            "down up up",
+		"+lf12 +2 +1":            "up up up",
 		"+f +":                   "down up",
 		"+f1 +0":                 "up up",
 	} {

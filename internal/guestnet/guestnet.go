@@ -64,6 +64,8 @@ type Probe struct {
 	// Listened and Sent are set once the host has done so, with a carrier, for a whole ProbeWindow.
 	Listened bool `json:"listened,omitempty"`
 	Sent     bool `json:"sent,omitempty"`
+	// Sending is set while it is one of the senders.
+	Sending bool `json:"sending,omitempty"`
 	// Own is the host's present stamp, and Heard the newest one of each sender that it hears.
 	Own   Stamp   `json:"own"`
 	Heard []Stamp `json:"heard,omitempty"`

@@ -224,8 +224,8 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 		return vm.Left == nil
 	case ledger.MoveFailback:
 		return !slices.Contains(failbackHosts(s, vm, mg.cfg), mig.To)
-	case ledger.MoveNetwork: // It goes on if the link returns, which may be flapping.
-		return networkPolicy(s, vm, &mg.cfg) != haven.NetworkLostMigrate || NetworkUnfit(s, vm, &mg.in, &mg.cfg, false)[mig.To] != ""
+	case ledger.MoveNetwork:
+		return mg.networkMoveUseless(s, vm, mig)
 	}
 	return false
 }

@@ -85,6 +85,9 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 			want.among = append(want.among, host)
 		}
 	}
+	if left := vm.LostNetwork; len(want.among) == 0 && left != nil && in.Now.Sub(left.At) < networkNoReturn && state.Of(lost[0], left.Host).Steady {
+		return want, fmt.Sprintf("it lost a network on %s within the last hour, and no other host can take it", left.Host)
+	}
 	if len(want.among) == 0 {
 		return want, "no other host has had its networks for long enough"
 	}
@@ -100,6 +103,13 @@ func (mg *migrator) networkRequest(s *ledger.State, vm *ledger.VM) (moveRequest,
 	}
 	want, whyNot := networkMove(s, vm, &mg.in, &mg.cfg, lost)
 	return want, whyNot == ""
+}
+
+// networkMoveUseless reports whether the target has lost networks too, or the policy has changed. A move
+// goes on if only the source's link returns, because that may be flapping.
+func (mg *migrator) networkMoveUseless(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
+	down := func(host haven.HostID) int { return len(mg.in.Networks.Down(WatchedNetworks(s, vm, &mg.cfg), host)) }
+	return networkPolicy(s, vm, &mg.cfg) != haven.NetworkLostMigrate || down(mig.To) >= max(1, down(mig.From))
 }
 
 // NetworkStatus says why a VM is cut off, and what Haven does about it. Both are empty if it is not.

@@ -2,6 +2,7 @@ package summary
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
@@ -16,9 +17,13 @@ func ofLostNetworks(r *client.Readiness) (all []client.Summary) {
 	}
 	for _, p := range r.Problems {
 		if p.Cause == client.CauseVMNetwork {
+			next, command := plain.Sentence(p.Fix), ""
+			if i := strings.Index(p.Fix, ": haven "); i >= 0 {
+				next, command = p.Fix[:i+1], p.Fix[i+2:]
+			}
 			all = append(all, client.Summary{
 				Of: "cluster", Severity: client.SeverityCritical, Title: "VMs are cut off from their network", Happened: "On " + p.Text() + ".",
-				Affected: "They keep running, but cannot be reached on that network.", Next: plain.Sentence(p.Fix),
+				Affected: "They keep running, but cannot be reached on that network.", Next: next, Command: command,
 			})
 		}
 	}

@@ -89,6 +89,10 @@ func (sv *Surveyor) askAboutNetworks(ctx context.Context, m *Term) guestnet.Stat
 	if len(r.Networks) == 0 {
 		return guestnet.State{}
 	}
+	timeout := networksTimeout
+	if time.Since(m.ReadyAt) < recovery.NetworksWait {
+		timeout = recovery.NetworksWait / 3 // A host that hangs must not hide the other answers from the first restarts.
+	}
 	var asking sync.WaitGroup
 	var mu sync.Mutex
 	slots := make(chan struct{}, networksAtOnce)
@@ -98,7 +102,7 @@ func (sv *Surveyor) askAboutNetworks(ctx context.Context, m *Term) guestnet.Stat
 		}
 		slots <- struct{}{} // each call has a timeout
 		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, networksTimeout)
+			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
 			answer, err := sv.d.Peers.GuestNetworks.Call(ctx, host, peer.NetworksRequest{Questions: last.Questions(r.Networks, host), Term: m.Term})
 			if <-slots; err != nil { // An older agent lacks the route. Its networks are unknown.

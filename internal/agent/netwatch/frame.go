@@ -23,7 +23,7 @@ const (
 func seal(key []byte, n haven.GuestNetwork, stamp guestnet.Stamp) []byte {
 	frame := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(magic), stamp.Run), stamp.Count)
 	mac := hmac.New(sha256.New, key)
-	fmt.Fprintf(mac, "haven guest network probe %q %q %q %d %x", n.Kind, n.Name, n.PortGroup, n.VLAN, frame)
+	fmt.Fprintf(mac, "haven-network-probe %q %q %q %d %x", n.Kind, n.Name, n.PortGroup, n.VLAN, frame)
 	return mac.Sum(frame)[:probeBytes]
 }
 

@@ -171,7 +171,7 @@ func (n *network) send(now time.Time, s Socket, payload []byte, gateways []netip
 }
 
 func (w *Watcher) report(now time.Time, n *network) *guestnet.Probe {
-	p := &guestnet.Probe{Own: w.stamp, Failed: n.failed}
+	p := &guestnet.Probe{Own: w.stamp, Failed: n.failed, Sending: now.Before(n.sendUntil)}
 	if now.Sub(w.ticked) > maxStall {
 		return p
 	}
