@@ -2,6 +2,7 @@
 // out what would be refused.
 
 import { act, failure, read, refresh, value } from "./api.js";
+import { tell } from "./dialog.js";
 import { el } from "./dom.js";
 
 const WHO = "/v1/whoami";
@@ -44,7 +45,10 @@ export async function useLink() {
   const link = /^#login=(.*)/.exec(location.hash)?.[1];
   if (!link) return;
   history.replaceState(null, "", `${location.pathname}${location.search}#/`);
-  await login({ link }).catch((error) => { refused = `Not logged in: ${error.message}`; });
+  await login({ link }).catch((error) => {
+    refused = `Not logged in: ${error.message}`;
+    return learnWho().then(() => me() && tell(`You are still logged in as ${me().name}, ${me().role}: ${error.message}`, "warn"));
+  });
   dispatchEvent(new Event("redraw"));
 }
 

@@ -96,9 +96,15 @@ func (mg *Migrations) connect(ctx context.Context, to haven.HostID) (net.Conn, e
 		if err == nil || ctx.Err() != nil {
 			return conn, err
 		}
-		mg.d.Log.Warn("the target cannot be reached on migration.network; using the management network", "to", to, "error", err)
+		mg.d.Log.Warn("the target cannot be reached on migration.network; using any path that works", "to", to, "error", err)
 	}
-	return mg.d.Mux.Migrations().Dial(ctx, to, usual)
+	conn, err := mg.d.Mux.Migrations().Dial(ctx, to, usual)
+	if network := cfg.Migration.Network; err == nil && network.IsValid() {
+		if at, bad := netip.ParseAddrPort(conn.RemoteAddr().String()); bad == nil && !network.Contains(at.Addr().Unmap()) {
+			mg.d.Log.Warn("a migration runs outside migration.network", "to", to, "address", at.Addr())
+		}
+	}
+	return conn, err
 }
 
 // sendHello sends the hello, and returns an error if the target refuses the tunnel.
