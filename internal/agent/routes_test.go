@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/overview"
 	"github.com/haven-ha/haven/internal/agent/rebalance"
+	"github.com/haven-ha/haven/internal/agent/rolling"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
@@ -188,6 +189,7 @@ func apiRoutes() []api.Route {
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
 	routes.Add(rebalance.New(rebalance.Deps{}).Routes()...)
+	routes.Add(rolling.New(rolling.Deps{}).Routes()...)
 	routes.Add(join.New(join.Deps{}).Routes()...)
 	routes.Add(overview.New(overview.Deps{}).Routes()...)
 	return routes.Routes()

@@ -47,8 +47,8 @@ func StopOrder(s *ledger.State, now time.Time) (groups [][]*ledger.VM) {
 	return groups
 }
 
-// notDue returns the VMs whose turn in a cluster shutdown has not come. Each group has an equal
-// share of the time, so that a guest that ignores the request does not use up that of the others.
+// notDue returns the VMs whose turn in a cluster shutdown has not come. The order holds for only
+// half of the time, so that a guest that ignores the request leaves enough for the most important ones.
 func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 	d := s.Shutdown
 	if !d.Active() || d.Phase != ledger.ShutdownStopping {
@@ -56,7 +56,7 @@ func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 	}
 	groups, waiting, busy := StopOrder(s, sh.now), map[haven.VMID]bool{}, false
 	for i, group := range groups {
-		waits := busy && sh.now.Sub(d.At) < d.GuestTimeout*time.Duration(i)/time.Duration(len(groups))
+		waits := busy && sh.now.Sub(d.At) < d.GuestTimeout/2*time.Duration(i)/time.Duration(len(groups)-1)
 		if !waits {
 			busy = false
 		}

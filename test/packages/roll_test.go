@@ -33,6 +33,17 @@ func (s *site) guestBoots() (n int) {
 	return n
 }
 
+func slowProgramBlocksReboot(s *site) {
+	s.t.Helper()
+	first := s.hosts["kvm-01"]
+	first.refuses("haven roll --run '/usr/bin/sleep 1h' --reboot --hosts kvm-02 --run-timeout 5s", "timed out")
+	first.run("haven roll skip --detach")
+	kill := first.comes("haven roll status | grep -o 'systemctl kill [a-z0-9-]*'")
+	first.run("haven roll cancel; haven maintenance off kvm-02")
+	s.hosts["kvm-02"].run(kill)
+	first.comes("haven status --check")
+}
+
 // TestRoll upgrades the package and reboots every host, and then shuts the cluster down and starts it.
 func TestRoll(t *testing.T) {
 	const bootID, roll = "cat /proc/sys/kernel/random/boot_id", "haven roll --run '/usr/local/sbin/patch $HOME 100%n' --reboot --detach"
@@ -44,9 +55,10 @@ func TestRoll(t *testing.T) {
 	first.refuses(roll, "not in allowed_programs")
 	for name, m := range s.hosts {
 		m.write("/usr/local/sbin/patch", "#!/bin/sh\necho \"$*\" >>/root/patched\nexec dpkg -i /next/*.deb\n")
-		m.run("chmod +x /usr/local/sbin/patch; echo 'allowed_programs: [/usr/local/sbin/patch]' >>/etc/haven/haven.yaml")
+		m.run("chmod +x /usr/local/sbin/patch; echo 'allowed_programs: [/usr/local/sbin/patch, /usr/bin/sleep]' >>/etc/haven/haven.yaml")
 		boots[name] = m.run(bootID)
 	}
+	slowProgramBlocksReboot(s)
 	first.run(roll)
 	if out := s.comesAcrossBoots("kvm-01", "haven roll status >/tmp/roll; cat /tmp/roll; ! grep -q 'is running' /tmp/roll"); !strings.Contains(out, "3 of 3 hosts completed") {
 		t.Fatal(out)

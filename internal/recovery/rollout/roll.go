@@ -31,10 +31,10 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	}
 	r := roll{s.Rollout, s, f, s.Hosts[s.Rollout.Host]}
 	switch {
-	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.h.Incident != "":
-		// It may still have VMs. A step back ends its maintenance, which would hold their recovery.
+	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.incident(f.Now) != "":
+		// A step back ends the maintenance, so that the host can be fenced or take a failed host's VMs.
 		p := r.next(ledger.RollPaused)
-		p.Step, p.Why = ledger.RollPrepare, r.interruption(r.Since)
+		p.Step, p.Why = ledger.RollPrepare, r.incident(f.Now)
 		return r.commit(p)
 	case r.State == ledger.RollPaused:
 		return Decision{}
@@ -63,8 +63,7 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	return r.pause(fmt.Sprintf("this master does not know the step %q", r.Step))
 }
 
-// interruption returns what has happened in the cluster that a roll must not ignore, or "". Incidents
-// count if they are open or began after since. The host that is being worked on may look failed.
+// interruption returns what has happened in the cluster that a roll must not ignore, or "".
 func (r roll) interruption(since time.Time) string {
 	if d := r.s.Disarm; d != nil {
 		return d.By + " disarmed recovery; to arm it, run 'haven arm'"
@@ -72,6 +71,12 @@ func (r roll) interruption(since time.Time) string {
 	if h := r.s.Removing(); h != nil {
 		return fmt.Sprintf("%s is being removed", h.ID)
 	}
+	return r.incident(since)
+}
+
+// incident describes an incident that is open or began after since, or returns "". The host that is
+// being worked on may look failed.
+func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
 	for _, in := range r.s.Incidents {
@@ -336,6 +341,10 @@ func (r roll) commit(p ledger.RollProgress) Decision {
 		d.Notice = &recovery.Notice{Kind: notify.KindRollPaused, Alarm: true, Host: p.Host, About: about, Text: fmt.Sprintf("the roll is paused at %s: %s", p.Host, p.Why)}
 	case ledger.RollDone:
 		d.Notice = &recovery.Notice{Kind: notify.KindRollDone, About: about, Text: fmt.Sprintf("the roll that %s started is done", r.By)}
+		if len(r.Incomplete) > 0 {
+			d.Notice.Alarm, d.Notice.Do = true, "For hosts that are still in maintenance, run: haven roll status"
+			d.Notice.Text += ", but steps were skipped on " + someNames(r.Incomplete)
+		}
 	case ledger.RollRunning, ledger.RollCancelled:
 	}
 	return d

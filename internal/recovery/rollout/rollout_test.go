@@ -113,6 +113,16 @@ func TestSlowProgramIsNotStartedAgain(t *testing.T) {
 	}
 }
 
+func TestIncidentEndsDrain(t *testing.T) {
+	for _, failed := range []haven.HostID{"a", "b"} {
+		s := rollingAt(t, ledger.RollDrain)
+		s.Incidents["i"] = &ledger.Incident{ID: "i", Host: failed}
+		if s.apply(StepRoll(s.State, s.f).Command); s.Rollout.State != ledger.RollPaused || s.Hosts["a"].Maintenance != nil {
+			t.Errorf("%s failed: %+v, %+v", failed, s.Rollout.RollProgress, s.Hosts["a"].Maintenance)
+		}
+	}
+}
+
 func TestStepDoesNotOverwritePause(t *testing.T) {
 	s := rollingAt(t, ledger.RollDrain)
 	late := StepRoll(s.State, s.f).Command

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -80,6 +81,8 @@ func checkProgram(path string) error {
 		return err
 	case !info.Mode().IsRegular() || info.Mode()&0o111 == 0:
 		return fmt.Errorf("%s is not an executable file", path)
+	case int(info.Sys().(*syscall.Stat_t).Uid) != os.Geteuid():
+		return fmt.Errorf("%s would run as root, and belongs to another user; run 'chown root %[1]s'", path)
 	case info.Mode()&0o022 != 0:
 		return fmt.Errorf("%s would run as root, and other users can change it; run 'chmod go-w %[1]s'", path)
 	}
@@ -97,7 +100,7 @@ func (m *Manager) Run(ctx context.Context, unit string, argv []string) (ended bo
 	defer m.busy.Unlock()
 	record := filepath.Join(m.Dir, unit)
 	if _, err := os.Stat(record); errors.Is(err, fs.ErrNotExist) {
-		if err := m.Check(ctx); err != nil {
+		if err := m.checkIdle(ctx); err != nil {
 			return false, "", err
 		}
 		if err := checkProgram(argv[0]); err != nil {
@@ -142,9 +145,30 @@ func result(unit map[string]string) (ended bool, failure string) {
 	return false, ""
 }
 
-// Reboot begins an orderly reboot.
-func (m *Manager) Reboot(ctx context.Context) error {
+// checkIdle is Check, and also fails while a program runs that Run started.
+func (m *Manager) checkIdle(ctx context.Context) error {
 	if err := m.Check(ctx); err != nil {
+		return err
+	}
+	started, err := os.ReadDir(m.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, unit := range started {
+		properties, err := show(ctx, unit.Name()+".service")
+		if err != nil {
+			return err
+		}
+		if ended, _ := result(properties); !ended {
+			return fmt.Errorf("an earlier program still runs; wait for it, or run there 'systemctl kill %s'", unit.Name())
+		}
+	}
+	return nil
+}
+
+// Reboot begins an orderly reboot, unless that would interrupt a program.
+func (m *Manager) Reboot(ctx context.Context) error {
+	if err := m.checkIdle(ctx); err != nil {
 		return err
 	}
 	_, err := run(ctx, "systemctl", "--no-block", "reboot")
