@@ -8,11 +8,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
@@ -119,15 +121,22 @@ func TestFailoverWithoutManagementNetwork(t *testing.T) {
 	}
 }
 
-// Nothing but the helper's answer on the spare path shows that this host lives.
+// Nothing but probes on the spare path show that this host lives.
 func TestHelperAnswersOnSparePath(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, SparePaths: 1, NoBeats: true, Config: fenceWithoutStore, Unsettled: true, Script: func(c *sim.Cluster) {
+	var probes [3]atomic.Pointer[detect.HelperProbe]
+	wrap := func(h *sim.Host, d *agent.Deps) { probes[h.N()-1].Store(&d.Helper) }
+	run(t, sim.Scenario{Seed: 1, VMs: 3, SparePaths: 1, Wrap: wrap, NoBeats: true, Config: fenceWithoutStore, Unsettled: true, Script: func(c *sim.Cluster) {
 		h := c.Slave()
 		c.BlindDisks(true)
 		c.BreakPath(sim.PathFault{From: h})
 		h.KillAgent()
 		c.Calm(30 * time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		if answers, why := (*probes[c.Master().N()-1].Load())(ctx, h.ID); answers != haven.Yes {
+			c.Broken("the helper of %s does not answer: %s", h.ID, why)
+		}
 		if v := c.Verdict(h); v != haven.VerdictAgentDown {
 			c.Broken("%s is %s", h.ID, v)
 		}
