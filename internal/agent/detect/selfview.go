@@ -2,6 +2,7 @@ package detect
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -47,25 +48,34 @@ const isolatedVMs = "Its VMs keep running, unless their isolation policy stops t
 
 // SelfSummary describes this host's worst problem, or returns "".
 func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
+	return hostProblem("This host", sc.d.Host, v)
+}
+
+// MasterSummary is SelfSummary for the master's view of itself, as shown on another host.
+func MasterSummary(master haven.HostID, v client.SelfView) string {
+	return hostProblem("The master", master, v)
+}
+
+func hostProblem(who string, host haven.HostID, v client.SelfView) string {
 	switch isolation.State(v.State) {
 	case isolation.Isolated:
-		return fmt.Sprintf("This host, %s, has been isolated since %s: %s. %s", sc.d.Host, v.Since.Format(time.RFC3339), v.Why, isolatedVMs)
+		return fmt.Sprintf("%s, %s, has been isolated since %s: %s. %s", who, host, v.Since.Format(time.RFC3339), v.Why, isolatedVMs)
 	case isolation.Partitioned:
-		return fmt.Sprintf("This host, %s, has been cut off from all others since %s: %s. Its VMs keep running.", sc.d.Host, v.Since.Format(time.RFC3339), v.Why)
+		return fmt.Sprintf("%s, %s, has been cut off from all others since %s: %s. Its VMs keep running.", who, host, v.Since.Format(time.RFC3339), v.Why)
 	case isolation.Connected, isolation.Alone:
 	}
-	return watchdogSentence(sc.d.Host, v.Watchdog)
+	return watchdogSentence(who, host, v.Watchdog)
 }
 
 // watchdogSentence describes a problem with the watchdog, or returns "".
-func watchdogSentence(host haven.HostID, v *client.WatchdogView) string {
+func watchdogSentence(who string, host haven.HostID, v *client.WatchdogView) string {
 	switch {
 	case v == nil:
 		return ""
 	case v.ResetsIn > 0:
-		return fmt.Sprintf("This host, %s, cannot send heartbeats: its watchdog RESETS it in %s.", host, plain.Duration(v.ResetsIn.Duration()))
+		return fmt.Sprintf("%s, %s, cannot send heartbeats: its watchdog RESETS it in %s.", who, host, plain.Duration(v.ResetsIn.Duration()))
 	case v.Why != "":
-		return fmt.Sprintf("The watchdog of this host, %s, is %s: %s.", host, v.State, v.Why)
+		return fmt.Sprintf("The watchdog of %s, %s, is %s: %s.", strings.ToLower(who), host, v.State, v.Why)
 	}
 	return ""
 }

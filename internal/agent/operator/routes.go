@@ -71,7 +71,19 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		ap.d.Planner.Refresh(ctx)
 		timeout += predict.RefreshTimeout
 	}
-	return ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+	answer, err := ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+	forwarded, ok := answer.(json.RawMessage)
+	if !ok {
+		return answer, err
+	}
+	var st client.Status
+	if err := json.Unmarshal(forwarded, &st); err != nil {
+		return nil, fmt.Errorf("read the master's status: %w", err)
+	}
+	if st.Stale && ap.d.Ledger.Generation() > 0 { // It is no longer the master, and describes its own side.
+		return ap.d.Views.Status(), nil
+	}
+	return ap.d.Views.AsOwn(st), nil
 }
 
 func (ap *API) viewRoutes() []api.Route {

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -59,6 +60,11 @@ func (vw *Views) Status() client.Status {
 		}
 		st.Held = append(HeldViews(withoutPlanned(s, recovery.Holds(s, st.Holds)), time.Now()), vw.HeldHosts(s, j)...)
 		st.Incidents = len(s.OpenIncidents())
+		for _, c := range s.ClusterOutages {
+			if c.ClosedAt.IsZero() {
+				st.Incidents++
+			}
+		}
 		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
 		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
@@ -100,6 +106,18 @@ func (vw *Views) Status() client.Status {
 	if len(st.ActionRequired) > 0 {
 		st.Sentence, st.Healthy = st.Sentence+" Action is required.", false
 	}
+	return st
+}
+
+// AsOwn replaces what the master's status says about the answering host with this host's own state.
+func (vw *Views) AsOwn(st client.Status) client.Status {
+	local := vw.d.SelfCheck.ViewSelf()
+	if problem := cmp.Or(vw.d.SelfCheck.SelfSummary(local), detect.MasterSummary(st.Self, st.Local)); problem != "" {
+		if st.Sentence, st.Healthy = problem, false; len(st.ActionRequired) > 0 {
+			st.Sentence += " Action is required."
+		}
+	}
+	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, local
 	return st
 }
 
