@@ -90,7 +90,8 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 		}
 		wg.Go(func() {
 			lane := dev.Key
-			if old, ok := pw.directDevice(host, dev.Key); ok && old.target != targetOf(next.Hosts[host], dev.Name) {
+			dev.target = targetOf(next.Hosts[host], dev.Name)
+			if old, ok := pw.directDevice(host, dev.Key); ok && old.target != dev.target {
 				lane += " as a candidate" // It need not wait for a fence at the old address.
 			}
 			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(lane, dev.Driver)}, true)
@@ -125,6 +126,26 @@ func (pw *Devices) candidateProblem(dev Device, r fencing.TestResult) error {
 		return fmt.Errorf("it has the GUID of the BMC of %s; check its address", owner)
 	case dev.Chassis && r.Reading.State == haven.PowerOff && !pw.mayBeCut(r.Host) && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host):
 		return errors.New("it reports that the host is off, but the host is running; check its address")
+	}
+	return pw.foreignGUID(dev, r.Host, r.Reading.GUID.Clean())
+}
+
+// foreignGUID returns an error if a new device's GUID is none of those by which the host is known.
+func (pw *Devices) foreignGUID(dev Device, host haven.HostID, guid fencing.GUID) error {
+	var uuid string
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[host]; h != nil {
+			uuid = h.UUID
+		}
+	})
+	known := pw.LedgerTrust(host)
+	recorded := fencing.GUID(known.GUID).Clean()
+	old, _ := pw.directDevice(host, dev.Key)
+	switch {
+	case guid == "" || recorded == "" || guid == recorded || guid.MatchesUUID(uuid) == haven.Yes || slices.Contains(known.Accepted, string(guid)):
+	case old.target == dev.target: // Only its login changes, as after the replacement of a mainboard.
+	case guid.MatchesUUID(uuid) == haven.No || slices.Index(pw.DeviceKeys(host), dev.Key) == 0:
+		return fmt.Errorf("it has GUID %s, but the BMC of %s has %s; check its address. For a replaced BMC, use --force and then 'haven host trust-bmc %[2]s'", guid, host, recorded)
 	}
 	return nil
 }

@@ -119,3 +119,32 @@ func (pw *Devices) LedgerTrust(host haven.HostID) (known ledger.PowerTrust) {
 	})
 	return known
 }
+
+// firstDevice returns the target and the last GUID of the device whose GUID the ledger records.
+func (pw *Devices) firstDevice(host haven.HostID) (target string, guid fencing.GUID) {
+	keys := pw.DeviceKeys(host)
+	if len(keys) == 0 {
+		return "", ""
+	}
+	dev, _ := pw.directDevice(host, keys[0])
+	return dev.target, pw.Readings.guid(keys[0])
+}
+
+// WrongTarget returns the target of a host's BMC if that shows another GUID than the recorded one, or "".
+func (pw *Devices) WrongTarget(host haven.HostID, known ledger.PowerTrust) string {
+	recorded := fencing.GUID(known.GUID).Clean()
+	if target, guid := pw.firstDevice(host); guid != "" && recorded != "" && guid != recorded {
+		return target
+	}
+	return ""
+}
+
+// AddressCorrected reports whether a BMC that was distrusted for its GUID now has another address, at which
+// it shows the recorded one. An address that changes hands by itself stays distrusted.
+func (pw *Devices) AddressCorrected(host haven.HostID, known ledger.PowerTrust) bool {
+	if known.WrongTarget == "" {
+		return false
+	}
+	target, guid := pw.firstDevice(host)
+	return target != known.WrongTarget && guid != "" && guid == fencing.GUID(known.GUID).Clean()
+}

@@ -48,12 +48,18 @@ func (l *life) fences(cfg *config.Config, secrets *config.Secrets, id haven.Host
 // BMCAddress returns the address of the host's BMC in a network.
 func (h *Host) BMCAddress(network byte) netip.Addr { return netip.AddrFrom4(address(network, h.n)) }
 
+// ForeignBMC is the address of the BMC of a running machine outside the cluster.
+const ForeignBMC = "10.1.99.99"
+
 // bmcAt returns the BMC that answers at an address that is configured for this host.
 func (h *Host) bmcAt(addr netip.Addr) *BMC {
 	for _, o := range h.c.Hosts() {
 		if addr == o.BMCAddress(bmcNetwork) || addr == o.BMCAddress(bmcOtherNetwork) {
 			return o.BMC
 		}
+	}
+	if addr.String() == ForeignBMC {
+		return &BMC{h: h, guid: "dd23456789abcdefa123456789abcd09", takes: bmcTakes, lies: haven.PowerOn}
 	}
 	return &BMC{h: h, dark: true}
 }
