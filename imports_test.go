@@ -80,6 +80,9 @@ var ranks = map[string]int{
 
 	"internal/ledger/events": 4, // of the ledger, for listeners
 
+	"internal/lastalive": 2, // last signs of life
+	"internal/outage":    6, // downtime, and the messages about a failure
+
 	"internal/summary": 4, // views in plain sentences
 
 	"internal/recovery": 5, "internal/helper": 5, "web": 5,

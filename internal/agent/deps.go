@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/agent/platform"
 	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/report"
 	"github.com/haven-ha/haven/internal/agent/rolling"
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/startguard"
@@ -65,6 +66,8 @@ type Deps struct {
 	Taken vms.TakenStore
 	// Departures stores the outgoing migrations. If nil, they are kept in memory only.
 	Departures inventory.DepartureStore
+	// LastAlive stores when this host last ran. Optional.
+	LastAlive report.StampStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
 	// Hypervisor is nil on a witness.

@@ -67,6 +67,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.planner.Run))
 	part("VM requirements", infallible(a.master.Surveyor.Run))
+	if a.d.LastAlive != nil && a.d.Hypervisor != nil {
+		part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
+	}
 	part("reports", infallible(a.report.Run))
 	part("master keep-alive", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))

@@ -20,7 +20,7 @@ func (a *app) showIncident(in client.Incident) {
 	a.printf("\n")
 	a.showActionsRequired(otherActions(in.ActionRequired, in.Summary))
 	zero := summary.Begin(in)
-	a.field("Incident", fmt.Sprintf("%s, of %s", in.ID, in.Host))
+	a.field("Incident", fmt.Sprintf("%s, of %s", in.ID, cmp.Or(string(in.Host), plain.Some(in.Hosts, 10))))
 	a.field("Verdict", string(in.Verdict))
 	a.field("Step", string(in.Step))
 	if in.Hold.Reason != "" {
@@ -43,7 +43,9 @@ func (a *app) showIncident(in client.Incident) {
 	if in.Recording != nil {
 		a.field("Recording", fmt.Sprintf("%s on %s", in.Recording.Path, in.Recording.Host))
 	}
-	a.showFencing(in, zero)
+	if in.Host != "" {
+		a.showFencing(in, zero)
+	}
 	a.showIncidentVMs(in, zero)
 	a.printf("\nTime line from %s\n", zero.UTC().Format(clock))
 	names := incidentNames(in)

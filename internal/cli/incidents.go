@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,7 @@ func (a *app) showIncidents(all []client.Incident) {
 	t := newTable("INCIDENT", "HOST", "VERDICT", "STEP", "PROOF", "OPENED", "TOOK", "VMS")
 	for _, in := range all {
 		t.row([]string{
-			string(in.ID), string(in.Host), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", took(in), fmt.Sprint(len(in.VMs)),
+			string(in.ID), cmp.Or(string(in.Host), "all"), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", took(in), fmt.Sprint(len(in.VMs)),
 		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), in.Outcome, recorded(a, in))
 	}
 	a.show(t)

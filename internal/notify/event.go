@@ -63,8 +63,21 @@ type Event struct {
 	// Do is what to do about it, with the exact command; empty for nothing.
 	Do string `json:"do,omitempty"`
 	// Reminder says that it was told before, perhaps by another agent.
-	Reminder bool `json:"reminder,omitempty"`
+	Reminder bool     `json:"reminder,omitempty"`
+	Audience Audience `json:"-"`
+	// Resolves is the severity of the event that this one ends. Every target of that one gets it.
+	Resolves Severity `json:"-"`
 }
+
+// Audience selects targets by their setting "events".
+type Audience int
+
+// The audiences.
+const (
+	Everyone  Audience = iota
+	OnlyAll            // a single step of a failure, or a repetition
+	OnlyBrief          // a message that stands for such steps
+)
 
 // NewID makes the id of an event. The parts are what tells it from all other
 // events of its kind: incident, host, VM, and whatever else; empty ones are left

@@ -43,7 +43,6 @@ type Kind struct {
 }
 
 const (
-	headline    = "{headline}"
 	seeIncident = "For details, run: haven explain {incident}"
 	seeStatus   = "For details, run: haven status"
 	seeVM       = "For details, run: haven vms {vm}"
@@ -86,6 +85,9 @@ const (
 	KindDeviceBad  = "fence-device-failed"
 	KindDeviceGood = "fence-device-works"
 
+	KindClusterOutage = "cluster-outage"
+	KindClusterBack   = "cluster-outage-over"
+
 	KindLockReleaseFailed = "lock-release-failed"
 
 	KindAutostartLost = "vm-autostart-lost"
@@ -117,13 +119,15 @@ func catalogue() []Kind { return slices.Concat(recoveryKinds(), vmKinds(), hostK
 
 func recoveryKinds() []Kind {
 	return []Kind{
-		{"incident-opened", ClassIncident, Critical, true, headline, seeIncident},
-		{"verdict-changed", ClassIncident, Info, false, headline, seeIncident},
+		{"incident-opened", ClassIncident, Critical, true, "{host} has a problem", seeIncident},
+		{"verdict-changed", ClassIncident, Info, false, "The state of {host} has changed", seeIncident},
 		{
 			"host-proved-dead", ClassIncident, Critical, true, "{host} went down",
 			"Nothing: Haven restarts its protected VMs on other hosts. " + seeIncident,
 		},
 		{"incident-closed", ClassIncident, Info, false, "The incident of {host} is closed", ""},
+		{KindClusterOutage, ClassIncident, Critical, false, "The whole cluster went down", seeIncident},
+		{KindClusterBack, ClassIncident, Info, false, "The cluster has recovered from its outage", ""},
 		{"response", ClassIncident, Critical, true, "{host} is stopping its VMs for a restart elsewhere", seeIncident},
 
 		{"fencing", ClassFence, Critical, false, "Haven is fencing {host}", "Nothing yet: its VMs restart once it is confirmed off. " + seeIncident},
@@ -161,7 +165,7 @@ func recoveryKinds() []Kind {
 		},
 		{"blink", ClassFence, Critical, true, "{host} has failed and must be powered off by hand", adviceOf(haven.HoldFenceBlocked)},
 
-		{"action-required", ClassHold, Critical, true, "Action required: {sentence}", seeStatus},
+		{"action-required", ClassHold, Critical, true, "Action required", seeStatus},
 		{"held", ClassHold, Warning, true, "Failover of {host} paused: {cause}", seeIncident},
 		{"brake-holds", ClassHold, Critical, true, "Failover paused: {cause}", seeStatus},
 		{"hold-lasts", ClassHold, Critical, true, "{subject} is still on hold: {cause}", seeStatus},
@@ -175,24 +179,24 @@ func recoveryKinds() []Kind {
 
 func vmKinds() []Kind {
 	return []Kind{
-		{"vm-ordered", ClassVM, Info, false, headline, ""},
-		{"vm-started", ClassVM, Info, false, headline, ""},
-		{"vm-not-awaited", ClassVM, Info, false, headline, "To check its start_after, run: haven vm show {vm}"},
-		{"vm-failed", ClassVM, Warning, false, headline, "Haven tries again by itself. " + seeVM},
-		{"vm-refused", ClassVM, Warning, false, headline, "Haven tries another host. " + seeVM},
-		{"vm-moves", ClassVM, Info, false, headline, ""},
-		{"vm-moved", ClassVM, Info, false, headline, ""},
-		{"vm-move-waits", ClassVM, Warning, true, headline, "To see which host could take it, run: haven vms {vm}"},
-		{"vm-move-failed", ClassVM, Warning, false, headline, "It keeps running on its host, or is restarted. " + seeVM},
+		{"vm-ordered", ClassVM, Info, false, "{subject} is being restarted on {host}", ""},
+		{"vm-started", ClassVM, Info, false, "{subject} is running on {host}", ""},
+		{"vm-not-awaited", ClassVM, Info, false, "{subject} starts without waiting for another VM", "To check its start_after, run: haven vm show {vm}"},
+		{"vm-failed", ClassVM, Warning, false, "{subject} did not start on {host}", "Haven tries again by itself. " + seeVM},
+		{"vm-refused", ClassVM, Warning, false, "{subject} was refused by {host}", "Haven tries another host. " + seeVM},
+		{"vm-moves", ClassVM, Info, false, "{subject} is migrating to {host}", ""},
+		{"vm-moved", ClassVM, Info, false, "{subject} has moved to {host}", ""},
+		{"vm-move-waits", ClassVM, Warning, true, "{subject} cannot leave {host} yet", "To see which host could take it, run: haven vms {vm}"},
+		{"vm-move-failed", ClassVM, Warning, false, "{subject} could not migrate from {host}", "It keeps running on its host, or is restarted. " + seeVM},
 		{KindNeedsFullBackup, ClassVM, Warning, false, "The next backup of {subject} must be full", "Take a full backup. Incremental backups fail until then."},
-		{"vm-released", ClassVM, Warning, false, headline, ""},
-		{"vm-stopped", ClassVM, Info, false, headline, ""},
-		{"vm-treated", ClassVM, Warning, false, headline, seeVM},
-		{"vm-treatment-over", ClassVM, Info, false, headline, ""},
-		{"vm-undefined", ClassVM, Info, false, headline, ""},
+		{"vm-released", ClassVM, Warning, false, "{subject} was stopped on {host}", ""},
+		{"vm-stopped", ClassVM, Info, false, "{subject} was stopped by its user", ""},
+		{"vm-treated", ClassVM, Warning, false, "Remediation of {subject} has started", seeVM},
+		{"vm-treatment-over", ClassVM, Info, false, "Remediation of {subject} has ended", ""},
+		{"vm-undefined", ClassVM, Info, false, "{subject} was undefined", ""},
 		{KindAdmission, ClassVM, Warning, false, "A start on {host} leaves too little room for a failover", "For details, run: haven capacity"},
 		{KindUncheckedStart, ClassVM, Warning, false, "A start on {host} was not checked", seeStatus},
-		{"vm-unprotected", ClassVM, Info, false, headline, "If it should be protected, run: haven vm show {vm}"},
+		{"vm-unprotected", ClassVM, Info, false, "{subject} is no longer protected", "If it should be protected, run: haven vm show {vm}"},
 		{
 			"vm-autostart-waits", ClassVM, Warning, true, "The autostart of {subject} is still off",
 			"Resolve what it waits for. Until then, after each boot of {host}, run there: virsh start {vm}",
@@ -205,7 +209,7 @@ func vmKinds() []Kind {
 		{"host-network-lost", ClassVM, Warning, true, "A guest network is down on {host}", checkUplink},
 		{"host-network-back", ClassVM, Info, false, "The guest networks of {host} work again", ""},
 		{"vm-firmware-replaced", ClassVM, Warning, false, "The UEFI and TPM state of {subject} was replaced", seeVM},
-		{"vm-ended", ClassVM, Warning, false, headline, seeVM},
+		{"vm-ended", ClassVM, Warning, false, "{subject} stopped unexpectedly", seeVM},
 		{"runs-twice", ClassVM, Critical, true, "{subject} is running twice", adviceOf(haven.HoldRunsTwice)},
 		{
 			KindCapacityLost, ClassVM, Warning, true, "Not all VMs could be restarted after a host failure",
@@ -273,7 +277,7 @@ func hostKinds() []Kind {
 		},
 		{KindWatchdogWorks, ClassHost, Info, false, "The watchdog of {host} works again", ""},
 
-		{KindOperator, ClassDecision, Warning, false, "{sentence}", ""},
+		{KindOperator, ClassDecision, Warning, false, "An operator acted", ""},
 		{KindRollPaused, ClassDecision, Warning, false, "The roll is paused at {host}", "For what to do next, run: haven roll status"},
 		{KindRollDone, ClassDecision, Info, false, "The roll is done", ""},
 		{KindClusterStarts, ClassDecision, Info, false, "The cluster is starting its VMs after a shutdown", seeStatus},
@@ -284,7 +288,7 @@ func hostKinds() []Kind {
 		},
 		{KindDeviceGood, ClassDevice, Info, false, "A fence device of {host} works again", ""},
 
-		{KindSummary, ClassSummary, Warning, false, "{sentence}", seeStatus},
+		{KindSummary, ClassSummary, Warning, false, "Several events in a short time", seeStatus},
 		{KindTest, ClassTest, Info, false, "This is a test notification from {host}", ""},
 	}
 }
@@ -307,5 +311,5 @@ func (c Catalogue) Lookup(name string) Kind {
 	if k, ok := c[name]; ok {
 		return k
 	}
-	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Title: headline, Do: seeStatus}
+	return Kind{Name: name, Class: ClassIncident, Severity: Warning, Title: "Haven reports " + name, Do: seeStatus}
 }

@@ -41,6 +41,7 @@ type Target struct {
 	Name   string // unique among the targets
 	Type   string // email, snmp or webhook, for people
 	Least  Severity
+	Brief  bool // see Audience
 	Sender Sender
 }
 
@@ -126,10 +127,19 @@ func (noMeter) Queued(string, int, uint64) {}
 func (n *Notifier) Notify(e Event) {
 	e = n.fill(e)
 	for _, t := range *n.targets.Load() {
-		if e.Severity >= t.Least {
+		if max(e.Severity, e.Resolves) >= t.Least && (e.Audience == Everyone || t.Brief == (e.Audience == OnlyBrief)) {
 			t.add(e)
 		}
 	}
+}
+
+// Waiting reports whether an event is still queued for a target of brief messages.
+func (n *Notifier) Waiting(id string) bool {
+	return slices.ContainsFunc(*n.targets.Load(), func(t *target) bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return t.Brief && slices.ContainsFunc(t.queue.waiting, func(w *entry) bool { return w.ID == id })
+	})
 }
 
 func (n *Notifier) fill(e Event) Event {

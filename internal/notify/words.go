@@ -10,8 +10,7 @@ import (
 // Complete gives an event the title and the advice of its kind, unless it has its own.
 //
 // In both, {host}, {vm} and {incident} are the event's. In a title, {subject} is its VM, its host or
-// else the failover as a whole, {cause} is its hold, {sentence} is the first sentence of its text,
-// and {headline} is that without the details after a colon.
+// else the failover as a whole, and {cause} is its hold.
 func (k Kind) Complete(e Event) Event {
 	if e.Title == "" {
 		e.Title = k.title(e)
@@ -24,20 +23,12 @@ func (k Kind) Complete(e Event) Event {
 
 func (k Kind) title(e Event) string {
 	title := k.Title
-	if e.Hold == "" && strings.Contains(title, "{cause}") || e.VM != "" && e.VMName == "" && strings.Contains(title, "{subject}") {
-		title = headline
-	}
-	sentence, _, _ := strings.Cut(e.Text, ". ")
-	sentence = cmp.Or(strings.TrimSuffix(sentence, "."), e.Kind)
-	short := sentence
-	if space := strings.IndexByte(sentence, ' '); space >= 0 { // A name alone is no headline.
-		if colon := strings.Index(sentence[space:], ": "); colon >= 0 {
-			short = sentence[:space+colon]
-		}
+	if e.Hold == "" {
+		title = strings.NewReplacer(" (was: {cause})", "", ": {cause}", "").Replace(title)
 	}
 	return strings.NewReplacer(
-		"{host}", cmp.Or(string(e.Host), "a host"), "{subject}", cmp.Or(e.VMName, string(e.Host), "Failover"),
-		"{cause}", plain.HoldTitle(e.Hold), "{sentence}", sentence, headline, short,
+		"{host}", cmp.Or(string(e.Host), "a host"), "{subject}", cmp.Or(e.VMName, string(e.VM), string(e.Host), "Failover"),
+		"{cause}", plain.HoldTitle(e.Hold),
 	).Replace(title)
 }
 

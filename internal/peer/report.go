@@ -59,6 +59,8 @@ type Report struct {
 	Released []haven.VMID `json:"released,omitempty"`
 	// Departed are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
 	Departed haven.Departures `json:"departed,omitzero"`
+	// PreviousBoot is sent for a short time after a reboot.
+	PreviousBoot *PreviousBoot `json:"previous_boot,omitempty"`
 	// Leaving is set by an agent's last reports.
 	Leaving haven.LeaveReason `json:"leaving,omitempty"`
 	// Number counts the reports of one incarnation. A higher number supersedes a lower one.
@@ -242,4 +244,12 @@ type DataDisk struct {
 	Full bool `json:"full,omitempty"`
 	// Detail names the directory, and gives the free space or the error.
 	Detail string `json:"detail"`
+}
+
+// PreviousBoot says how long ago a host last ran before its reboot, and with which VMs.
+type PreviousBoot struct {
+	Boot     haven.BootID  `json:"boot"`
+	Age      client.Millis `json:"age_ms"`
+	VMs      []haven.VMID  `json:"vms,omitempty"`
+	Complete bool          `json:"complete,omitempty"`
 }

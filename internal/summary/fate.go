@@ -37,7 +37,7 @@ func fateOf(in client.Incident, v client.IncidentVM) fate {
 		return fateRestarted
 	case v.Phase == "ordered" || v.Phase == "recovering":
 		return fateStarting
-	case v.Manager != "" && v.Phase != "waiting", v.Hold.Reason == haven.HoldActionNone, in.Step == haven.StepClosed && in.Proof != nil:
+	case v.Manager != "" && v.Phase != "waiting", v.Hold.Reason == haven.HoldActionNone, in.Step == haven.StepClosed && (in.Proof != nil || len(in.Hosts) > 0):
 		return fateLeft
 	}
 	return fateWaiting
@@ -56,11 +56,23 @@ func Begin(in client.Incident) time.Time {
 }
 
 // failedAt is the moment from which the downtime of an incident's VMs counts.
-func failedAt(in client.Incident) time.Time { return cmp.Or(in.FailedAt, Begin(in)) }
+func failedAt(in client.Incident) time.Time {
+	at := cmp.Or(in.FailedAt, Begin(in))
+	var last time.Time
+	for _, v := range in.VMs {
+		if v.DownSince.After(last) {
+			last = v.DownSince
+		}
+	}
+	if in.Proof != nil && !last.IsZero() && last.Before(at) { // The incident was opened late.
+		return last
+	}
+	return at
+}
 
-// restartTime is how long after the failure a VM ran again, and at least a second.
-func restartTime(in client.Incident, running time.Time) string {
-	return plain.Duration(max(running.Sub(failedAt(in)), time.Second))
+// downFor is how long a restarted VM was down.
+func downFor(in client.Incident, v client.IncidentVM) time.Duration {
+	return v.ReportedAt.Sub(cmp.Or(v.DownSince, failedAt(in)))
 }
 
 // VMState says what became of a VM in an incident.
@@ -73,7 +85,7 @@ func VMState(in client.Incident, v client.IncidentVM) string {
 		if v.ReportedAt.IsZero() {
 			return "restarted on " + string(target)
 		}
-		return fmt.Sprintf("restarted on %s after %s", target, restartTime(in, v.ReportedAt))
+		return fmt.Sprintf("restarted on %s after %s", target, Downtime(downFor(in, v), v.AtLeast))
 	case fateStarting:
 		return "starting on " + string(target)
 	case fateLeft:
@@ -130,12 +142,12 @@ func (f Facts) affected(in client.Incident, t trouble) string {
 
 func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (one, many string) {
 	var hosts []haven.HostID
-	var last time.Time
-	why := ""
+	var longest time.Duration
+	why, timed, atLeast := "", false, false
 	for _, v := range vms {
 		hosts = append(hosts, cmp.Or(v.Target, v.Owner))
-		if v.ReportedAt.After(last) {
-			last = v.ReportedAt
+		if !v.ReportedAt.IsZero() {
+			longest, timed, atLeast = max(longest, downFor(in, v)), true, atLeast || v.AtLeast
 		}
 		if why == "" && v.Hold.Reason != "" {
 			why = ": " + plain.HoldTitle(v.Hold.Reason)
@@ -155,8 +167,10 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (
 	case fateStarting:
 		return "is starting on " + on, "are starting on " + on
 	case fateRestarted:
-		if !last.IsZero() {
-			on += " within " + restartTime(in, last)
+		if atLeast {
+			on += " after " + Downtime(longest, true)
+		} else if timed {
+			on += " within " + Downtime(longest, false)
 		}
 		return "restarted on " + on, "restarted on " + on
 	case fateSuperseded, fates:

@@ -13,6 +13,9 @@ import (
 
 // OfIncident summarises an incident, open or closed.
 func (f Facts) OfIncident(in client.Incident) client.Summary {
+	if len(in.Hosts) > 0 {
+		return f.ofClusterOutage(in)
+	}
 	s := client.Summary{Of: "incident", Host: in.Host, Incident: in.ID}
 	h := f.host(in.Host)
 	if h.Impostor != "" && !f.Stale && in.Proof == nil && in.Step != haven.StepClosed {

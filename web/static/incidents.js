@@ -98,8 +98,8 @@ const statusWord = (incident) => word(severityOf(summaryOf(incident)).text, seve
 function card(incident) {
   const summary = summaryOf(incident);
   const length = lengthOf(incident);
-  return el("article", { class: `incident ${incident.closed_at ? "closed" : "open"} ${severityOf(summary).tone}`, "data-key": incident.id, "aria-label": `Incident of ${incident.host}` },
-    el("p", { class: "head" }, statusWord(incident), link("hosts/" + incident.host, incident.host),
+  return el("article", { class: `incident ${incident.closed_at ? "closed" : "open"} ${severityOf(summary).tone}`, "data-key": incident.id, "aria-label": `Incident of ${incident.host || "the whole cluster"}` },
+    el("p", { class: "head" }, statusWord(incident), incident.host ? link("hosts/" + incident.host, incident.host) : link("hosts", "All hosts"),
       el("span", { class: "dim" }, length === undefined ? `since ${when(startOf(incident))}` : `${when(startOf(incident))}, lasted ${duration(length)}`)),
     sentences(summary, incident.action_required));
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -107,6 +108,7 @@ func ago(now, age time.Duration) time.Duration { return now - age }
 func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []storagebeat.Snapshot) detector.Input {
 	at := lp.d.Clock.At(now)
 	lp.learnPower(now, snaps)
+	lp.trackHeartbeats(now, snaps)
 	master := lp.dueMaster()
 	in := detector.Input{Self: detector.Self{Host: lp.d.Host}}
 	in.Self.Master, in.Self.MasterSince = lp.masterSince()
@@ -154,6 +156,22 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 		}
 	}
 	return o
+}
+
+// trackHeartbeats notes the VMs in fresh heartbeats, so that this agent can date outages if it becomes the master.
+func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
+	track := func(host haven.HostID, from lastalive.Source, v *storagebeat.View) {
+		if b := &v.Beat; v.Moving == haven.Yes && !v.Undated {
+			lp.d.Evidence.LastAlive.Observe(host, from, lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete})
+		}
+	}
+	for _, snap := range snaps {
+		for i := range snap.Hosts {
+			h := &snap.Hosts[i]
+			track(h.Host, lastalive.AgentHeartbeat, &h.Agent)
+			track(h.Host, lastalive.HelperHeartbeat, &h.Helper)
+		}
+	}
 }
 
 // learnPower updates the trust in each host's fence devices from the ledger and from the host's last

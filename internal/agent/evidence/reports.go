@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/usage"
 )
@@ -17,6 +18,7 @@ type HostReport struct {
 	// LastInventory is the latest inventory. Not every report repeats it.
 	LastInventory   haven.Inventory
 	inventorySHA    string
+	running         []haven.VMID     // of LastInventory
 	Capabilities    haven.HostOffers // also not repeated in every report
 	capabilitiesSHA string
 	usageAt         time.Time // when Usage arrived
@@ -37,11 +39,12 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 		!slices.Equal(old.HungGuests, r.HungGuests) ||
 		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareConditions(x, y) == 0 })
 	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
-		h.LastInventory, h.inventorySHA = old.LastInventory, old.inventorySHA
+		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
 	}
 	if r.Inventory != nil {
-		h.LastInventory, h.inventorySHA = *r.Inventory, r.InventorySHA
+		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, runningVMs(r.Inventory)
 	}
+	e.LastAlive.Observe(r.Host, lastalive.Report, lastalive.Stamp{Boot: r.Boot, At: at, VMs: h.running, Complete: h.LastInventory.Complete})
 	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
 		h.Capabilities, h.capabilitiesSHA = old.Capabilities, old.capabilitiesSHA
 	}
@@ -127,4 +130,13 @@ func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) 
 		e.protected[host] = ProtectedList{vms, Fingerprint(vms)}
 	}
 	return e.protected[host].SHA
+}
+
+func runningVMs(inv *haven.Inventory) (ids []haven.VMID) {
+	for _, vm := range inv.VMs {
+		if vm.State.Present() {
+			ids = append(ids, vm.ID)
+		}
+	}
+	return ids
 }

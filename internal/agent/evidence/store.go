@@ -7,12 +7,14 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/lastalive"
 )
 
 // Store holds the reports that this agent received and the results of its probes. Its size is bounded by
 // the number of hosts. It is safe for concurrent use.
 type Store struct {
-	Startup Startup
+	Startup   Startup
+	LastAlive lastalive.Tracker
 
 	mu      sync.Mutex
 	reports map[haven.HostID]*HostReport

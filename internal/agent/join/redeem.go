@@ -189,7 +189,7 @@ func (sv *Server) record(ctx context.Context, a *applicant, path, text string) {
 	now := time.Now()
 	sv.d.Log.Warn("join token used", "host", a.Host, "invited_by", a.invited.By, "what", text, "key", a.request.KeyID)
 	sv.d.Notices.Notify(notify.Event{
-		Kind: notify.KindOperator, Host: a.Host, Text: text + ", invited by " + a.invited.By,
+		Kind: notify.KindOperator, Host: a.Host, Title: text, Text: text + ", invited by " + a.invited.By,
 		ID: notify.NewID(notify.KindOperator, path, string(a.Host), now.UTC().Format(time.RFC3339Nano)),
 	})
 	act := ledger.Act{

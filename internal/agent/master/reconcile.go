@@ -77,19 +77,20 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
 	})
-	for _, n := range out.Notices {
-		rn.d.Notices.Publish(n)
-	}
+	notices := rn.d.Notices.Prepare(out.Notices...)
 	commands := append(out.Commands, rn.pendingUpdates()...)
+	commands = append(commands, rn.recordFailures(m)...)
 	if len(commands) > 0 {
 		err := rn.d.Consensus.Propose(ctx, commands...)
 		rn.decided.Store(rn.d.Consensus.LedgerIndex())
 		if err != nil {
 			rn.d.Log.Warn("decisions were not committed", "error", err)
+			rn.d.Notices.Send(notices, false)
 			rn.failActions(ctx, m, out.Acts, err)
 			return detect.IdleInterval, true
 		}
 	}
+	rn.d.Notices.Send(notices, true)
 	rn.logDecisions(out.Commands)
 	rn.measureRecoveries(out.Commands)
 	for _, act := range out.Acts {
@@ -122,7 +123,14 @@ func (rn *Reconciler) pendingUpdates() []ledger.Command {
 			if j, ok := rn.d.Detector.Latest().Host(id); ok && j.Distrust && distrust == "" {
 				distrust = "it reported off while the host was still running"
 			}
+			if distrust == "" && rn.d.Power.AddressCorrected(id, known) {
+				cmds = append(cmds, ledger.RestoreTrust{Host: id, WrongTarget: known.WrongTarget})
+				continue
+			}
 			c := ledger.LearnPower{Host: id, GUID: string(guid), Distrust: distrust}
+			if distrust != "" {
+				c.WrongTarget = rn.d.Power.WrongTarget(id, known)
+			}
 			if known.Distrust != "" {
 				c.Distrust = known.Distrust
 			}

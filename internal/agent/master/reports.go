@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -44,6 +45,9 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 		ack.Contested, ack.Rejected = true, refusal
 		ack.WantInventory = refusal != "" && !sv.d.Evidence.AddRejectedReport(r, time.Now())
 		return ack, nil
+	}
+	if b := r.PreviousBoot; b != nil {
+		sv.d.Evidence.LastAlive.AddStamp(r.Host, lastalive.Stamp{Boot: b.Boot, At: time.Now().Add(-b.Age.Duration()), VMs: b.VMs, Complete: b.Complete})
 	}
 	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity, r.Departed, cfg.Version()); why != nil {

@@ -21,6 +21,8 @@ type Term struct {
 	config  *config.Config
 	devices <-chan struct{}
 	ready   bool // everything that earlier masters committed is applied here
+	// queued has the IDs of the messages about failures that were sent and are not recorded yet.
+	queued map[string]bool
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
 	// unrecorded and timers are from its latest output.

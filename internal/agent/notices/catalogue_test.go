@@ -46,8 +46,8 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 		}
 	}
 	own := []string{
-		notify.KindAdmission, notify.KindUncheckedStart,
 		notify.KindPathLost, notify.KindPathsOK,
+		notify.KindAdmission, notify.KindUncheckedStart, notify.KindClusterOutage, notify.KindClusterBack,
 		notify.KindTest, notify.KindSummary, notify.KindOperator, notify.KindIsolated, notify.KindCutOff, notify.KindRejoined,
 		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindReleases, notify.KindReleased, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,
 		notify.KindReloadBad, notify.KindWatchdogTrouble, notify.KindWatchdogWorks, notify.KindCapacityLost, notify.KindCapacityBack,

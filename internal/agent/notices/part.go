@@ -3,6 +3,8 @@ package notices
 
 import (
 	"log/slog"
+	"sync"
+	"sync/atomic"
 
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -26,6 +28,10 @@ type Sender struct {
 
 	noticeCount *prom.Counter
 	kinds       notify.Catalogue
+	remindEvery atomic.Int64 // a time.Duration
+
+	mu     sync.Mutex
+	alarms []string // IDs that are not in the ledger yet
 }
 
 // New returns the part without starting it. It does no I/O.

@@ -2,7 +2,6 @@ package notices
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +35,7 @@ func (ns *Sender) Run(ctx context.Context, live *config.Live) {
 		return
 	}
 	config.Follow(ctx, config.Select(live, func(c *config.Config) config.Notify { return c.Notify }), func(ctx context.Context, n config.Notify) {
+		ns.remindEvery.Store(int64(n.RemindEvery))
 		if c, ok := ns.d.Notifier.(configurable); ok {
 			if err := c.Configure(n); err != nil {
 				ns.d.Log.Error("a notification target cannot be used; correct its settings", "error", err)
@@ -53,16 +53,7 @@ func (ns *Sender) Notify(e notify.Event) {
 }
 
 // Publish counts and logs a notice, and notifies operators of it.
-func (ns *Sender) Publish(n recovery.Notice) {
-	ns.noticeCount.Inc(n.Kind)
-	level := slog.LevelInfo
-	if n.Alarm {
-		level = slog.LevelWarn
-	}
-	e := ns.noticeEvent(n)
-	ns.d.Log.Log(context.Background(), level, "notice", "kind", n.Kind, "host", n.Host, "vm", n.VM, "incident", n.Incident, "text", e.Text, "do", e.Do)
-	ns.Notify(e)
-}
+func (ns *Sender) Publish(n recovery.Notice) { ns.Send(ns.Prepare(n), true) }
 
 // VMName returns the name of a VM in the ledger, or "". It must not be called while the ledger is viewed.
 func (ns *Sender) VMName(id haven.VMID) (name string) {

@@ -23,11 +23,12 @@ func (cm *Commands) notifyActed(c *api.Call, q client.Act, with auditDetails) {
 		act.Outcome = ledger.OutcomeBegun // The result of a power command has its own notification.
 	}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { text = s.AuditSentence(act) })
+	title := text
 	if q.Reason != "" {
 		text += ". Reason: " + q.Reason
 	}
 	cm.d.Notices.Notify(notify.Event{
-		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Text: text,
+		Kind: notify.KindOperator, Host: haven.HostID(c.Path("host")), Title: title, Text: text,
 		ID: notify.NewID(notify.KindOperator, what, time.Now().UTC().Format(time.RFC3339Nano)),
 	})
 }

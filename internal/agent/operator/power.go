@@ -82,7 +82,7 @@ func deviceReadEvent(answer client.FenceAnswer, by string) notify.Event {
 		words = append(words, d.Device+": "+cmp.Or(d.Failed, string(d.Power)))
 	}
 	return notify.Event{
-		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host,
+		Kind: notify.KindOperator, Severity: notify.Info, Host: answer.Host, Title: powerSentence(answer, by),
 		Text: powerSentence(answer, by) + " (" + strings.Join(words, ", ") + ")",
 		ID:   notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), time.Now().UTC().Format(time.RFC3339Nano)),
 	}
@@ -191,7 +191,7 @@ func (cm *Commands) runPowerCommand(
 	cm.d.Log.Warn("an operator's power command has finished", "by", q.By, "host", answer.Host, "action", answer.Action, "status",
 		answer.Status, "detail", answer.DetailText)
 	cm.d.Notices.Notify(notify.Event{
-		Kind: notify.KindOperator, Host: answer.Host,
+		Kind: notify.KindOperator, Host: answer.Host, Title: powerSentence(answer, q.By),
 		Text: strings.TrimSuffix(powerSentence(answer, q.By)+": "+answer.DetailText, ": "),
 		ID: notify.NewID(notify.KindOperator, string(answer.Action), string(answer.Host), answer.Status,
 			time.Now().UTC().Format(time.RFC3339Nano)),

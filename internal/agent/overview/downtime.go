@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/outage"
 )
 
 // downtime returns the outages of the named VM, or of all.
@@ -26,7 +27,8 @@ func (o *Overview) downtime(name string) (d client.Downtime, err error) {
 
 func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime {
 	d := client.Downtime{VMs: []client.VMDowntime{}, Note: fmt.Sprintf(
-		"The last %d outages of each protected VM, from when its host fell silent or it stopped, until it was started again. "+
+		"The last %d outages of each protected VM, from when it was last seen running until the master learned that it runs again. "+
+			"\"At least\" means that it may have stopped earlier. "+
 			"Not included: the guest's boot time, pauses and resets in place, stops by a user, unprotected VMs, a cloud manager's guests, "+
 			"and VMs on a host that is not confirmed off yet.", ledger.MaxOutages)}
 	if s.Level < ledger.OutagesLevel {
@@ -38,7 +40,8 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 		}
 		v := client.VMDowntime{VM: id, Name: vm.Name}
 		for _, stored := range slices.Backward(vm.Outages) {
-			out := outageView(stored, now)
+			out := outageView(s, stored, now)
+			v.AtLeast = v.AtLeast || out.AtLeast
 			v.Outages, v.Total, v.Down = append(v.Outages, out), v.Total+out.Duration, v.Down || out.To == ""
 		}
 		d.VMs = append(d.VMs, v)
@@ -49,8 +52,8 @@ func downtimeOf(s *ledger.State, only haven.VMID, now time.Time) client.Downtime
 	return d
 }
 
-func outageView(o ledger.Outage, now time.Time) client.Outage {
-	v := client.Outage{From: o.From, Until: o.Until, Host: o.Host, To: o.To, Incident: o.Incident}
+func outageView(s *ledger.State, o ledger.Outage, now time.Time) client.Outage {
+	v := client.Outage{From: o.From, Until: o.Until, Host: o.Host, To: o.To, Incident: o.Incident, AtLeast: !o.Dated}
 	end, ending := o.Until, "; restarted on "+string(o.To)
 	if o.To == "" {
 		end, ending = now, "; still down"
@@ -69,6 +72,9 @@ func outageView(o ledger.Outage, now time.Time) client.Outage {
 	case ledger.FreedByBeat, ledger.FreedByStop:
 		what = "Stopped because %s lost its network or storage"
 	case ledger.FreedByProof, ledger.FreedByFence, ledger.FreedByOperator, ledger.FreedByRefusal, ledger.FreedByFailure:
+	}
+	if c := outage.Cause(s, o); c != nil {
+		v.Incident, what = c.ID, "%s went down with the whole cluster"
 	}
 	v.Text = fmt.Sprintf(what, o.Host) + ending
 	return v

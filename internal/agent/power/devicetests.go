@@ -175,7 +175,26 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 		e.Kind, e.Text = notify.KindDeviceGood, fmt.Sprintf("Fence device %s of %s works again", r.Key, r.Host)
 	}
 	e.ID = notify.NewID(e.Kind, string(r.Host), r.Key, string(about.Failure), about.since.UTC().Format("20060102T1504Z"))
+	e.Audience = pw.testAudience(r, is.Failure != fencing.FailureNone)
 	pw.d.Notices.Notify(e)
+}
+
+// testAudience spares people the news that the BMC of a host which is down fails too, and that it works again.
+func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audience {
+	registered, justBack := false, false // The test may have begun before the power returned.
+	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		registered = s.Hosts[r.Host] != nil
+		justBack = registered && time.Since(s.Hosts[r.Host].RebootedAt) < time.Minute
+	})
+	if !failed {
+		if _, announced := pw.announcedBad.LoadAndDelete(r.Key); announced {
+			return notify.Everyone
+		}
+	} else if !registered || !justBack && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host) {
+		pw.announcedBad.Store(r.Key, true)
+		return notify.Everyone
+	}
+	return notify.OnlyAll
 }
 
 // ViewDevices returns the latest test of each of a host's fence devices.

@@ -67,6 +67,8 @@ type Devices struct {
 	tests        deviceTests
 	storageTrust storageTrust
 	Reloaded     chan struct{} // signals that passwords may have changed
+
+	announcedBad sync.Map // the keys of the devices whose failure people were sent
 }
 
 // New returns the part without starting it. It does no I/O.

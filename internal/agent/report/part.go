@@ -22,6 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/transition"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
@@ -72,8 +73,9 @@ type Deps struct {
 type Reporter struct {
 	d *Deps
 
-	drained      atomic.Bool // see Drained
-	powersOff    atomic.Bool // a cluster shutdown is about to power this host off
+	drained      atomic.Bool                     // see Drained
+	powersOff    atomic.Bool                     // a cluster shutdown is about to power this host off
+	oldStamp     atomic.Pointer[lastalive.Stamp] // of the previous boot, while it is reported
 	wakeups      chan struct{}
 	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex

@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/departures"
 	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/icmp"
 	"github.com/haven-ha/haven/internal/obs/prom"
@@ -190,7 +191,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.Journal, d.Room = orders, orders.Room
 	d.Space = func() (diskspace.Usage, error) { return diskspace.Of(dir) }
 	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
-	d.Departures = departures.In(dir)
+	d.Departures, d.LastAlive = departures.In(dir), lastalive.In(dir)
 	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil

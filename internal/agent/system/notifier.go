@@ -48,25 +48,25 @@ func (n notifier) Configure(c config.Notify) error {
 	limits.PerMinute, limits.Pending, limits.Remind = c.PerMinute, c.Queue, c.RemindEvery
 	var targets []notify.Target
 	var errs []error
-	add := func(name, kind, least string, s notify.Sender, err error) {
+	add := func(name, kind, least, events string, s notify.Sender, err error) {
 		if err != nil {
 			errs = append(errs, fmt.Errorf("notification target %s: %w", name, err))
 			return
 		}
 		severity, _ := notify.ParseSeverity(cmp.Or(least, c.MinSeverity))
-		targets = append(targets, notify.Target{Name: name, Type: kind, Least: severity, Sender: s})
+		targets = append(targets, notify.Target{Name: name, Type: kind, Least: severity, Brief: events == "brief", Sender: s})
 	}
 	for _, e := range c.Email {
 		s, err := n.build.email(e)
-		add(e.Name, "email", e.MinSeverity, s, err)
+		add(e.Name, "email", e.MinSeverity, cmp.Or(e.Events, "brief"), s, err)
 	}
 	for _, p := range c.SNMP {
 		s, err := n.build.snmp(p)
-		add(p.Name, "snmp", p.MinSeverity, s, err)
+		add(p.Name, "snmp", p.MinSeverity, p.Events, s, err)
 	}
 	for _, w := range c.Webhook {
 		s, err := n.build.webhook(w)
-		add(w.Name, "webhook", w.MinSeverity, s, err)
+		add(w.Name, "webhook", w.MinSeverity, w.Events, s, err)
 	}
 	n.SetTargets(targets, limits)
 	return errors.Join(errs...)

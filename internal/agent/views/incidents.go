@@ -11,7 +11,6 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/summary"
@@ -22,11 +21,15 @@ func (vw *Views) Incidents() []client.Incident {
 	out := []client.Incident{}
 	vw.read(func(r *reading) {
 		for _, in := range r.s.Incidents {
-			v := r.incident(in)
-			v.Timeline = nil
-			out = append(out, v)
+			out = append(out, r.described(r.bareIncident(in)))
+		}
+		for i := range r.s.ClusterOutages {
+			out = append(out, r.described(r.clusterOutage(&r.s.ClusterOutages[i])))
 		}
 	})
+	for i := range out {
+		out[i].Timeline = nil
+	}
 	slices.SortFunc(out, newestFirst)
 	return out
 }
@@ -40,20 +43,21 @@ func (vw *Views) Incident(id haven.IncidentID) (v client.Incident, err error) {
 	err = fmt.Errorf("incident %q: %w", id, haven.ErrNotFound)
 	vw.read(func(r *reading) {
 		if in := r.s.Incidents[id]; in != nil {
-			v, err = r.incident(in), nil
+			v, err = r.described(r.bareIncident(in)), nil
 			v.Chart = r.facts.Chart(v)
-			for i := range v.Timeline {
-				v.Timeline[i].WhatText = v.Timeline[i].What
-			}
+		} else if c := r.s.ClusterOutage(id); c != nil {
+			v, err = r.described(r.clusterOutage(c)), nil
+		}
+		for i := range v.Timeline {
+			v.Timeline[i].WhatText = v.Timeline[i].What
 		}
 	})
 	return v, err
 }
 
-// incident returns an incident's view with its summary and its texts in plain words.
-func (r *reading) incident(in *ledger.Incident) client.Incident {
-	v := r.bareIncident(in)
-	v.Summary, v.Recording = r.facts.OfIncident(v), r.vw.d.Detector.Recording(in.ID)
+// described returns an incident's view with its summary and its texts in plain words.
+func (r *reading) described(v client.Incident) client.Incident {
+	v.Summary, v.Recording = r.facts.OfIncident(v), r.vw.d.Detector.Recording(v.ID)
 	v.HoldText, v.OutcomeText, v.ResponseText = holdText(r.s, v.Hold), v.Outcome, summary.Response(v.Response)
 	if v.Proof != nil {
 		v.ProofText = plain.Proof(*v.Proof)
@@ -96,7 +100,11 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
 	for _, vm := range freedBy(r.s, in) {
-		v := client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, Crashes: r.crashesAfter(in, vm)}
+		v := incidentVM(vm)
+		v.Crashes = r.crashesAfter(in, vm)
+		if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == in.ID && o.Boot != "" }); i >= 0 {
+			v.DownSince, v.AtLeast = vm.Outages[i].From, !vm.Outages[i].Dated
+		}
 		if o := vm.Order; o != nil && o.Incident == in.ID {
 			v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
 		}
@@ -108,9 +116,7 @@ func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 			VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold, AwaitsProof: true,
 		})
 	}
-	slices.SortFunc(all, func(a, b client.IncidentVM) int {
-		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
-	})
+	slices.SortFunc(all, byName)
 	return all
 }
 
@@ -138,7 +144,10 @@ func (r *reading) incidentOf(v client.VM) *client.Incident {
 	if h := r.s.Hosts[v.Owner]; newest == nil && h != nil && v.Phase != string(ledger.PhaseFreed) && v.Desired != string(ledger.DesiredStopped) {
 		newest = r.s.Incidents[h.Incident]
 	}
-	if vm := r.s.VMs[v.VM]; newest == nil && vm != nil && vm.Order != nil {
+	if vm := r.s.VMs[v.VM]; newest == nil && vm != nil {
+		if in := r.lastHostFailure(vm); in != nil || vm.Order == nil {
+			return in
+		}
 		newest = r.s.Incidents[vm.Order.Incident]
 	}
 	if newest == nil {
@@ -154,7 +163,7 @@ func IncidentsOf(all []client.Incident, host haven.HostID, state string) (any, e
 		return nil, api.BadRequest(fmt.Errorf("state %.30q: want open or closed", state))
 	}
 	return slices.DeleteFunc(all, func(in client.Incident) bool {
-		return host != "" && in.Host != host || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
+		return host != "" && in.Host != host && !slices.Contains(in.Hosts, host) || state != "" && (state == "closed") != (in.Step == haven.StepClosed)
 	}), nil
 }
 

@@ -117,6 +117,11 @@ func (r *reading) summarise(st *client.Status) {
 			incidents = append(incidents, r.bareIncident(in))
 		}
 	}
+	for i, c := range r.s.ClusterOutages {
+		if c.ClosedAt.IsZero() || r.facts.Now.Sub(c.ClosedAt) <= summary.Recent {
+			incidents = append(incidents, r.clusterOutage(&r.s.ClusterOutages[i]))
+		}
+	}
 	slices.SortFunc(incidents, newestFirst)
 	r.facts.Troubled = r.troubledVMs()
 	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))

@@ -98,7 +98,7 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 			}
 			if !was.Ours(df.d.Boot) {
 				df.d.Notices.Publish(recovery.Notice{
-					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot),
+					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
 					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
 				})
 				return nil

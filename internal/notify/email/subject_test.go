@@ -20,8 +20,8 @@ func TestSubjectsAreSentences(t *testing.T) {
 	for want, e := range map[string]notify.Event{
 		"Failover paused: shared storage is down":        {Kind: "brake-holds", Hold: haven.HoldStorageOutage},
 		"Fencing of h2 failed (reminder)":                {Kind: "fence-blocked", Host: "h2", Reminder: true},
-		"web is being restarted on h1":                   {Kind: "vm-ordered", Text: "web is being restarted on h1: 512 MiB free"},
-		"Action required: 2 VMs are down: db, web":       {Kind: "action-required", Text: "2 VMs are down: db, web. h2 does not respond."},
+		"web: a. b is being restarted on h1":             {Kind: "vm-ordered", Host: "h1", VM: "v", VMName: "web: a. b", Text: "Any text."},
+		"Action required: 2 VMs are down: db, web":       {Kind: "action-required", Title: "Action required: 2 VMs are down: db, web"},
 		"a  Bcc: x@example.org is running twice":         {Kind: "runs-twice", VM: "v", VMName: "a\r\nBcc: x@example.org"},
 		"{host} is on hold: no host has enough capacity": {Kind: "vm-held", Host: "h1", VM: "v", VMName: "{host}", Hold: haven.HoldCapacity},
 	} {

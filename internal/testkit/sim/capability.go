@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -248,6 +249,7 @@ type disk struct {
 	guard       hook.Saved
 	wiped       int
 	departed    haven.Departures
+	stamp       lastalive.Stamp
 }
 
 // room says whether the machine's disk takes new files.

@@ -32,6 +32,7 @@ type checker struct {
 	runs          map[haven.VMID]haven.OrderID  // by which order a VM runs
 	holders       map[haven.VMID]holder
 	dark          *darkRule
+	uptime        uptime
 	downs         []powerDown
 	about         map[haven.IncidentID]haven.HostID
 	fencing       map[haven.HostID]haven.IncidentID // the open incident in which it is fenced
@@ -159,6 +160,7 @@ func (k *checker) see(e Event) []string {
 	defer k.mu.Unlock()
 	before := len(k.bad)
 	k.followDark(e)
+	k.uptime.follow(e)
 	switch e.What {
 	case What(world.PowerOn):
 		if e.Host != outside {

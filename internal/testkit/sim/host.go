@@ -375,6 +375,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	}
 	d.Guard = l.guardHost()
 	d.Services = services{l}
+	d.LastAlive = stamps{l}
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {

@@ -45,6 +45,7 @@ func (c *Cluster) sampling() {
 // hostSample is one host at one moment.
 type hostSample struct {
 	power, agent, helper, frozen bool
+	libHung                      bool
 	talks                        []bool // to each host
 	term                         haven.Term
 	leads, backed                bool // backed: by most voters
@@ -52,6 +53,9 @@ type hostSample struct {
 
 func (h *Host) sample() hostSample {
 	s := hostSample{power: h.Boot() != "", agent: h.Up(), helper: h.helperUp(), frozen: h.frozen(), talks: make([]bool, len(h.c.hosts))}
+	h.mu.Lock()
+	s.libHung = h.libHung
+	h.mu.Unlock()
 	for i, other := range h.c.hosts {
 		s.talks[i] = h.c.net.Talks(h.Addr, other.Addr)
 	}
@@ -71,6 +75,9 @@ func (k *checker) sample() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := k.c.Now()
+	if !lossy {
+		k.uptime.sample(k.c.hosts, all, now)
+	}
 	anyStore := false
 	for i, h := range k.c.hosts {
 		s := &all[i]

@@ -144,6 +144,7 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 		if !s.Unsettled {
 			c.settle()
 		}
+		c.checkDowntime()
 	})
 	r.Violations = append(r.Violations, c.checkHistories()...)
 	return r

@@ -1,0 +1,43 @@
+package master
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/outage"
+)
+
+// recordFailures sends the messages about failures that are due, and returns the commands that keep their
+// record. A message is recorded once it has left the queues, so that the next master sends what this one could not.
+func (rn *Reconciler) recordFailures(m *Term) (cmds []ledger.Command) {
+	if rn.d.Ledger.Level() < ledger.FailuresLevel {
+		return nil
+	}
+	now, seen := time.Now(), &rn.d.Evidence.LastAlive
+	startup, _ := rn.d.Evidence.Startup.State(now)
+	var due []outage.Message
+	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		cmds = append(outage.Date(s, seen, now), outage.Close(s, seen, now)...)
+		if o, ok := outage.Recognise(s, seen, rn.d.Host, now.Add(-startup.Age.Duration()), now); ok {
+			cmds = append(cmds, ledger.RecordClusterOutage{Outage: o})
+		}
+		due = outage.Messages(s, now)
+	})
+	if len(cmds) > 0 || startup.Age.Duration() < outage.Settle {
+		return cmds // The messages may still change.
+	}
+	queued := m.queued
+	m.queued = map[string]bool{}
+	for _, msg := range due {
+		id := msg.Event.ID
+		if m.queued[id] = true; id != "" && !queued[id] {
+			rn.d.Notices.Notify(msg.Event)
+		} else if id == "" || !rn.d.Notices.Waiting(id) {
+			cmds = append(cmds, msg.Sent...)
+		}
+	}
+	if alarms := rn.d.Notices.TakeSentAlarms(); len(alarms) > 0 {
+		cmds = append(cmds, ledger.RecordSent{Alarms: alarms})
+	}
+	return cmds
+}

@@ -1,0 +1,127 @@
+package notices
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// isStep reports whether a notice only tells the progress of a failure. The two messages of package outage
+// and action-required cover it.
+func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
+	switch n.Kind {
+	case "incident-opened", "verdict-changed", "host-proved-dead", "incident-closed", "response", "fencing", "storage-cut", "vms-fenced",
+		"host-readmitted", "power-on", "power-on-over", "power-on-withheld",
+		"vm-ended", "vm-released", "vm-ordered", "vm-started", "vm-refused", "vm-not-awaited":
+		return true
+	case "vm-treated", "vm-treatment-over":
+		return !n.Alarm
+	case "brake-holds": // These two end by themselves at every start. If not, hold-lasts follows.
+		return holdOf(n) == haven.HoldGrace || holdOf(n) == haven.HoldObserver
+	case "vm-failed", "held": // Those about a cloud manager need a person, and nothing else says so.
+		return n.Do == "" && n.About != haven.HoldPlatform
+	case "fence-blocked", "blink":
+		in := s.Incidents[n.Incident]
+		return in != nil && len(recovery.AwaitingProof(s, in)) > 0
+	case "vm-held", "hold-over":
+		if holdOf(n) == haven.HoldObserver {
+			return s.AlarmSentAt(notify.NewID("hold-lasts", n.About)).IsZero()
+		}
+		return n.Incident != "" || holdOf(n) == haven.HoldGrace || inFailure(s, s.VMs[n.VM], now)
+	}
+	return n.Covered
+}
+
+// inFailure reports whether a VM is down, has just been restarted, or is on a host in trouble.
+func inFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
+	if vm == nil {
+		return false
+	}
+	h, n := s.Hosts[vm.Owner], len(vm.Outages)
+	return vm.Phase != ledger.PhaseOwned || h != nil && h.Incident != "" || n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second
+}
+
+// Prepared is a notice with its event, before the decisions that came with it are committed.
+type Prepared struct {
+	event notify.Event
+	alarm bool
+	step  bool
+}
+
+// Prepare converts notices while the ledger still has what they name. It must not be called while the
+// ledger is viewed.
+func (ns *Sender) Prepare(all ...recovery.Notice) (out []Prepared) {
+	for _, n := range all {
+		p := Prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
+		ns.view(func(s *ledger.State) {
+			p.step = isStep(s, n, time.Now())
+			repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
+			if s.Level >= ledger.FailuresLevel && (p.step || repeats) || p.event.Hold == haven.HoldGrace {
+				p.event.Audience = notify.OnlyAll
+			}
+		})
+		out = append(out, p)
+	}
+	return out
+}
+
+// Send counts, logs and sends prepared notices. If their decisions were not committed, it leaves out the
+// steps that were therefore not taken, and all that name an incident which the ledger lacks.
+func (ns *Sender) Send(all []Prepared, committed bool) {
+	for _, p := range all {
+		e, recorded := p.event, true
+		if !committed {
+			ns.view(func(s *ledger.State) { recorded = !p.step && (e.Incident == "" || s.Incidents[e.Incident] != nil) })
+		}
+		if !recorded {
+			continue
+		}
+		ns.noticeCount.Inc(e.Kind)
+		level := slog.LevelInfo
+		if p.alarm {
+			level = slog.LevelWarn
+		}
+		ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
+		ns.Notify(e)
+		if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Standing {
+			ns.mu.Lock()
+			ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
+			ns.mu.Unlock()
+		}
+	}
+}
+
+// maxAlarms bounds the alarms that wait to be recorded.
+const maxAlarms = 256
+
+// TakeSentAlarms returns the alarms that have left the queues since the last call.
+func (ns *Sender) TakeSentAlarms() (sent []ledger.SentAlarm) {
+	ns.mu.Lock()
+	defer ns.mu.Unlock()
+	ns.alarms = slices.DeleteFunc(ns.alarms, func(id string) bool {
+		left := !ns.Waiting(id)
+		if left {
+			sent = append(sent, ledger.SentAlarm{ID: id, At: time.Now()})
+		}
+		return left
+	})
+	return sent
+}
+
+// Waiting reports whether an event is still queued for a target of brief messages.
+func (ns *Sender) Waiting(id string) bool {
+	n, ok := ns.d.Notifier.(interface{ Waiting(id string) bool })
+	return ok && n.Waiting(id)
+}
+
+func (ns *Sender) view(f func(*ledger.State)) {
+	if ns.d.Ledger != nil {
+		ns.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { f(s) })
+	}
+}

@@ -1,0 +1,151 @@
+package lastalive
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// Source is a path on which a host lists its running VMs. Each has its own delay, so their lists are
+// not compared with each other.
+type Source int
+
+// The sources.
+const (
+	Report Source = iota
+	AgentHeartbeat
+	HelperHeartbeat
+	sources
+)
+
+// Limits of what a Tracker remembers.
+const (
+	maxHosts   = 2048
+	maxBoots   = 4
+	maxStopped = 1024
+	keepFor    = time.Hour
+)
+
+// Period is the time in which a VM stopped. Seen is when it was last listed, and Gone when it was first
+// missing. Each is zero if unknown.
+type Period struct{ Seen, Gone time.Time }
+
+type list struct {
+	at      time.Time
+	vms     []haven.VMID
+	stopped map[haven.VMID]Period
+}
+
+type boot struct {
+	id          haven.BootID
+	first, last time.Time
+	lists       [sources]list
+	stamp       Stamp
+}
+
+// Tracker remembers when this agent last saw each boot and VM. All times are by its clock. The zero value is
+// ready for concurrent use.
+type Tracker struct {
+	mu    sync.Mutex
+	hosts map[haven.HostID][]*boot
+}
+
+// find returns the record of a boot, or nil.
+func (t *Tracker) find(host haven.HostID, id haven.BootID) *boot {
+	for _, b := range t.hosts[host] {
+		if b.id == id {
+			return b
+		}
+	}
+	return nil
+}
+
+func (t *Tracker) add(host haven.HostID, id haven.BootID, at time.Time) *boot {
+	b := t.find(host, id)
+	if b == nil {
+		if t.hosts == nil || len(t.hosts) > maxHosts {
+			t.hosts = map[haven.HostID][]*boot{}
+		}
+		b = &boot{id: id, first: at}
+		all := t.hosts[host]
+		t.hosts[host] = append(all[max(0, len(all)-maxBoots+1):], b)
+	}
+	if at.After(b.last) {
+		b.last = at
+	}
+	return b
+}
+
+// Observe records a sign of life.
+func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := &t.add(host, s.Boot, s.At).lists[from]
+	if !s.Complete || !s.At.After(l.at) {
+		return
+	}
+	if !slices.Equal(l.vms, s.VMs) {
+		if l.stopped == nil || len(l.stopped) > maxStopped {
+			l.stopped = map[haven.VMID]Period{}
+		}
+		maps.DeleteFunc(l.stopped, func(_ haven.VMID, p Period) bool { return s.At.Sub(p.Gone) > keepFor })
+		for _, id := range l.vms {
+			l.stopped[id] = Period{l.at, s.At}
+		}
+		for _, id := range s.VMs {
+			delete(l.stopped, id)
+		}
+		l.vms = slices.Clone(s.VMs)
+	}
+	l.at = s.At
+}
+
+// AddStamp records the stamp that a host found after a reboot.
+func (t *Tracker) AddStamp(host haven.HostID, s Stamp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, s.Boot); b == nil || b.stamp.Boot == "" {
+		t.add(host, s.Boot, s.At).stamp = s
+	}
+}
+
+// Boot returns when a boot was last seen, when a later one was first seen, and its stamp.
+func (t *Tracker) Boot(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	b := t.find(host, id)
+	if b == nil {
+		return p, s
+	}
+	p.Seen = b.last
+	for _, next := range t.hosts[host] {
+		if next.first.After(b.last) && (p.Gone.IsZero() || next.first.Before(p.Gone)) {
+			p.Gone = next.first
+		}
+	}
+	return p, b.stamp
+}
+
+// VM returns when a VM stopped in a boot, by the source that saw it last. Sources that were not heard
+// since a given time are ignored: they missed what happened later.
+func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	b := t.find(host, id)
+	if b == nil {
+		return last
+	}
+	for _, l := range b.lists {
+		p := l.stopped[vm]
+		if slices.Contains(l.vms, vm) {
+			p.Seen = l.at
+		}
+		if !l.at.Before(since) && p.Seen.After(last.Seen) {
+			last = p
+		}
+	}
+	return last
+}

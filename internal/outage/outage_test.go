@@ -1,0 +1,94 @@
+package outage
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/lastalive"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+func at(second int) time.Time { return time.Date(2026, 3, 1, 12, 0, second, 0, time.UTC) }
+
+func listing(boot haven.BootID, second int, vms ...haven.VMID) lastalive.Stamp {
+	return lastalive.Stamp{Boot: boot, At: at(second), VMs: vms, Complete: true}
+}
+
+func TestDate(t *testing.T) {
+	type seen = []lastalive.Stamp
+	const gone, reboot = ledger.FreedByGone, ledger.FreedByReboot
+	agentDown := []ledger.Decision{{At: at(110), Host: "a", Boot: "1", To: haven.VerdictAgentDown}}
+	for name, tt := range map[string]struct {
+		cause     ledger.FreedBy
+		seen      seen
+		stamp     lastalive.Stamp
+		decisions []ledger.Decision
+		from      int // it is noticed at 600
+		dated     bool
+	}{
+		"nothing is known":             {cause: reboot, from: 600},
+		"a crash that is noticed late": {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
+		"a crash while nobody looked":  {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
+		"an observer that lost track":  {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
+		"its heartbeats stopped first": {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
+		"a reboot without the agent":   {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
+		"a blackout":                   {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
+		"stopped before the blackout":  {cause: reboot, stamp: listing("1", 100), from: 105},
+		"the agent died long before":   {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Level, s.Decisions = ledger.FailuresLevel, tt.decisions
+		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(600), Noticed: at(600), Cause: tt.cause, Host: "a", Boot: "1"}}}
+		for _, l := range tt.seen {
+			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		}
+		if tt.stamp.Boot != "" {
+			tracker.AddStamp("a", tt.stamp)
+		}
+		for _, c := range Date(s, tracker, at(601)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(602))) > 0 {
+			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
+		}
+	}
+}
+
+func TestRecognise(t *testing.T) {
+	for name, tt := range map[string]struct {
+		rebooted, otherSeen int // the cluster starts at 100
+		shutdown            *ledger.Shutdown
+		want                bool
+	}{
+		"a blackout":                  {100, 50, nil, true},
+		"a host stayed up":            {100, 102, nil, false},
+		"only the agents restarted":   {10, 50, nil, false},
+		"a planned shutdown":          {100, 50, &ledger.Shutdown{Phase: ledger.ShutdownPoweringOff, Since: at(40)}, false},
+		"one that has just ended":     {100, 50, &ledger.Shutdown{Phase: ledger.ShutdownOver, Since: at(102)}, false},
+		"a blackout after such a one": {100, 50, &ledger.Shutdown{Phase: ledger.ShutdownOver, Since: at(20)}, true},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Hosts["a"] = &ledger.Host{ID: "a", Boot: "2", PastBoots: []haven.BootID{"1"}, RebootedAt: at(tt.rebooted)}
+		s.Hosts["b"], s.Shutdown = &ledger.Host{ID: "b", Boot: "1"}, tt.shutdown
+		tracker.Observe("b", lastalive.Report, listing("1", tt.otherSeen))
+		o, got := Recognise(s, tracker, "a", at(100), at(110))
+		s.ClusterOutages = append(s.ClusterOutages, o)
+		if _, again := Recognise(s, tracker, "b", at(101), at(120)); got != tt.want || again {
+			t.Errorf("%s: recognised %t, and by the next master %t", name, got, again)
+		}
+	}
+}
+
+func TestStorageOutageCoversItsIncidents(t *testing.T) {
+	s := ledger.New("lab")
+	in := &ledger.Incident{ID: "i", Host: "a", Verdict: haven.VerdictStorageLost, Due: ledger.DueIfWorse, Timeline: []ledger.Entry{{At: at(0)}}}
+	s.Incidents["i"] = in
+	for hold, want := range map[string]int{haven.HoldStorageOutage: 0, "": 1} {
+		if in.Hold.Reason = hold; len(Messages(s, at(10))) != 0 || len(Messages(s, at(100))) != want {
+			t.Errorf("with hold %q: %+v, want %d", hold, Messages(s, at(100)), want)
+		}
+	}
+}

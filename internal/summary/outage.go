@@ -1,0 +1,56 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// Downtime words how long a VM was down.
+func Downtime(d time.Duration, atLeast bool) string {
+	switch {
+	case atLeast && d < time.Second:
+		return "an unknown time"
+	case atLeast:
+		return "at least " + plain.Duration(d)
+	}
+	return plain.Duration(max(d, time.Second))
+}
+
+// ofClusterOutage summarises an outage of the whole cluster.
+func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
+	s := client.Summary{Of: "incident", Incident: in.ID, Title: "The whole cluster went down"}
+	s.Happened = fmt.Sprintf("The whole cluster was down for an unknown time, and came back%s.", f.ago(in.OpenedAt))
+	if !in.SuspectedAt.IsZero() {
+		s.Happened = fmt.Sprintf("The whole cluster went down%s, and had a master again after %s.", f.ago(in.SuspectedAt), plain.Duration(in.OpenedAt.Sub(in.SuspectedAt)))
+	}
+	s.Affected = f.affected(in, trouble{one: "is on a host that has not returned", many: "are on hosts that have not returned"})
+	var away, stayed []haven.HostID
+	for _, id := range in.Missing {
+		if f.host(id).Connected {
+			stayed = append(stayed, id)
+		} else {
+			away = append(away, id)
+		}
+	}
+	if len(stayed) > 0 {
+		s.Title = "Most of the cluster went down"
+		s.Happened = fmt.Sprintf("The cluster came back from an outage%s, in which %s kept running but could not be reached.", f.ago(in.OpenedAt), some(stayed, len(stayed)))
+	}
+	a := advise(client.SeverityOK, "Nothing: the hosts have rejoined. Their logs may show why they went down.")
+	switch action := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); {
+	case f.Stale:
+		a = restoreMaster()
+	case action >= 0 && in.Step != haven.StepClosed:
+		a = f.forAction(f.Actions[action])
+	case len(away) > 0:
+		a = advise(client.SeverityWarning, "Not back yet: %s. For details, run:", some(away, len(away))).run("haven explain %s", away[0])
+	case in.Step != haven.StepClosed:
+		a = waitFor("Haven is restarting the VMs.")
+	}
+	return a.into(s)
+}

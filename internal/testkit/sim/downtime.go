@@ -1,0 +1,149 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/lastalive"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// downtimeSlack is by how much a recorded time may miss the true one: the interval of a host's stamp, and
+// the delay of its inventory.
+const downtimeSlack = lastalive.Interval + 2*time.Second
+
+// vmRun is a period in which a VM really ran. until is 0 while it lasts.
+type vmRun struct {
+	vm          haven.VMID
+	host        haven.HostID
+	boot        haven.BootID
+	ordered     bool
+	from, until time.Duration
+}
+
+// uptime is the truth against which recorded outages are checked.
+type uptime struct {
+	runs []vmRun
+	// reporting has the periods in which each host could tell a working master about its VMs.
+	reporting map[haven.HostID][][2]time.Duration
+}
+
+func (u *uptime) follow(e Event) {
+	kind := world.Kind(e.What)
+	if kind != world.VMRuns && kind != world.VMEnds && kind != world.PowerOff {
+		return
+	}
+	for i, r := range u.runs {
+		here, same := r.host == e.Host, r.vm == e.VM
+		if r.until == 0 && (kind == world.PowerOff && here || kind == world.VMEnds && here && same || kind == world.VMRuns && same) {
+			u.runs[i].until = e.At
+		}
+	}
+	if kind == world.VMRuns {
+		u.runs = append(u.runs, vmRun{vm: e.VM, host: e.Host, boot: e.Boot, ordered: e.Order.Name == string(world.ByOrder), from: e.At})
+	}
+}
+
+func (u *uptime) sample(hosts []*Host, all []hostSample, now time.Duration) {
+	master := slices.IndexFunc(all, func(s hostSample) bool { return s.backed })
+	if u.reporting == nil {
+		u.reporting = map[haven.HostID][][2]time.Duration{}
+	}
+	for i, s := range all {
+		if master < 0 || !s.agent || s.frozen || s.libHung || !s.talks[master] {
+			continue
+		}
+		if p := u.reporting[hosts[i].ID]; len(p) > 0 && now-p[len(p)-1][1] <= sampleEvery {
+			p[len(p)-1][1] = now
+		} else {
+			u.reporting[hosts[i].ID] = append(p, [2]time.Duration{now, now})
+		}
+	}
+}
+
+// reported returns the longest time for which a host could report without a break, within a period.
+func (u *uptime) reported(host haven.HostID, from, until time.Duration) (longest time.Duration) {
+	for _, p := range u.reporting[host] {
+		longest = max(longest, min(p[1], until)-max(p[0], from))
+	}
+	return longest
+}
+
+// lastRun returns the latest run of a VM on a host that began by a given time.
+func (u *uptime) lastRun(vm haven.VMID, host haven.HostID, by time.Duration) (vmRun, bool) {
+	for _, r := range slices.Backward(u.runs) {
+		if r.vm == vm && r.host == host && r.from <= by {
+			return r, true
+		}
+	}
+	return vmRun{}, false
+}
+
+// checkDowntime compares every recorded outage with what happened to its VM (P9).
+func (c *Cluster) checkDowntime() {
+	recorded := map[haven.VMID][]ledger.Outage{}
+	c.Ledger(func(s *ledger.State) {
+		for id, vm := range s.VMs {
+			recorded[id] = slices.Clone(vm.Outages)
+		}
+	})
+	k := c.check
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(recorded)) {
+		var earliest time.Duration
+		for _, o := range recorded[id] {
+			if wrong := k.uptime.wrong(id, o, c.begun, earliest); wrong != "" {
+				k.broken("P9", "the outage of %s on %s (%s) counts from %s, but %s", shortVM(id), o.Host, o.Cause, o.From.Sub(c.begun), wrong)
+			}
+			earliest = o.Until.Sub(c.begun)
+		}
+	}
+}
+
+// wrong says how an outage differs from the truth. It cannot begin before earliest, where the last one ended.
+// A VM that runs on a host which nobody hears counts as down.
+func (u *uptime) wrong(vm haven.VMID, o ledger.Outage, zero time.Time, earliest time.Duration) string {
+	from, noticed, until := o.From.Sub(zero), o.Noticed.Sub(zero), o.Until.Sub(zero)
+	if r, ok := u.lastRun(vm, o.Host, noticed); ok && r.boot == o.Boot {
+		stopped := min(cmp.Or(r.until, noticed), noticed)
+		switch {
+		case o.Dated && from > max(stopped, earliest)+downtimeSlack:
+			return fmt.Sprintf("the VM stopped at %s, and it is not marked as a lower bound", stopped)
+		case u.reported(o.Host, max(from, r.from), stopped) > downtimeSlack:
+			return fmt.Sprintf("the VM ran in view of the master until %s", stopped)
+		}
+	}
+	if r, ok := u.lastRun(vm, o.To, until); ok && r.ordered && r.from >= noticed && u.reported(o.To, r.from, min(cmp.Or(r.until, until), until)) > downtimeSlack {
+		return fmt.Sprintf("it ends at %s although the VM ran from %s", until, r.from)
+	}
+	return ""
+}
+
+// stamps keeps an agent's last sign of life on its machine's disk.
+type stamps struct{ l *life }
+
+func (s stamps) Load() (lastalive.Stamp, error) {
+	s.l.h.mu.Lock()
+	defer s.l.h.mu.Unlock()
+	return s.l.h.disk.stamp, nil
+}
+
+func (s stamps) Save(stamp lastalive.Stamp) error {
+	if s.l.dead() || s.l.h.frozen() {
+		return errGone
+	}
+	err := s.l.h.room()
+	if err != nil {
+		stamp = lastalive.Stamp{}
+	}
+	s.l.h.mu.Lock()
+	defer s.l.h.mu.Unlock()
+	s.l.h.disk.stamp = stamp
+	return err
+}
