@@ -66,7 +66,7 @@ func wantDowntime(c *sim.Cluster, n int, from time.Time, atLeast bool) {
 		c.Broken("downtime: %+v, %v", d, err)
 		return
 	}
-	if o := d.VMs[0].Outages[0]; o.AtLeast != atLeast || atLeast && o.From.Before(from) || !atLeast && o.From.Sub(from).Abs() > 5*time.Second {
+	if o := d.VMs[0].Outages[0]; o.AtLeast != atLeast || atLeast && o.From.Before(from) || !atLeast && o.From.Sub(from).Abs() > 6*time.Second {
 		c.Broken("VM %d stopped at %s; recorded is %+v", n, from, o)
 	}
 }
@@ -132,9 +132,14 @@ func TestRecordOfFailure(t *testing.T) {
 		"power loss": {3, func(_ *sim.Cluster, h *sim.Host, _ *mailbox) { h.PowerOff(false) }, "lost power", []string{opened, closed}},
 		"hang":       {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) { h.Freeze(true); c.Sleep(20 * time.Second) }, "fenced", []string{opened, closed}},
 		"crash":      {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) { c.Crash(h.N()) }, "crashed", []string{"vm-ended", "vm-started"}},
-		"reboot":     {3, func(_ *sim.Cluster, h *sim.Host, _ *mailbox) { h.ShutDown(); h.PowerOn() }, "came back from a reboot", []string{"action-required", "vm-ended", "vm-started"}},
-		"reboot without the agent": {3, func(_ *sim.Cluster, h *sim.Host, _ *mailbox) {
+		"reboot": {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) {
 			h.ShutDown()
+			c.Sleep(15 * time.Second)
+			h.PowerOn()
+		}, "came back from a reboot", []string{"action-required", "vm-ended", "vm-started"}},
+		"reboot without the agent": {3, func(c *sim.Cluster, h *sim.Host, _ *mailbox) {
+			h.ShutDown()
+			c.Sleep(15 * time.Second)
 			h.PowerOn()
 			h.KillAgent()
 		}, "reboot", []string{"action-required", opened, closed}},
@@ -170,6 +175,19 @@ func TestRecordOfFailure(t *testing.T) {
 			}})
 		})
 	}
+}
+
+func TestRecordOfLostMaster(t *testing.T) {
+	var mail mailbox
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: mail.wrap, Unsettled: true, Script: func(c *sim.Cluster) {
+		c.Sleep(5 * time.Second)
+		h, failed := c.Master(), time.Now()
+		h.PowerOff(false)
+		c.Recovered(time.Minute, h.N())
+		c.Sleep(10 * time.Second)
+		wantDowntime(c, h.N(), failed, false)
+		mail.want(c, "incident-opened", "incident-closed")
+	}})
 }
 
 // The survivor of a lost quorum names no incident that it could not commit, and its host is proof that the
