@@ -49,7 +49,7 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 	if o.WithHost() {
 		upTo := o.Noticed
 		if !boot.Gone.IsZero() {
-			upTo = earlier(upTo, boot.Gone.Add(-startUp))
+			upTo = earlier(upTo, later(boot.Gone.Add(-startUp), boot.Seen.Add(maxGap)))
 		}
 		stamp = finalStamp(s, seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot})
 		failed = earlier(earlier(s.SilentSince(o, upTo), boot.Gone), stamp.At)

@@ -181,16 +181,17 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 
 // testAudience spares people the news that the BMC of a host which is down fails too, and that it works again.
 func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audience {
-	registered, justBack := false, false // The test may have begun before the power returned.
+	registered, down := false, false
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		registered = s.Hosts[r.Host] != nil
-		justBack = registered && time.Since(s.Hosts[r.Host].RebootedAt) < time.Minute
+		if h := s.Hosts[r.Host]; h != nil { // After a reboot, the test may have begun before the power returned.
+			registered, down = true, h.Incident != "" || h.Over() || time.Since(h.RebootedAt) < time.Minute
+		}
 	})
 	if !failed {
 		if _, announced := pw.announcedBad.LoadAndDelete(r.Key); announced {
 			return notify.Everyone
 		}
-	} else if !registered || !justBack && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host) {
+	} else if !registered || !down && slices.Contains(pw.d.Consensus.LiveHosts(), r.Host) {
 		pw.announcedBad.Store(r.Key, true)
 		return notify.Everyone
 	}

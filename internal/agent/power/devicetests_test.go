@@ -44,7 +44,6 @@ func TestWeakAccountIsFound(t *testing.T) {
 	a.d.Consensus.SetLeading(&consensus.Leadership{})
 	m := prom.NewMetrics()
 	a.MeasureDevices(m)
-	a.d.Ledger = ledger.NewStore()
 	for _, tt := range []struct {
 		name           string
 		user, password string

@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/notices"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs"
 )
@@ -28,6 +29,6 @@ func newDevices(fences map[haven.HostID][][]Device) (*Devices, *recorder) {
 	r, log, node := &recorder{}, slog.New(slog.DiscardHandler), consensus.New(consensus.Deps{})
 	return New(Deps{
 		Config: config.NewLive(cfg), Fences: fences, Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
-		Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: r, Consensus: node}),
+		Ledger: ledger.NewStore(), Consensus: node, Notices: notices.New(notices.Deps{Log: log, Notifier: r, Consensus: node}),
 	}), r
 }
