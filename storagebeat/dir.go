@@ -38,6 +38,7 @@ const (
 //	beats/HOST.agent       one record
 //	beats/HOST.helper      one record
 //	beats/HOST.mailbox     a pill for the host, once there was one
+//	beats/votes            the store's vote, in a cluster of two hosts
 //
 // It lives in the child process, because every call in it may block for ever. It
 // is not safe for concurrent use.

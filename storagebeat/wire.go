@@ -37,6 +37,9 @@ const (
 	opImages   op = "images"
 	opReach    op = "reach"
 	opDelete   op = "delete"
+
+	opReadVote  op = "read vote"
+	opWriteVote op = "write vote"
 )
 
 type request struct {
@@ -49,6 +52,8 @@ type request struct {
 	Format string         `json:"format,omitempty"` // of an image
 	Write  bool           `json:"write,omitempty"`  // of a reach
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
+	First  int            `json:"first,omitempty"`  // block of a vote
+	Count  int            `json:"count,omitempty"`  // of blocks to read
 	Init   *InitOptions   `json:"init,omitempty"`
 	Store  *Identity      `json:"store,omitempty"` // to delete
 	// Within is what is left of the deadline.

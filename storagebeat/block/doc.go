@@ -4,6 +4,7 @@
 //	0      header: the identity, how many slots there are and how they lie
 //	512 KiB  blocks in which a check tries a write
 //	1 MiB  slot 1: the agent's record, the helper's record; slot 2; …
+//	then   the store's vote, in a cluster of two hosts
 //
 // Each record lies in a block of its own, as long as the device's physical sector
 // and at least 4 KiB, so that no write of one touches another. All transfers pass

@@ -130,6 +130,12 @@ func (f *File) WriteAt(p []byte, off int64) error {
 	return err
 }
 
+// Reserve allocates the first size bytes of a file without changing its data, if the file system can.
+func (f *File) Reserve(size int64) error {
+	err := f.control(func(fd int) error { return unix.Fallocate(fd, 0, 0, size) })
+	return unless(err, unix.EOPNOTSUPP, unix.ENOSYS, unix.EINVAL)
+}
+
 // Size returns the size of a regular file in octets; it is 0 for a device.
 func (f *File) Size() (int64, error) {
 	st, err := f.f.Stat()

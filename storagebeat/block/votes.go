@@ -1,0 +1,63 @@
+package block
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// voteAt is where a block of the store's vote lies: after the slots and mailboxes, each in a physical sector of its own.
+func (h header) voteAt(block int) int64 { return h.area() + int64(block)*int64(h.block) }
+
+// voteNeeds is the size of a device that can vote. The last MiB stays blank; see Init.
+func (h header) voteNeeds() int64 { return h.voteAt(storagebeat.VoteBlocks) + chunk }
+
+func (s *store) voteDevice(ctx context.Context, write bool, first, size int) (*blockio.Device, error) {
+	if err := storagebeat.CheckVoteRange(first, size); err != nil {
+		return nil, err
+	}
+	d, err := s.device(ctx, write)
+	if err != nil {
+		return nil, err
+	}
+	g, err := d.Geometry()
+	if need := s.head.voteNeeds(); err == nil && g.Size < need {
+		err = fmt.Errorf("the device has %d MiB, and a vote needs %d; enlarge it, or add another store", g.Size/chunk, (need+chunk-1)/chunk)
+	}
+	return d, err
+}
+
+// ReadBlocks implements storagebeat.Voter.
+func (s *store) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
+	d, err := s.voteDevice(ctx, false, first, count*storagebeat.VoteBlockSize)
+	if err != nil {
+		return nil, err
+	}
+	sectors := blockio.Buffer(count * s.head.block)
+	if err := d.ReadAt(sectors, s.head.voteAt(first)); err != nil {
+		return nil, s.failed(err)
+	}
+	for i := range count {
+		copy(sectors[i*storagebeat.VoteBlockSize:], sectors[i*s.head.block:][:storagebeat.VoteBlockSize])
+	}
+	return sectors[:count*storagebeat.VoteBlockSize], nil
+}
+
+// WriteBlocks implements storagebeat.Voter.
+func (s *store) WriteBlocks(ctx context.Context, first int, data []byte) error {
+	d, err := s.voteDevice(ctx, true, first, len(data))
+	if err != nil {
+		return err
+	}
+	count := len(data) / storagebeat.VoteBlockSize
+	sectors := blockio.Buffer(count * s.head.block)
+	for i := range count {
+		copy(sectors[i*s.head.block:], data[i*storagebeat.VoteBlockSize:][:storagebeat.VoteBlockSize])
+	}
+	if err := d.WriteAt(sectors, s.head.voteAt(first)); err != nil {
+		return s.failed(err)
+	}
+	return nil
+}

@@ -1,0 +1,126 @@
+package storagebeat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+// A store has VoteBlocks blocks of VoteBlockSize bytes for its vote in a cluster of two hosts. Their
+// content belongs to package election.
+const (
+	VoteBlocks    = 1280
+	VoteBlockSize = 4096
+)
+
+// votesName is their file among a directory's heartbeats. Older versions ignore it.
+const votesName = "votes"
+
+// Voter is a Device or Backend that has blocks for a vote. Writing block 0 creates them. Every
+// access to that block makes sure that the storage is still the cluster's store.
+type Voter interface {
+	// ReadBlocks reads past every cache.
+	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
+	// WriteBlocks returns when the storage has the data. After an error it may still arrive.
+	WriteBlocks(ctx context.Context, first int, data []byte) error
+}
+
+// ReadBlocks implements Voter.
+func (c *Child) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
+	resp, err := c.do(ctx, request{Op: opReadVote, First: first, Count: count})
+	if err == nil && len(resp.records) != count*VoteBlockSize {
+		return nil, fmt.Errorf("the store child returned %d bytes for %d blocks", len(resp.records), count)
+	}
+	return resp.records, err
+}
+
+// WriteBlocks implements Voter.
+func (c *Child) WriteBlocks(ctx context.Context, first int, data []byte) error {
+	_, err := c.do(ctx, request{Op: opWriteVote, First: first, record: data})
+	return err
+}
+
+func serveVote(ctx context.Context, store Backend, req request) ([]byte, error) {
+	voter, ok := store.(Voter)
+	switch {
+	case !ok:
+		return nil, errors.New("only a directory or a block device can vote")
+	case req.Op == opReadVote:
+		return voter.ReadBlocks(ctx, req.First, req.Count)
+	}
+	return nil, voter.WriteBlocks(ctx, req.First, req.record)
+}
+
+// CheckVoteRange returns an error unless size bytes from block first are whole blocks of a vote.
+func CheckVoteRange(first, size int) error {
+	if first < 0 || size <= 0 || size%VoteBlockSize != 0 || first+size/VoteBlockSize > VoteBlocks {
+		return fmt.Errorf("%d bytes from block %d are outside the store's vote", size, first)
+	}
+	return nil
+}
+
+// ReadBlocks implements Voter. A missing file reads as zeros.
+func (d *dirStore) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
+	if err := errors.Join(ctx.Err(), CheckVoteRange(first, count*VoteBlockSize)); err != nil {
+		return nil, err
+	}
+	data := blockio.Buffer(count * VoteBlockSize)
+	err := d.useVotes(first, blockio.Write, func(f file) error {
+		_, err := f.ReadAt(data, int64(first)*VoteBlockSize)
+		return err
+	})
+	if errors.Is(err, os.ErrNotExist) && !errors.Is(err, ErrNoIdentity) && first == 0 {
+		err = nil
+	}
+	return data, err
+}
+
+// WriteBlocks implements Voter.
+func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) error {
+	if err := errors.Join(ctx.Err(), CheckVoteRange(first, len(data))); err != nil {
+		return err
+	}
+	aligned := blockio.Buffer(len(data))
+	copy(aligned, data)
+	if first > 0 {
+		return d.useVotes(first, blockio.Write, func(f file) error { return f.WriteAt(aligned, int64(first)*VoteBlockSize) })
+	}
+	return d.useVotes(0, blockio.Create, func(f file) error {
+		if f, ok := f.(*blockio.File); ok { // So that storage that fills up later still votes.
+			if err := f.Reserve(VoteBlocks * VoteBlockSize); err != nil {
+				return err
+			}
+		}
+		return errors.Join(f.WriteAt(aligned, 0), d.fs.syncDir(d.beatPath("")))
+	})
+}
+
+// useVotes keeps the file open for writing on both hosts. An NFS server then gives neither a
+// delegation, which would block the survivor until the dead host's lease ends.
+func (d *dirStore) useVotes(first int, mode blockio.Mode, use func(file) error) error {
+	return retryStale(func() error {
+		if f := d.writing[votesName]; f == nil || first == 0 {
+			if _, err := d.identify(); err != nil {
+				return err
+			}
+			if f == nil || !f.Is(d.beatPath(votesName)) {
+				d.dropWriting(votesName)
+			}
+		}
+		if d.writing[votesName] == nil {
+			f, err := d.fs.open(d.beatPath(votesName), mode)
+			if err != nil {
+				return err
+			}
+			d.writing[votesName] = f
+		}
+		err := use(d.writing[votesName])
+		if err != nil {
+			d.dropWriting(votesName)
+		}
+		return err
+	})
+}
