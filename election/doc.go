@@ -12,6 +12,7 @@
 //     a server without a log votes only in the cluster that it promised to join.
 //   - At most five hosts vote (voters.go, keeper.go). All others have an open
 //     but idle Raft node; the leader takes one in when a voter died.
+//   - With two hosts, a store is the third voter (store.go, internal/storevote).
 //   - Leadership can be verified, with a bound on how old the verification is
 //     (leadership.go). Only answers to requests that were sent after the
 //     verification began are counted.

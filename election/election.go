@@ -45,6 +45,10 @@ type Config struct {
 	// (a peer, a store), or "". It must not block. While it says something,
 	// this host takes no part in a bootstrap.
 	LedgerSeen func() string
+	// Stores, if set, returns the stores that can vote, the best first. StoreKeys returns the keys that
+	// all hosts share, the one in use first. Neither must block.
+	Stores    func() []Store
+	StoreKeys func() [][]byte
 	// Heartbeat is how long a voter waits for the leader: 1 s. Election is how
 	// long an election may be without a winner, at least Heartbeat, and Lease how
 	// long a leader goes on without a majority, at most Heartbeat. Both are
@@ -82,6 +86,9 @@ func (c Config) withDefaults() Config {
 	def(&c.CheckEvery, time.Second)
 	def(&c.CheckDeadline, max(5*time.Second, 2*c.Heartbeat))
 	def(&c.SnapshotInterval, time.Minute)
+	if c.Stores == nil || c.StoreKeys == nil {
+		c.Stores, c.StoreKeys = func() []Store { return nil }, func() [][]byte { return nil }
+	}
 	if c.SnapshotThreshold == 0 {
 		c.SnapshotThreshold = 4096
 	}
@@ -130,6 +137,7 @@ type Node struct {
 	stores   *stores
 	layer    *streamLayer
 	trans    *transport
+	store    *storeVoter
 	contacts *contacts
 	disk     *diskWatch
 	conf     *committedConfig
@@ -214,6 +222,10 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	n.disk.setOnError(n.diskFailed)
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
+	n.store = newStoreVoter(ctx, n)
+	n.trans.store = n.store
+	close(n.trans.started)
+	n.wg.Go(n.store.watch)
 	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays, n.matchSnapshot) })
 	n.wg.Go(func() { n.fetchStrays(ctx) })
 	n.wg.Go(func() { n.watch(ctx) })
@@ -315,6 +327,8 @@ func (n *Node) close() error {
 		err := n.raft.Shutdown().Error()
 		_ = n.trans.Close()
 		n.wg.Wait()
+		n.store.turn <- struct{}{} // An operation under way ends with its context.
+		n.store.release()
 		done <- errors.Join(err, n.stores.close())
 	}()
 	t := time.NewTimer(shutdownTimeout)

@@ -195,7 +195,7 @@ func (h *testHost) start() {
 		return
 	}
 	h.wg.Go(func() {
-		node.RunKeeper(ctx, Keeper{Configured: h.c.members, Members: func() []Member { return h.c.gossip(h) }})
+		node.RunKeeper(ctx, Keeper{Configured: h.c.members, Members: func() []Member { return h.c.gossip(h) }, StoreMayVote: func() bool { return true }})
 	})
 }
 
@@ -361,7 +361,7 @@ func (c *testCluster) apply(h *testHost, cmd string) {
 func (h *testHost) voters() []haven.HostID {
 	var out []haven.HostID
 	for _, s := range h.node.servers() {
-		if s.Voter {
+		if s.Voter && !s.ID.IsStore() {
 			out = append(out, s.ID.Host())
 		}
 	}

@@ -176,6 +176,11 @@ func (n *Node) VerifiedWithin(d time.Duration) (Verified, bool) {
 // confirmed gives the latest moment at which a majority of the voters, this
 // server included, is known to have followed the given leadership.
 func (n *Node) confirmed() (time.Time, Leadership) {
+	return n.confirmedBy(func(ServerID) bool { return true })
+}
+
+// confirmedBy is like confirmed, but counts only the answers of some servers.
+func (n *Node) confirmedBy(counts func(ServerID) bool) (time.Time, Leadership) {
 	now := time.Now()
 	lead := n.Leader()
 	if !lead.Self {
@@ -190,7 +195,7 @@ func (n *Node) confirmed() (time.Time, Leadership) {
 		voters++
 		if s.ID == n.id {
 			times = append(times, now)
-		} else if c, ok := n.contacts.get(s.ID, lead.Term); ok {
+		} else if c, ok := n.contacts.get(s.ID, lead.Term); ok && counts(s.ID) {
 			times = append(times, c.at)
 		}
 	}

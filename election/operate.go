@@ -24,6 +24,10 @@ func (n *Node) Transfer(ctx context.Context, to haven.HostID) error {
 		return notMaster("transfer leadership", raft.ErrNotLeader)
 	}
 	transfer := n.raft.LeadershipTransfer
+	if store, votes := findStore(n.servers()); votes && to == "" { // Raft might choose the store.
+		seats, _ := store.seats()
+		to = slices.DeleteFunc(seats, func(id ServerID) bool { return id == n.id })[0].Host()
+	}
 	if to != "" {
 		s, ok := n.serverOf(to)
 		switch {
@@ -52,7 +56,7 @@ func (n *Node) HasServer(host haven.HostID) bool {
 
 func (n *Node) serverOf(host haven.HostID) (Server, bool) {
 	all := n.servers()
-	i := slices.IndexFunc(all, func(s Server) bool { return s.ID.Host() == host })
+	i := slices.IndexFunc(all, func(s Server) bool { return s.ID.Host() == host && !s.ID.IsStore() })
 	if i < 0 {
 		return Server{}, false
 	}

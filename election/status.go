@@ -2,7 +2,7 @@ package election
 
 import (
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -23,6 +23,8 @@ type Status struct {
 	SnapshotIndex uint64         `json:"snapshot_index"`
 	SnapshotTerm  uint64         `json:"snapshot_term"`
 	Servers       []ServerStatus `json:"servers"`
+	// Store is the vote of a store, which is not among the Servers.
+	Store StoreStatus `json:"store,omitzero"`
 	// LeaderContactMS is how long ago a follower heard of its leader.
 	LeaderContactMS int64      `json:"leader_contact_ms"`
 	Disk            DiskStatus `json:"disk"`
@@ -71,7 +73,7 @@ func (n *Node) Votes() bool {
 // when it has no log.
 func (n *Node) Voters() (hosts []haven.HostID) {
 	for _, s := range n.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
+		if s.Suffrage == raft.Voter && !ServerID(s.ID).IsStore() {
 			hosts = append(hosts, ServerID(s.ID).Host())
 		}
 	}
@@ -82,7 +84,7 @@ func convertServers(conf raft.Configuration) []Server {
 	servers := make([]Server, 0, len(conf.Servers))
 	for _, s := range conf.Servers {
 		out := Server{ID: ServerID(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter}
-		if _, addr, err := splitAddress(out.Address); err == nil {
+		if _, addr, ok := strings.Cut(out.Address, "@"); ok {
 			out.Address = addr
 		}
 		servers = append(servers, out)
@@ -104,9 +106,8 @@ func (n *Node) Status() Status {
 	if diskErr != nil {
 		s.Disk.Error = diskErr.Error()
 	}
-	stats := n.raft.Stats()
-	s.SnapshotIndex, _ = strconv.ParseUint(stats["last_snapshot_index"], 10, 64)
-	s.SnapshotTerm, _ = strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
+	snapshot := n.localLog().snapshot
+	s.SnapshotIndex, s.SnapshotTerm, s.Store = snapshot.Index, snapshot.Term, n.Store()
 	if last := n.raft.LastContact(); !lead.Self && !last.IsZero() {
 		s.LeaderContactMS = now.Sub(last).Milliseconds()
 	}
@@ -115,6 +116,9 @@ func (n *Node) Status() Status {
 	}
 	member := false
 	for _, srv := range n.servers() {
+		if srv.ID.IsStore() {
+			continue
+		}
 		member = member || srv.ID == n.id
 		s.Servers = append(s.Servers, n.serverStatus(now, srv, lead))
 	}

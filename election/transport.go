@@ -10,23 +10,33 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// transport is Raft's network transport with three additions: it remembers who
+// transport is Raft's network transport with four additions: it remembers who
 // acknowledged this leader's term, and when; it keeps a server without a log
-// from voting outside the bootstrap that it promised to join; and it finds stray servers.
+// from voting outside the bootstrap that it promised to join; it finds stray servers; and it
+// answers for the store (store_calls.go).
 type transport struct {
 	*raft.NetworkTransport
 	contacts *contacts
 	rpcs     chan raft.RPC
-	strays   chan uint64 // the last index of a server that answered errStray
+	strays   chan uint64   // the last index of a server that answered errStray
+	passing  chan struct{} // its holder may send to rpcs
+	store    *storeVoter   // set once started is closed
+	started  chan struct{}
 }
 
 func newTransport(inner *raft.NetworkTransport, c *contacts) *transport {
-	return &transport{NetworkTransport: inner, contacts: c, rpcs: make(chan raft.RPC), strays: make(chan uint64)}
+	return &transport{
+		NetworkTransport: inner, contacts: c, rpcs: make(chan raft.RPC), strays: make(chan uint64),
+		passing: make(chan struct{}, 1), started: make(chan struct{}),
+	}
 }
 
 // AppendEntries notes when the request went out: an answer proves that the
 // follower had not voted for a newer leader at that time, not later.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if ServerID(id).IsStore() {
+		return t.appendToStore(ServerID(id), args, resp)
+	}
 	sent, committed := time.Now(), t.contacts.commitIndex()
 	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
 	for try := 0; try < 4 && netx.PathLost(err); try++ { // Raft would pause after each pooled connection, and lose its lease.
@@ -42,7 +52,11 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return err
 	}
 	if resp.Term == args.Term {
-		t.contacts.note(ServerID(id), contact{term: args.Term, at: sent, lastLog: resp.LastLog}, committed)
+		c := contact{term: args.Term, at: sent, lastLog: resp.LastLog}
+		if resp.Success {
+			c.matched = args.PrevLogEntry + uint64(len(args.Entries))
+		}
+		t.contacts.note(ServerID(id), c, committed)
 	}
 	return nil
 }
@@ -69,11 +83,12 @@ func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays fun
 				continue
 			}
 			adjust(rpc.Command)
+			t.passing <- struct{}{} // A replay holds it for a bounded time.
 			select {
 			case t.rpcs <- rpc:
 			case <-done:
-				return
 			}
+			<-t.passing
 		}
 	}
 }
@@ -91,6 +106,7 @@ type contact struct {
 	term     uint64
 	at       time.Time // when the acknowledged request was sent
 	lastLog  uint64    // the follower's last log index
+	matched  uint64    // its log is this leader's up to here
 	caughtUp time.Time // the last time lastLog was not behind what was committed
 }
 
@@ -132,7 +148,7 @@ func (c *contacts) note(id ServerID, n contact, committed uint64) {
 		if n.at.Before(old.at) { // Two requests are under way at times.
 			n.at = old.at
 		}
-		n.lastLog = max(n.lastLog, old.lastLog)
+		n.lastLog, n.matched = max(n.lastLog, old.lastLog), max(n.matched, old.matched)
 	}
 	if n.lastLog >= committed {
 		n.caughtUp = n.at

@@ -75,6 +75,15 @@ type Health struct {
 	MemberSince map[ServerID]time.Time
 	// Leaving is a configured host that is about to be removed, if any.
 	Leaving haven.HostID
+	Store   StoreHealth
+}
+
+// staying returns the configured hosts that are not leaving.
+func (h Health) staying() []haven.HostID {
+	if h.Leaving == "" {
+		return h.Configured
+	}
+	return slices.DeleteFunc(slices.Clone(h.Configured), func(id haven.HostID) bool { return id == h.Leaving })
 }
 
 // ChangeKind is a kind of change of the configuration.
@@ -113,12 +122,13 @@ type Change struct {
 //     other voters, and gives a vote to a successor if there are none.
 //   - Witnesses come first, then hosts of zones with few voters. A voter that
 //     is well gives way only to a witness, or to end a zone's majority.
+//   - Two hosts both vote, with a store as the third voter, until a third host has a vote.
 func PlanVoters(now time.Time, p VoterPolicy, c VoterConfig, h Health) (Change, bool) {
 	if !c.Settled {
 		return Change{}, false
 	}
 	m := newVoterMap(now, p, c, h)
-	for _, decide := range []func() (Change, bool){m.dropForeign, m.readdress, m.dropNonvoter, m.dropVoter, m.promote, m.enlist, m.shrink, m.improve} {
+	for _, decide := range []func() (Change, bool){m.dropStore, m.dropForeign, m.readdress, m.addStore, m.dropNonvoter, m.dropVoter, m.promote, m.enlist, m.shrink, m.improve} {
 		if change, ok := decide(); ok {
 			return change, true
 		}
@@ -132,6 +142,7 @@ type voterMap struct {
 	policy VoterPolicy
 	c      VoterConfig
 	h      Health
+	store  Server // its ID is empty if none votes; it is in no other field
 	voters []Server
 	dead   []Server // voters; longest dead first
 	staged []Server // non-voters
@@ -143,10 +154,13 @@ type voterMap struct {
 }
 
 func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMap {
-	if h.Leaving != "" {
-		h.Configured = slices.DeleteFunc(slices.Clone(h.Configured), func(id haven.HostID) bool { return id == h.Leaving })
+	h.Configured = h.staying()
+	store, _ := findStore(c.Servers)
+	c.Servers = without(c.Servers, store.ID)
+	m := &voterMap{now: now, policy: p, c: c, h: h, store: store, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
+	if m.pairs() {
+		m.target = 2
 	}
-	m := &voterMap{now: now, policy: p, c: c, h: h, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
 	m.leaves = h.Leaving != "" && h.Leaving == c.Self.Host()
 	taken := map[haven.HostID]bool{}
 	for _, s := range c.Servers {
@@ -240,7 +254,7 @@ const freshContact = 2 * time.Second
 // just now.
 func (m *voterMap) safeWithout(s Server) bool {
 	left, here := 0, 0
-	for _, v := range m.voters {
+	for _, v := range m.allVoters() {
 		if v.ID == s.ID {
 			continue
 		}
@@ -301,7 +315,7 @@ func (m *voterMap) ready() (Server, bool) {
 // of two.
 func (m *voterMap) dropVoter() (Change, bool) {
 	n := len(m.voters)
-	if len(m.dead) > 0 && (n%2 == 0 || n > m.target || m.twoForNothing()) {
+	if len(m.dead) > 0 && m.store.ID == "" && (n%2 == 0 || n > m.target || m.twoForNothing()) {
 		s := m.dead[0]
 		silent := m.now.Sub(m.lastContact(s)).Round(time.Second)
 		return m.remove(s, fmt.Sprintf("unreachable or stuck, last contact %s ago", silent))
@@ -332,19 +346,19 @@ func (m *voterMap) twoForNothing() bool {
 // behind.
 func (m *voterMap) room(candidates int) bool {
 	n := len(m.voters)
-	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2)
+	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.pairs())
 }
 
 // safeWith says whether the voters and one more, who has the whole log, have a
 // majority that answered just now.
 func (m *voterMap) safeWith(s Server) bool {
 	here := 0
-	for _, v := range append(slices.Clone(m.voters), s) {
+	for _, v := range append(m.allVoters(), s) {
 		if v.ID == m.c.Self || m.now.Sub(m.h.Contacts[v.ID].At) <= freshContact {
 			here++
 		}
 	}
-	return here >= (len(m.voters)+1)/2+1
+	return here >= (len(m.allVoters())+1)/2+1
 }
 
 func (m *voterMap) promote() (Change, bool) {
@@ -374,7 +388,7 @@ func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
 	lonely := n%2 == 0 && len(m.fresh) == 0 && len(m.staged) == 0
-	if m.leaves || len(m.dead) > 0 || !tooMany && !lonely || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
+	if m.leaves || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !lonely || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
 		return Change{}, false
 	}
 	last, ok := m.leastMissed(m.voters)

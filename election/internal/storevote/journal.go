@@ -1,0 +1,92 @@
+package storevote
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"slices"
+)
+
+// Journal describes the log entries that a server has stored, from after Base to Record.Last. They
+// let the other server catch up if this one dies. Safety does not depend on them.
+//
+// Whole chunks are written once, into a ring of blocks. The rest is in the record, so most commits take one write.
+type Journal struct {
+	Base  Position
+	Start uint32 // the first block in the ring
+	Size  uint32 // in bytes
+	Sum   [sha256.Size]byte
+}
+
+const (
+	chunkSize = 3840
+	// JournalSize is how many bytes a journal holds.
+	JournalSize = journalBlocks * chunkSize
+)
+
+// Entries are encoded log entries, from after After to Last.
+type Entries struct {
+	After, Last Position
+	Data        []byte
+}
+
+// ErrJournalDamaged is returned when a journal does not match its record.
+var ErrJournalDamaged = errors.New("the other host's ledger entries on the store are damaged")
+
+func chain(sum [sha256.Size]byte, chunk []byte) [sha256.Size]byte {
+	return sha256.Sum256(slices.Concat(sum[:], chunk))
+}
+
+func journalAt(seat, block int) int { return journalsAt + seat*journalBlocks + block%journalBlocks }
+
+// extend writes the whole chunks of e, and returns the record that refers to them. It begins a new
+// journal if e does not follow the old one, or does not fit into it.
+func (m *medium) extend(ctx context.Context, seat int, s stored, e Entries) (stored, error) {
+	if len(e.Data) > JournalSize {
+		e = Entries{After: e.Last, Last: e.Last}
+	}
+	next := int(s.Journal.Start + s.Journal.Size/chunkSize)
+	if e.After != s.Last || int(s.Journal.Size)+len(e.Data) > JournalSize {
+		s.Journal, s.tail = Journal{Base: e.After, Start: uint32(next % journalBlocks)}, nil
+	}
+	s.Last, s.tail = e.Last, slices.Concat(s.tail, e.Data)
+	s.Journal.Size += uint32(len(e.Data))
+	for len(s.tail) >= chunkSize {
+		first, count := journalAt(seat, next), min(len(s.tail)/chunkSize, journalBlocks-next%journalBlocks)
+		var blocks []byte
+		for i := range count {
+			blocks = append(blocks, m.seal(first+i, s.tail[:chunkSize])...)
+			s.Journal.Sum, s.tail = chain(s.Journal.Sum, s.tail[:chunkSize]), s.tail[chunkSize:]
+		}
+		if err := m.dev.WriteBlocks(ctx, first, blocks); err != nil {
+			return s, err
+		}
+		next += count
+	}
+	return s, nil
+}
+
+func (m *medium) readJournal(ctx context.Context, seat int, s stored) (Entries, error) {
+	e := Entries{After: s.Journal.Base, Last: s.Last}
+	var sum [sha256.Size]byte
+	for next, end := int(s.Journal.Start), int(s.Journal.Start+s.Journal.Size/chunkSize); next < end; {
+		first, count := journalAt(seat, next), min(end-next, journalBlocks-next%journalBlocks)
+		blocks, err := m.dev.ReadBlocks(ctx, first, count)
+		if err != nil {
+			return e, err
+		}
+		for i := range count {
+			chunk, whole := m.unseal(first+i, blocks[i*BlockSize:][:BlockSize])
+			if !whole {
+				return e, ErrJournalDamaged
+			}
+			sum, e.Data = chain(sum, chunk[:chunkSize]), append(e.Data, chunk[:chunkSize]...)
+		}
+		next += count
+	}
+	if sum != s.Journal.Sum {
+		return e, ErrJournalDamaged
+	}
+	e.Data = append(e.Data, s.tail...)
+	return e, nil
+}

@@ -1,0 +1,122 @@
+// Package storevote lets shared storage vote in a Raft cluster of two servers.
+//
+// Each server has a seat with one record, which only it writes: its highest term, and the last log
+// entry that it stored. A server writes its own record and then reads the other's, as in Disk Paxos.
+// Of two that do so at once, at least one sees the other. That needs no lock and no clock.
+//
+// The models in test/model check the protocol. The storage must not lose an acknowledged write.
+package storevote
+
+import (
+	"bytes"
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hmac"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+)
+
+// Device is Blocks blocks of shared storage. A block that was never written reads as anything.
+// Calls come one at a time, and return soon after their context ends.
+type Device interface {
+	// ReadBlocks reads past every cache.
+	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
+	// WriteBlocks returns when the data is durable. After an error, any part of it may arrive at any later time.
+	WriteBlocks(ctx context.Context, first int, data []byte) error
+}
+
+// The device holds a header, the records of both seats in each of several areas, and a journal for each seat.
+// A new vote takes the next area, where late writes of the previous vote do not land.
+const (
+	BlockSize = 4096
+	Blocks    = journalsAt + 2*journalBlocks
+
+	areas         = 4
+	lanes         = 8
+	recordBlocks  = 2 * lanes
+	journalsAt    = 1 + areas*2*recordBlocks
+	journalBlocks = 512
+)
+
+// The header is the magic, the number of the area in one byte, and a MAC that names the vote.
+const magic = "HAVENVOTE1"
+
+// ErrGone is returned when the device does not hold the vote. A vote that was replaced never comes back.
+var ErrGone = errors.New("the vote's records were replaced or deleted, or need a gossip key that this host lacks")
+
+// Create replaces the vote on a device by a new one. The name must never have been used, also in a failed attempt.
+func Create(ctx context.Context, dev Device, key []byte, name string) error {
+	old, err := dev.ReadBlocks(ctx, 0, 1)
+	if err != nil {
+		return fmt.Errorf("read the vote's header: %w", err)
+	}
+	if err := dev.WriteBlocks(ctx, 0, header(key, name, (old[len(magic)]+1)%areas)); err != nil {
+		return fmt.Errorf("write the vote's header: %w", err)
+	}
+	return nil
+}
+
+func header(key []byte, name string, area byte) []byte {
+	block := make([]byte, BlockSize)
+	copy(block, magic)
+	block[len(magic)] = area
+	copy(block[len(magic)+1:], derive(key, fmt.Sprintf("header %d %s", area, name)))
+	return block
+}
+
+func derive(key []byte, purpose string) []byte {
+	mac := hmac.New(sha256.New, key)
+	mac.Write([]byte(magic + purpose))
+	return mac.Sum(nil)
+}
+
+// medium is the device of one vote. All blocks but the header are encrypted, and bound to their vote and place.
+type medium struct {
+	dev    Device
+	key    []byte
+	header []byte
+	aead   cipher.AEAD
+}
+
+func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*medium, error) {
+	found, err := dev.ReadBlocks(ctx, 0, 1)
+	if err != nil {
+		return nil, fmt.Errorf("read the vote's header: %w", err)
+	}
+	for _, key := range keys {
+		if !hmac.Equal(found, header(key, name, found[len(magic)])) {
+			continue
+		}
+		block, err := aes.NewCipher(derive(key, "blocks "+name))
+		if err != nil {
+			return nil, err
+		}
+		aead, err := cipher.NewGCMWithRandomNonce(block)
+		return &medium{dev: dev, key: key, header: found, aead: aead}, err
+	}
+	return nil, ErrGone
+}
+
+// check makes sure that everything read so far belongs to this vote.
+func (m *medium) check(ctx context.Context) error {
+	found, err := m.dev.ReadBlocks(ctx, 0, 1)
+	if err == nil && !bytes.Equal(found, m.header) {
+		return ErrGone
+	}
+	return err
+}
+
+func (m *medium) recordAt(seat int) int { return 1 + (2*int(m.header[len(magic)])+seat)*recordBlocks }
+
+func (m *medium) seal(at int, data []byte) []byte {
+	padded := make([]byte, BlockSize-m.aead.Overhead())
+	copy(padded, data)
+	return m.aead.Seal(nil, nil, padded, fmt.Append(nil, at))
+}
+
+func (m *medium) unseal(at int, block []byte) ([]byte, bool) {
+	data, err := m.aead.Open(nil, nil, block, fmt.Append(nil, at))
+	return data, err == nil
+}

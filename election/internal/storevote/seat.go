@@ -1,0 +1,115 @@
+package storevote
+
+import (
+	"context"
+)
+
+// Options say which seat of which vote a server has.
+type Options struct {
+	Device Device
+	// Keys must include the one given to Create, and Name is the name given there.
+	Keys [][]byte
+	Name string
+	Seat int // 0 or 1
+	// NextLane counts up from 1, and has saved its result durably when it returns.
+	NextLane func() (uint64, error)
+}
+
+// Seat is one server's access to a vote. It is not safe for concurrent use.
+type Seat struct {
+	m      *medium
+	seat   int
+	writer writer
+	reader reader // of the other seat
+	other  stored
+}
+
+// Open reads the header and this server's own record.
+func Open(ctx context.Context, o Options) (*Seat, error) {
+	m, err := openMedium(ctx, o.Device, o.Keys, o.Name)
+	if err != nil {
+		return nil, err
+	}
+	s := &Seat{
+		m: m, seat: o.Seat,
+		writer: writer{m: m, first: m.recordAt(o.Seat), nextLane: o.NextLane},
+		reader: reader{m: m, first: m.recordAt(1 - o.Seat)},
+	}
+	own := reader{m: m, first: s.writer.first}
+	if s.writer.own, s.writer.ownAt, err = own.read(ctx); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// State is both records.
+type State struct{ Own, Other Record }
+
+// Term is the store's term. A leader with a lower one has lost the store's vote.
+func (s State) Term() uint64 { return max(s.Own.Term, s.Other.Term) }
+
+// Covers reports whether a log that ends at last has everything that was committed with the store's vote.
+func (s State) Covers(last Position) bool {
+	return !last.Before(s.Own.Last) && !last.Before(s.Other.Last)
+}
+
+// grants reports whether the store votes for this server in a term.
+func (s State) grants(term uint64, last Position) bool {
+	return s.Own.Term <= term && s.Other.Term < term && s.Covers(last)
+}
+
+// State returns the records as of the last operation.
+func (s *Seat) State() State { return State{s.writer.own.Record, s.other.Record} }
+
+// Key returns the key that the vote was created with.
+func (s *Seat) Key() []byte { return s.m.key }
+
+// Read reads the other server's record. If State's term is then not above this leader's, no
+// newer leader had the store's vote when Read was called.
+func (s *Seat) Read(ctx context.Context) error {
+	other, _, err := s.reader.read(ctx)
+	if err == nil {
+		s.other = other
+	}
+	return err
+}
+
+// Vote asks for the store's vote. A server that would not get it writes nothing, and so does not depose the leader.
+func (s *Seat) Vote(ctx context.Context, term uint64, last Position) (granted bool, err error) {
+	if err := s.Read(ctx); err != nil || !s.State().grants(term, last) {
+		return false, err
+	}
+	err = s.exchange(ctx, term, s.writer.own)
+	return err == nil && s.State().grants(term, last), err
+}
+
+// Append stores the entries of the leader of a term, and shows that it is alive. There may be no entries.
+// The store has acknowledged them if State's term is then not above the leader's.
+func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
+	if err := s.m.check(ctx); err != nil || s.State().Term() > term {
+		return err
+	}
+	next := s.writer.own
+	if next.Last.Before(e.Last) {
+		if next, err = s.m.extend(ctx, s.seat, next, e); err != nil {
+			return err
+		}
+	}
+	return s.exchange(ctx, term, next)
+}
+
+func (s *Seat) exchange(ctx context.Context, term uint64, next stored) error {
+	next.Term, next.Pulse = term, next.Pulse+1
+	if err := s.writer.write(ctx, next); err != nil {
+		return err
+	}
+	return s.Read(ctx)
+}
+
+// TestWrite writes this server's record again, unchanged.
+func (s *Seat) TestWrite(ctx context.Context) error { return s.writer.write(ctx, s.writer.own) }
+
+// OtherEntries reads the other server's journal as of the last Read.
+func (s *Seat) OtherEntries(ctx context.Context) (Entries, error) {
+	return s.m.readJournal(ctx, 1-s.seat, s.other)
+}

@@ -1,0 +1,213 @@
+package election
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven/election/internal/storevote"
+)
+
+// StoreBlocks is how many blocks of StoreBlockSize bytes a store needs for its vote.
+const (
+	StoreBlocks    = storevote.Blocks
+	StoreBlockSize = storevote.BlockSize
+)
+
+// StoreDevice is the part of a store that holds its vote. Calls come one at a time, and return soon
+// after their context ends.
+type StoreDevice interface {
+	// ReadBlocks reads past every cache.
+	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
+	// WriteBlocks returns when the data is durable. After an error it may still arrive.
+	WriteBlocks(ctx context.Context, first int, data []byte) error
+	Close() error
+}
+
+// Store is shared storage that can be the third voter of two hosts.
+type Store struct {
+	Name string
+	// Place is its location, the same on both hosts. A copy of the store in another place has no vote.
+	Place string
+	// Open does no I/O.
+	Open func() (StoreDevice, error)
+}
+
+// In the Raft configuration, a store's ID is this prefix and a random text. Its address is the IDs of
+// the two servers that may use it, and its name. For another pair it is removed and created again.
+const storePrefix = "store:"
+
+// IsStore reports whether the server is a store's vote, and not on a host.
+func (s ServerID) IsStore() bool { return strings.HasPrefix(string(s), storePrefix) }
+
+func storeAddress(a, b ServerID, name string) string { return fmt.Sprintf("%s,%s,%s", a, b, name) }
+
+// seats returns the servers that may use a store's vote, and the store's name.
+func (s Server) seats() (seats []ServerID, name string) {
+	a, rest, _ := strings.Cut(s.Address, ",")
+	b, name, _ := strings.Cut(rest, ",")
+	return []ServerID{ServerID(a), ServerID(b)}, name
+}
+
+func findStore(servers []Server) (Server, bool) {
+	for _, s := range servers {
+		if s.ID.IsStore() {
+			return s, true
+		}
+	}
+	return Server{}, false
+}
+
+var (
+	keyLane = []byte("HavenStoreLane")
+
+	errNoSeat       = errors.New("the store does not vote for this host")
+	errStoreUnknown = errors.New("the store is not configured on this host")
+)
+
+// storeVoter gives this server access to the store's vote, one operation at a time.
+type storeVoter struct {
+	n   *Node
+	ctx context.Context // ends with the node
+
+	turn    chan struct{}          // its holder owns the fields up to mu
+	devices map[string]StoreDevice // by place
+	// The seat stays open if its store or key leaves the settings, until the vote is removed.
+	id       ServerID
+	store    Store
+	seat     *storevote.Seat
+	pulsedAt time.Time
+
+	mu   sync.Mutex
+	view storeView
+}
+
+func newStoreVoter(ctx context.Context, n *Node) *storeVoter {
+	return &storeVoter{n: n, ctx: ctx, turn: make(chan struct{}, 1), devices: map[string]StoreDevice{}}
+}
+
+func (v *storeVoter) inTurn(f func(context.Context) error) error {
+	waiting, stop := context.WithTimeout(v.ctx, v.n.cfg.RPCTimeout)
+	defer stop()
+	select {
+	case v.turn <- struct{}{}:
+	case <-waiting.Done():
+		return errors.New("an earlier operation on the store has not ended")
+	}
+	defer func() { <-v.turn }()
+	ctx, cancel := context.WithTimeout(v.ctx, v.n.cfg.RPCTimeout)
+	defer cancel()
+	return f(ctx)
+}
+
+// use runs an operation that ends with a read of the other record, and returns both records.
+func (v *storeVoter) use(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
+	err = v.inTurn(func(ctx context.Context) error {
+		err := v.open(ctx, id)
+		if err == nil {
+			err = f(ctx, v.seat)
+			state = v.seat.State()
+		}
+		if !errors.Is(err, errNoSeat) {
+			v.observe(id, state, err)
+		}
+		return err
+	})
+	return state, err
+}
+
+func readSeat(ctx context.Context, seat *storevote.Seat) error { return seat.Read(ctx) }
+
+func (v *storeVoter) open(ctx context.Context, id ServerID) error {
+	server, _ := findStore(v.n.servers())
+	seats, name := server.seats()
+	if server.ID != id || !slices.Contains(seats, v.n.id) {
+		return errNoSeat
+	}
+	if v.id == id {
+		return nil
+	}
+	for _, s := range v.n.cfg.Stores() {
+		if s.Name != name {
+			continue
+		}
+		dev, err := v.device(s)
+		if err != nil {
+			return err
+		}
+		seat, err := storevote.Open(ctx, storevote.Options{
+			Device: dev, Keys: v.n.cfg.StoreKeys(), Name: string(id) + s.Place, Seat: slices.Index(seats, v.n.id), NextLane: v.nextLane,
+		})
+		if err == nil {
+			v.id, v.store, v.seat = id, s, seat
+		}
+		return err
+	}
+	return errStoreUnknown
+}
+
+// outdated reports whether the open seat could not be opened again.
+func (v *storeVoter) outdated() bool {
+	return !slices.ContainsFunc(v.n.cfg.Stores(), func(s Store) bool { return s.Name == v.store.Name && s.Place == v.store.Place }) ||
+		!slices.ContainsFunc(v.n.cfg.StoreKeys(), func(key []byte) bool { return bytes.Equal(key, v.seat.Key()) })
+}
+
+func (v *storeVoter) device(s Store) (StoreDevice, error) {
+	if v.devices[s.Place] == nil {
+		dev, err := s.Open()
+		if err != nil {
+			return nil, err
+		}
+		v.devices[s.Place] = dev
+	}
+	return v.devices[s.Place], nil
+}
+
+// release closes the seat and all devices. The caller has the turn.
+func (v *storeVoter) release() {
+	for place, dev := range v.devices {
+		if err := dev.Close(); err != nil {
+			v.n.cfg.Log.Warn("a store did not close after its vote ended", "place", place, "err", err)
+		}
+	}
+	clear(v.devices)
+	v.id, v.seat = "", nil
+}
+
+func (v *storeVoter) nextLane() (uint64, error) {
+	lane, err := getStableUint64(v.n.stores.stable, keyLane)
+	if err != nil {
+		return 0, err
+	}
+	return lane + 1, v.n.stores.stable.SetUint64(keyLane, lane+1)
+}
+
+// create makes a new vote on the first store that works, other than the one named. The result has
+// the store's name as its address.
+func (v *storeVoter) create(except string) (spare Server, err error) {
+	keys := v.n.cfg.StoreKeys()
+	for _, s := range v.n.cfg.Stores() {
+		if s.Name == except || len(keys) == 0 {
+			continue
+		}
+		id := ServerID(storePrefix + rand.Text())
+		failure := v.inTurn(func(ctx context.Context) error {
+			dev, err := v.device(s)
+			if err != nil {
+				return err
+			}
+			return storevote.Create(ctx, dev, keys[0], string(id)+s.Place)
+		})
+		if failure == nil {
+			return Server{ID: id, Address: s.Name}, nil
+		}
+		err = fmt.Errorf("store %s cannot vote: %w", s.Name, failure)
+	}
+	return Server{}, err
+}

@@ -1,0 +1,155 @@
+package election
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/haven-ha/haven/election/internal/storevote"
+)
+
+// StoreStatus is the store's vote as this server sees it.
+type StoreStatus struct {
+	// ID and Name are empty if no store votes.
+	ID   ServerID `json:"id,omitempty"`
+	Name string   `json:"name,omitempty"`
+	// Usable is set if this server can read and write the vote. Error says why it could not
+	// lead with it or, on a leader without a store's vote, why none could be created.
+	Usable bool   `json:"usable"`
+	Error  string `json:"error,omitempty"`
+	// OtherLeads is set while the other server leads with the store's vote, so without this one.
+	OtherLeads bool `json:"other_leads,omitempty"`
+	// Stale is set if this server lacks committed entries that are not on the store either. It cannot lead.
+	Stale bool `json:"stale,omitempty"`
+}
+
+// storeView is what the latest operations showed.
+type storeView struct {
+	id    ServerID
+	state storevote.State
+	// err is that of the latest operation. worked is when the last one succeeded, or when the first one ended.
+	err    error
+	worked time.Time
+	// retired is set if the vote must be created again.
+	retired bool
+	// otherAliveUntil is how long the other server's last pulse keeps this one from the vote. pulsed is
+	// false if it was only read, and not seen to advance.
+	otherAliveUntil time.Time
+	pulsed          bool
+	// unreplayable is the end of a journal that this server cannot catch up from.
+	unreplayable storevote.Position
+	createErr    error
+	slowReads    int // in a row
+}
+
+const (
+	storeReadEvery  = time.Second
+	storeWriteEvery = 10 * time.Second
+	maxSlowReads    = 3
+)
+
+func (v *storeVoter) current() storeView {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.view
+}
+
+func (v *storeVoter) update(f func(*storeView)) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	f(&v.view)
+}
+
+// observe records the result of an operation. The caller has the turn.
+func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
+	now := time.Now()
+	retired := errors.Is(err, storevote.ErrGone) || errors.Is(err, errStoreUnknown) || v.id == id && v.outdated()
+	v.update(func(w *storeView) {
+		if w.id != id {
+			*w = storeView{id: id, worked: now}
+		}
+		if w.err, w.retired = err, retired; err != nil {
+			return
+		}
+		switch {
+		case w.otherAliveUntil.IsZero():
+			w.otherAliveUntil = now.Add(v.n.cfg.Heartbeat)
+		case state.Other.Pulse != w.state.Other.Pulse:
+			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat), true
+		}
+		w.state, w.worked = state, now
+	})
+}
+
+// watch tests the vote regularly until the node ends. So a follower knows at once whether a silent leader still uses the store.
+func (v *storeVoter) watch() {
+	tick := time.NewTicker(min(storeReadEvery, v.n.cfg.Heartbeat))
+	defer tick.Stop()
+	var written time.Time
+	var last ServerID
+	for {
+		select {
+		case <-v.ctx.Done():
+			return
+		case <-tick.C:
+		}
+		server, votes := findStore(v.n.servers())
+		if !votes {
+			if last != "" && v.inTurn(func(context.Context) error { v.release(); return nil }) == nil {
+				last = ""
+			}
+			continue
+		}
+		begun, lead := time.Now(), v.n.Leader()
+		test := server.ID != last || v.current().err != nil || begun.Sub(written) >= storeWriteEvery
+		last = server.ID
+		state, err := v.use(server.ID, func(ctx context.Context, seat *storevote.Seat) error {
+			reading := time.Now()
+			err := seat.Read(ctx)
+			v.update(func(w *storeView) {
+				if w.slowReads++; time.Since(reading) < v.n.cfg.Lease/4 {
+					w.slowReads = 0
+				}
+				if lead.Server != "" {
+					w.unreplayable = storevote.Position{}
+				}
+			})
+			if err != nil || !test {
+				return err
+			}
+			written = begun
+			return seat.TestWrite(ctx)
+		})
+		if err == nil && lead.Self && state.Term() <= lead.Term {
+			v.n.contacts.note(server.ID, contact{term: lead.Term, at: begun}, 0)
+		}
+	}
+}
+
+// Store describes the store's vote. It does not block.
+func (n *Node) Store() (s StoreStatus) {
+	w := n.store.current()
+	server, votes := findStore(n.servers())
+	if !votes {
+		if w.createErr != nil && n.IsLeader() {
+			s.Error = w.createErr.Error()
+		}
+		return s
+	}
+	s.ID = server.ID
+	_, s.Name = server.seats()
+	switch {
+	case w.id != server.ID:
+		s.Error = "it has not been read yet"
+	case w.err != nil || time.Since(w.worked) > storeReadEvery+n.cfg.RPCTimeout:
+		s.Error = cmp.Or(w.err, errors.New("it does not answer")).Error()
+	default:
+		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
+		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
+		if w.slowReads >= maxSlowReads {
+			s.Error = "it answers too slowly for a lease of " + n.cfg.Lease.String()
+		}
+	}
+	return s
+}
