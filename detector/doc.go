@@ -62,7 +62,7 @@
 //	network    up: a report within SuspectAfter, an answered agent probe within ProbeFresh,
 //	           a change to alive in gossip, or still alive in gossip after GossipLag.
 //	           down: none of these for Silence, and the latest probe of every neighbour
-//	           asked has failed, including at least one besides this agent.
+//	           asked has failed, including at least one besides this agent (but see [Self.Pair]).
 //	heartbeat  up: any reader sees its sequence number advance on any store.
 //	           down (stale): unchanged for more than StaleAfter on every usable store.
 //	           There must be one, and each must have been usable for StaleAfter.

@@ -34,6 +34,9 @@ type Self struct {
 	ColdStarted time.Duration `json:"cold_started,omitzero"`
 	// Running ends the start-up grace early: no host is still booting.
 	Running bool `json:"running,omitzero"`
+	// Pair is set in a cluster of two hosts whose store votes. There is no neighbour to ask, so this
+	// agent's own probes are enough.
+	Pair bool `json:"pair,omitzero"`
 }
 
 // Observer is an agent's self-check. Silence that an agent observes counts only if its self-check shows

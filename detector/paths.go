@@ -237,8 +237,8 @@ const never = time.Duration(-1 << 62)
 
 // probes combines the probes of one kind that finished later than after and started no earlier than start.
 // Any answer gives Yes, whoever got it. No needs the latest probe of every reliable observer to have
-// failed, including at least one besides this agent. Failures that unreliable observers report are
-// ignored.
+// failed, including at least one besides this agent (but see Self.Pair). Failures that unreliable
+// observers report are ignored.
 func (s *hostView) probes(kind haven.EvidenceKind, after, start time.Duration) haven.Tri {
 	neighbour, reported := false, true
 	for i := range s.h.Probes {
@@ -255,7 +255,7 @@ func (s *hostView) probes(kind haven.EvidenceKind, after, start time.Duration) h
 		if p.Result == haven.Unknown {
 			reported = false
 		}
-		neighbour = neighbour || p.Result == haven.No && p.Observer != s.in.Self.Host
+		neighbour = neighbour || p.Result == haven.No && (p.Observer != s.in.Self.Host || s.in.Self.Pair)
 	}
 	if neighbour && reported {
 		return haven.No

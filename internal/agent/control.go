@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
@@ -34,6 +35,9 @@ func (a *Agent) Ledger() *ledger.Store { return a.ledger }
 
 // Reign returns the term in which this agent is the master, if it is and is ready.
 func (a *Agent) Reign() (haven.Term, bool) { return a.consensus.MasterTerm() }
+
+// StoreVote returns the store's vote as this agent sees it.
+func (a *Agent) StoreVote() election.StoreStatus { return a.consensus.Election.Store() }
 
 // Voters returns the hosts that have a Raft vote, according to this agent's log.
 func (a *Agent) Voters() []haven.HostID { return a.consensus.Voters() }

@@ -42,7 +42,7 @@ func (a *Agent) newInventory() *inventory.Capabilities {
 func (a *Agent) newConsensus() *consensus.Node {
 	return consensus.New(consensus.Deps{
 		Applied: a.d.Applied, Asked: a.d.Asked, Boot: a.d.Boot, Config: a.cfg, GossipKeys: a.d.GossipKeys,
-		Host: a.d.Host, Log: a.d.Log, Net: a.net, Raft: a.d.Raft, Version: a.d.Version,
+		Host: a.d.Host, Log: a.d.Log, Net: a.net, OpenStore: a.d.OpenStore, Raft: a.d.Raft, Version: a.d.Version,
 		Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
 		Hosts:           a.members,
 		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.BorrowSnapshots() },

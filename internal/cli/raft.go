@@ -46,6 +46,15 @@ func (a *app) showRaft(r client.Raft) {
 	a.printf("\n")
 	a.field("Term", fmt.Sprintf("%d of generation %d", r.Term, r.Generation))
 	a.field("Log", fmt.Sprintf("last %d, committed %d, applied %d, snapshot %d", r.LastIndex, r.CommitIndex, r.AppliedIndex, r.Snapshot))
+	switch s := r.Store; {
+	case s == nil:
+	case s.Store == "":
+		a.field("Store", s.Error)
+	case s.Error == "":
+		a.field("Store", s.Store+" is the third voter")
+	default:
+		a.field("Store", fmt.Sprintf("%s is the third voter, but %s cannot use it: %s", s.Store, r.Self, s.Error))
+	}
 	a.printf("\n")
 	head := []string{"HOST", "VOTE", "LEADER", "HEARD", "ADDRESS", "SERVER"}
 	t := newTable(head...)

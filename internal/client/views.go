@@ -343,6 +343,16 @@ type Raft struct {
 	AppliedIndex uint64       `json:"applied_index"`
 	Snapshot     uint64       `json:"snapshot_index"`
 	Servers      []RaftServer `json:"servers"`
+	// Store is set if a store votes, or should and cannot.
+	Store *StoreVote `json:"store,omitempty"`
+}
+
+// StoreVote is the third vote of two hosts, as one of them sees it.
+type StoreVote struct {
+	// Store is empty if none votes.
+	Store string `json:"store,omitempty"`
+	// Error says why this host could not lead with the vote, or why there is none.
+	Error string `json:"error,omitempty"`
 }
 
 // RaftServer is one server of the Raft configuration.

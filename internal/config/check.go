@@ -315,10 +315,11 @@ func (k *checker) members() {
 	switch {
 	case n == 1:
 		k.warn("there is only one host: no other host can detect its failure or restart its VMs", "add hosts", "hosts")
+	case n == 2 && len(k.c.VoteStores()) > 0 && len(k.c.Hypervisors()) == 2:
 	case n == 2:
 		k.warn(
 			"there are two hosts and no third vote: if one fails, the other has no majority and restarts nothing",
-			"add a third machine with role: witness; it runs no VMs and needs little", "hosts")
+			"two hypervisors need a store in a directory or on a block device, or a third machine with role: witness", "hosts")
 	case n%2 == 0:
 		k.warn(
 			fmt.Sprintf("%d hosts can be cut into two equal halves, neither of which is a majority; then nothing is restarted", n),

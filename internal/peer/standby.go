@@ -27,4 +27,6 @@ type StandbyAnswer struct {
 	DisksUnseen map[haven.HostID]string `json:"disks_unseen,omitempty"`
 	// Unreachable are the other voters that did not answer it.
 	Unreachable []haven.HostID `json:"unreachable,omitempty"`
+	// StoreVoteError says why it could not lead with the store's vote.
+	StoreVoteError string `json:"store_vote_error,omitempty"`
 }

@@ -25,9 +25,11 @@ func Causes() []Cause { return []Cause{Hung, PowerLost, MainsLost} }
 
 // Facts is what a prediction needs beyond the machine's own input.
 type Facts struct {
-	Hosts    map[haven.HostID]HostFacts
-	Voters   []haven.HostID
-	Detector detector.Config
+	Hosts  map[haven.HostID]HostFacts
+	Voters []haven.HostID
+	// VotingStore names the store that votes besides two Voters, if any.
+	VotingStore string
+	Detector    detector.Config
 	// Living is the number of hosts of which a master must reach a majority.
 	Living int
 	// FailuresLeft is how many more hosts may fail within the mass-failure limit.
@@ -54,6 +56,8 @@ type HostFacts struct {
 	Votes, Behind bool
 	// Unreachable are the voters that this voter cannot call.
 	Unreachable []haven.HostID
+	// StoreVoteError is why this voter could not lead with a store's vote.
+	StoreVoteError string
 	// Stores says for each store whether the host reads its own heartbeat back.
 	Stores map[string]haven.Tri
 	// DisksUnseen is why no other host could tell that its VMs' disks are idle.

@@ -107,6 +107,9 @@ func (f *failure) staysAway(id haven.HostID) bool {
 	return f.survives(id) && !f.f.rejoins(id, f.m.in.Self, f.failed)
 }
 
+// isPair reports whether the cluster is two hosts, with a store as the third voter.
+func (f *Facts) isPair() bool { return f.VotingStore != "" && f.Living <= 2 }
+
 // NoQuorum returns why there would be no master without these hosts, or "".
 func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	var left, behind []haven.HostID
@@ -127,6 +130,12 @@ func (f *Facts) NoQuorum(master haven.HostID, failed ...haven.HostID) string {
 	}
 	switch {
 	case len(f.Voters) == 0:
+	case f.VotingStore != "" && len(f.Voters) == 2 && len(left) == 1:
+		if why := f.Hosts[left[0]].StoreVoteError; why != "" {
+			return fmt.Sprintf("%s would need the vote of store %s, and cannot use it: %s", left[0], f.VotingStore, why)
+		}
+	case f.VotingStore == "" && len(f.Voters) <= 2 && f.Hosts[master].StoreVoteError != "":
+		return f.Hosts[master].StoreVoteError
 	case 2*len(left) <= len(f.Voters):
 		why := fmt.Sprintf("%d of %d voters would be left, which is no majority", len(left), len(f.Voters))
 		if len(behind) > 0 {
@@ -148,7 +157,7 @@ func (f *failure) detect() {
 	}
 	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
-	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 { // A probe needs a neighbour of the master.
+	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 && !f.f.isPair() { // A probe needs a neighbour of the master.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
 	}
 	f.confirmedAfter = max(d.Silence, d.StaleAfter+time.Duration(d.Rounds)*d.Round)

@@ -41,7 +41,7 @@ func (nd *Node) electionConfig(self config.Host) election.Config {
 	return election.Config{
 		Cluster: nd.d.Config.Current().Cluster, Host: nd.d.Host, Log: nd.d.Log,
 		Address:   netip.AddrPortFrom(self.Address, uint16(nd.d.Config.Current().API.Port)).String(),
-		AddressOf: nd.d.Hosts.APIAddress, LedgerSeen: nd.LedgerSeen,
+		AddressOf: nd.d.Hosts.APIAddress, LedgerSeen: nd.LedgerSeen, Stores: nd.voteStores, StoreKeys: nd.voteKeys,
 		Heartbeat: nd.d.Config.Current().Raft.Heartbeat, Election: nd.d.Config.Current().Raft.Election,
 		Lease: nd.d.Config.Current().Raft.Lease, CommitTimeout: nd.d.Config.Current().Raft.Commit,
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -36,6 +37,7 @@ type Deps struct {
 	Host       haven.HostID
 	Log        *slog.Logger
 	Net        netx.Stack
+	OpenStore  storeset.Opener // optional
 	Raft       election.Storage
 	Version    string
 

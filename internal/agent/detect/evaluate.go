@@ -110,7 +110,7 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 	lp.learnPower(now, snaps)
 	lp.trackHeartbeats(now, snaps)
 	master := lp.dueMaster()
-	in := detector.Input{Self: detector.Self{Host: lp.d.Host}}
+	in := detector.Input{Self: detector.Self{Host: lp.d.Host, Pair: lp.d.Consensus.IsPair()}}
 	in.Self.Master, in.Self.MasterSince = lp.masterSince()
 	in.Observers = append(in.Observers, lp.observer(lp.d.Host, lp.ObserverView(snaps), at))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -74,11 +74,14 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 }
 
 // majority reports whether this agent reaches more than half of the hosts, or exactly half with most
-// of the voters, which only one half can have.
+// of the voters, which only one half can have. A store's vote counts unless the other host leads with it.
 func (sc *SelfCheck) majority() haven.Tri {
 	reached, hosts := sc.Reach()
 	if 2*reached.count != hosts {
 		return haven.TriOf(2*reached.count > hosts)
+	}
+	if store := sc.d.Consensus.Election.Store(); hosts == 2 && store.Usable && !store.OtherLeads {
+		return haven.Yes
 	}
 	voters := sc.d.Consensus.KnownVoters()
 	lost := slices.DeleteFunc(slices.Clone(voters), reached.Has)

@@ -73,7 +73,9 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 	f := recovery.Facts{Hosts: map[haven.HostID]recovery.HostFacts{}}
 	reached, _ := pl.d.SelfCheck.Reach()
 	masterFor, _ := pl.d.Consensus.MasterFor()
-	for _, srv := range pl.d.Consensus.Election.Status().Servers {
+	status := pl.d.Consensus.Election.Status()
+	f.VotingStore = status.Store.Name
+	for _, srv := range status.Servers {
 		if !srv.Voter {
 			continue
 		}
@@ -85,9 +87,13 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		if srv.BehindMS < 0 { // It has never caught up with this master.
 			srv.BehindMS = masterFor.Milliseconds()
 		}
+		storeError := others[srv.Host].StoreVoteError
+		if srv.Self {
+			storeError = status.Store.Error
+		}
 		f.Voters = append(f.Voters, srv.Host)
 		f.Hosts[srv.Host] = recovery.HostFacts{
-			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable,
+			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
 			Behind: !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
 		}
 	}

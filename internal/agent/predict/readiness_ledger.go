@@ -32,7 +32,11 @@ func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
 	if len(voters) == 0 && pl.d.Consensus.NewestGeneration() > 0 {
 		return quorum.NoVoter(pl.d.Hosts.All(), live)
 	}
-	return quorum.Lost(voters, live)
+	p, found := quorum.Lost(voters, live)
+	if store := pl.d.Consensus.Election.Store(); found && store.ID != "" && len(p.Hosts) == 1 {
+		return quorum.LostInPair(p, store)
+	}
+	return p, found
 }
 
 // readinessWithoutMaster returns the readiness as seen by an agent that is not the master.

@@ -159,6 +159,7 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 			a.Unreachable = append(a.Unreachable, voters[i])
 		}
 	}
+	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
 	a.Devices = map[haven.HostID][]client.DeviceWord{}
 	for _, id := range q.Hosts {
 		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())

@@ -191,7 +191,7 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledger.State, running []haven.HostID) {
 	var voters []string
 	for _, v := range s.Servers {
-		if v.Voter {
+		if v.Voter && !v.ID.IsStore() {
 			voters = append(voters, string(v.ID.Host()))
 		}
 	}

@@ -113,6 +113,12 @@ func countVoters(st election.Status) (voters, answering int) {
 			answering++
 		}
 	}
+	if st.Store.ID != "" {
+		voters++
+	}
+	if st.Store.Usable {
+		answering++
+	}
 	return voters, answering
 }
 

@@ -36,6 +36,9 @@ func (vw *Views) Raft() client.Raft {
 		LastIndex: st.LastIndex, CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Snapshot: st.SnapshotIndex,
 		Servers: []client.RaftServer{},
 	}
+	if s := st.Store; s.Name != "" || s.Error != "" {
+		out.Store = &client.StoreVote{Store: s.Name, Error: s.Error}
+	}
 	for _, s := range st.Servers {
 		v := client.RaftServer{ID: string(s.ID), Host: s.Host, Address: s.Address, Voter: s.Voter, Leader: s.ID == st.Leader.Server}
 		if s.ContactMS >= 0 {

@@ -20,10 +20,14 @@ import (
 func wantMembers(c *sim.Cluster) {
 	all := c.Members()
 	voters := min(5, len(all)-(len(all)+1)%2)
+	pair := len(all) == 2 && !all[0].Witness && !all[1].Witness
+	if pair {
+		voters = 2
+	}
 	c.Until(fmt.Sprintf("%d healthy hosts with %d voters", len(all), voters), 2*time.Minute, func() (ok bool) {
 		m := c.Master()
 		c.Ledger(func(s *ledger.State) { ok = len(s.Hosts) == len(all) })
-		return ok && m != nil && len(m.Agent().Voters()) == voters && !slices.ContainsFunc(all, func(h *sim.Host) bool {
+		return ok && m != nil && len(m.Agent().Voters()) == voters && c.StoreVotes() == pair && !slices.ContainsFunc(all, func(h *sim.Host) bool {
 			return m.Agent().Verdict(h.ID) != haven.VerdictHealthy || len(h.Cache().Settings.Hosts()) != len(all)
 		})
 	})

@@ -25,7 +25,7 @@ func configure(s *sim.Scenario, change func(string) string) {
 }
 
 // randomSite draws a cluster and its settings, and names what differs from the default.
-func randomSite(seed uint64, r *rand.Rand) (s sim.Scenario, traits []string) {
+func randomSite(seed uint64, r *rand.Rand, pair bool) (s sim.Scenario, traits []string) {
 	oneIn := func(n int, trait string) bool {
 		drawn := r.IntN(n) == 0
 		if drawn {
@@ -39,7 +39,10 @@ func randomSite(seed uint64, r *rand.Rand) (s sim.Scenario, traits []string) {
 		}
 	}
 	s = sim.Scenario{Seed: seed, Hosts: []int{2, 3, 3, 3, 3, 4, 5}[r.IntN(7)], Stores: 1 + r.IntN(2), PlainHelpers: true, Unsettled: true}
-	if s.VMs = 2 * s.Hosts; s.Hosts == 2 {
+	if pair {
+		s.Hosts = 2
+	}
+	if s.VMs = 2 * s.Hosts; s.Hosts == 2 && !pair {
 		s.Witnesses = 1
 	}
 	s.Datastores = []sim.Datastore{{Store: min(1, r.IntN(4))}, {Store: 2 * r.IntN(s.Stores)}}
@@ -97,15 +100,6 @@ func (t *scoreboard) add(what string) {
 // TestPredictionSeeds leaves random faults in a random cluster, asks what the failure of a host would
 // lead to, fails it, and repairs nothing.
 func TestPredictionSeeds(t *testing.T) {
-	if race.Enabled {
-		t.Skip("TestPredictionMatrix asks the same questions under the race detector")
-	}
-	results := scoreboard{counts: map[string]int{}}
-	t.Cleanup(func() {
-		for _, what := range slices.Sorted(maps.Keys(results.counts)) {
-			t.Logf("%5d %s", results.counts[what], what)
-		}
-	})
 	failedBefore := []uint64{
 		36,  // A full data disk on a host that is not needed.
 		425, // The NFS locks of a non-voter.
@@ -115,12 +109,26 @@ func TestPredictionSeeds(t *testing.T) {
 	if !testing.Short() {
 		failedBefore = append(failedBefore, failedInFullRuns...)
 	}
-	for _, seed := range seedsAnd(2, failedBefore...) {
+	playPredictions(t, seedsAnd(2, failedBefore...), slices.Concat(failedBefore, failedInFullRuns), false)
+}
+
+// playPredictions plays seeds. Those in onePath found bugs without spare paths, and stay so.
+func playPredictions(t *testing.T, seeds, onePath []uint64, pair bool) {
+	if race.Enabled {
+		t.Skip("TestPredictionMatrix asks the same questions under the race detector")
+	}
+	results := scoreboard{counts: map[string]int{}}
+	t.Cleanup(func() {
+		for _, what := range slices.Sorted(maps.Keys(results.counts)) {
+			t.Logf("%5d %s", results.counts[what], what)
+		}
+	})
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := rand.New(rand.NewPCG(seed, 0x5173))
-			s, traits := randomSite(seed, r)
-			if !slices.Contains(slices.Concat(failedBefore, failedInFullRuns), seed) {
+			s, traits := randomSite(seed, r, pair)
+			if !slices.Contains(onePath, seed) {
 				s.SparePaths = sparePaths(seed)
 				traits = append(traits, fmt.Sprintf("%d spare paths", s.SparePaths))
 			}

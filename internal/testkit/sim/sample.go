@@ -146,7 +146,7 @@ func (h *Host) reachesMostVoters(talks []bool) bool {
 			reached++
 		}
 	}
-	return 2*reached > len(voters)
+	return 2*reached > len(voters) || 2*reached == len(voters) && h.reachesVotingStore()
 }
 
 // lossy says whether any fault makes links lose packets now.

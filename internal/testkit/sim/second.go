@@ -15,11 +15,12 @@ type shelf struct {
 	records  map[beatKey][]byte
 	last     map[haven.HostID][]byte // of either writer
 	pills    map[haven.HostID][]byte
+	votes    map[int][]byte // by block
 }
 
 // newShelf is the n-th store's own, or the second one at its path.
 func newShelf(n int, second bool) *shelf {
-	s := &shelf{records: map[beatKey][]byte{}, last: map[haven.HostID][]byte{}, pills: map[haven.HostID][]byte{}}
+	s := &shelf{records: map[beatKey][]byte{}, last: map[haven.HostID][]byte{}, pills: map[haven.HostID][]byte{}, votes: map[int][]byte{}}
 	s.identity.ID[0], s.identity.ID[15], s.identity.Cluster = 1, byte(n+1), clusterName
 	if second {
 		s.identity.ID[0] = 2

@@ -386,6 +386,9 @@ func (c *Cluster) ready() {
 	if c.s.Supplies > 0 {
 		c.Sleep(30 * time.Second) // each was read on by now
 	}
+	if len(c.Members()) == 2 && len(hosts) == 2 && !c.s.NoBeats {
+		c.Until("the store's vote", time.Minute, c.StoreVotes)
+	}
 	c.Sleep(Grace)
 }
 

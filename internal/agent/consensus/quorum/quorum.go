@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/peer"
 )
@@ -36,6 +37,23 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
 		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost[0]), last),
 	}, true
+}
+
+// LostInPair corrects the result of Lost for a host that misses the only other one, and has a store as the third voter.
+func LostInPair(p client.ReadinessProblem, store election.StoreStatus) (_ client.ReadinessProblem, found bool) {
+	switch {
+	case store.OtherLeads:
+		p.Detail = fmt.Sprintf("unreachable from here, but it is the master with the vote of store %s", store.Name)
+		p.Fix = "Repair the network between the two hosts. Do not recover the quorum here"
+	case store.Stale:
+		p.Detail = fmt.Sprintf("unreachable, and it has ledger entries that neither this host nor store %s has, so there is no master", store.Name)
+	case store.Error != "":
+		p.Detail = fmt.Sprintf("unreachable, and store %s cannot vote (%s), so there is no quorum here", store.Name, store.Error)
+		p.Fix = fmt.Sprintf("Repair the store ('haven store check %s' tests it), or the other host. %s", store.Name, p.Fix)
+	default: // An election is under way.
+		return p, false
+	}
+	return p, true
 }
 
 // NoVoter returns the problem of an agent that has no log and has seen no voter since it started,

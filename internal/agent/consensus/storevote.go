@@ -1,0 +1,62 @@
+package consensus
+
+import (
+	"errors"
+
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// This does not compile unless a store has the blocks that a vote needs.
+const (
+	_ = uint(storagebeat.VoteBlocks - election.StoreBlocks)
+	_ = -uint(storagebeat.VoteBlockSize - election.StoreBlockSize)
+)
+
+// storeVoteLevel is the ledger level from which every agent knows a store as a voter.
+const storeVoteLevel = 4
+
+// voteStores returns the stores that can vote. Each gets a device of its own, so that the vote does not delay heartbeats.
+func (nd *Node) voteStores() (all []election.Store) {
+	if nd.d.OpenStore == nil {
+		return nil
+	}
+	for _, s := range nd.d.Config.Current().VoteStores() {
+		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Open: func() (election.StoreDevice, error) {
+			dev, err := nd.d.OpenStore(s)
+			voter, ok := dev.(election.StoreDevice)
+			if err == nil && !ok {
+				err = errors.ErrUnsupported
+			}
+			return voter, err
+		}})
+	}
+	return all
+}
+
+func (nd *Node) voteKeys() (keys [][]byte) {
+	for _, key := range nd.Gossip.Ring() {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+// storeMayVote reports whether two hypervisors stay in the cluster, and their agents support the vote.
+func (nd *Node) storeMayVote() bool {
+	able, leaving := 0, nd.leaving()
+	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range nd.d.Hosts.Hypervisors() {
+			if id != leaving && s.Level >= storeVoteLevel && s.Hosts[id] != nil {
+				able++
+			}
+		}
+	})
+	return able == 2
+}
+
+// IsPair reports whether the cluster is two hosts, with a store as the third voter.
+func (nd *Node) IsPair() bool {
+	hosts := nd.d.Hosts.All()
+	return len(hosts) <= 3 && len(nd.d.Hosts.Started(hosts)) == 2 && nd.Election.Store().ID != ""
+}

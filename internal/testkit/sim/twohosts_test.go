@@ -1,0 +1,135 @@
+package sim_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+	"github.com/haven-ha/haven/test/race"
+)
+
+// TestTwoHostSeeds is TestSeeds with two hosts and no witness.
+func TestTwoHostSeeds(t *testing.T) {
+	for _, seed := range seedsAnd(1) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := guardedChaos(seed, nil)
+			s.Hosts, s.Witnesses, s.VMs = 2, 0, 6
+			run(t, s)
+		})
+	}
+}
+
+func TestTwoHostPredictions(t *testing.T) { playPredictions(t, seedsAnd(2), nil, true) }
+
+// readinessSays waits until a host's status has a problem with a text, or with "" until it has no blocking one.
+func readinessSays(c *sim.Cluster, h *sim.Host, text string) {
+	var problems []client.ReadinessProblem
+	if !c.Until(fmt.Sprintf("the readiness %q", text), 2*time.Minute, func() bool {
+		st, err := c.Status(h)
+		if c.Sleep(time.Second); err != nil || st.Readiness == nil {
+			return false
+		}
+		problems = st.Readiness.Problems
+		return (text != "") == slices.ContainsFunc(problems, func(p client.ReadinessProblem) bool {
+			return p.Level == client.LevelBlocking && strings.Contains(p.Text(), text)
+		})
+	}) {
+		c.Broken("the problems are %+v", problems)
+	}
+}
+
+// keepsMaster lets time pass without a power command, a start or an election.
+func keepsMaster(c *sim.Cluster, fault func(), d time.Duration) {
+	var before, after client.Raft
+	master := c.Master()
+	err := c.Ask(master, client.PathRaft, &before)
+	fault()
+	c.Calm(d)
+	c.HealAll()
+	readinessSays(c, master, "")
+	if err != nil || c.Ask(master, client.PathRaft, &after) != nil || after.Leader != master.ID || after.Term != before.Term {
+		c.Broken("%s led term %d, and now %s leads term %d (%v)", master.ID, before.Term, after.Leader, after.Term, err)
+	}
+}
+
+func TestTwoHosts(t *testing.T) {
+	race.Skip(t)
+	dies := func(c *sim.Cluster, h *sim.Host) {
+		h.PowerOff(false)
+		c.Recovered(15*time.Second, h.N())
+	}
+	for name, script := range map[string]func(c *sim.Cluster, master, other *sim.Host){
+		"each dies in turn": func(c *sim.Cluster, master, other *sim.Host) {
+			readinessSays(c, master, "")
+			dies(c, master)
+			master.PowerOn()
+			c.Until("its return", time.Minute, func() bool { return other.Agent().Verdict(master.ID) == haven.VerdictHealthy })
+			readinessSays(c, other, "")
+			dies(c, other)
+		},
+		"the follower dies": func(c *sim.Cluster, _, other *sim.Host) { dies(c, other) },
+		"the master hangs": func(c *sim.Cluster, master, _ *sim.Host) {
+			master.Freeze(true)
+			c.Recovered(time.Minute, master.N())
+		},
+		"a cut cable": func(c *sim.Cluster, master, other *sim.Host) {
+			keepsMaster(c, func() {
+				c.CutOneWay(master, other, true)
+				c.CutOneWay(other, master, true)
+				readinessSays(c, other, "it is the master with the vote of store store1")
+			}, time.Minute)
+		},
+		"the store is lost": func(c *sim.Cluster, master, _ *sim.Host) {
+			keepsMaster(c, func() {
+				c.AllStores(sim.StoreHangs)
+				readinessSays(c, master, "would need the vote of store store1")
+			}, time.Minute)
+		},
+		"the master's network fails before it does": func(c *sim.Cluster, master, _ *sim.Host) {
+			c.Isolate(master, true)
+			c.Calm(30 * time.Second)
+			dies(c, master)
+		},
+		"only the host that died first returns": func(c *sim.Cluster, master, other *sim.Host) {
+			dies(c, other)
+			c.Sleep(20 * time.Second)
+			master.PowerOff(false)
+			other.PowerOn()
+			c.Recovered(2*time.Minute, 1, 2)
+		},
+		"a host loses its data directory": func(c *sim.Cluster, master, other *sim.Host) {
+			master.KillAgent()
+			master.LoseData()
+			master.StartAgent()
+			c.Until("a new vote", 2*time.Minute, c.StoreVotes)
+			readinessSays(c, other, "")
+			dies(c, other)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, PoolApart: true, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Master(), c.Slave()) }})
+		})
+	}
+}
+
+// The follower has no master during a cut, and must not be reset for that.
+func TestTwoHostsWithWatchdogs(t *testing.T) {
+	race.Skip(t)
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		master, other := c.Master(), c.Slave()
+		boot := other.Boot()
+		keepsMaster(c, func() { c.Isolate(other, true) }, 2*time.Minute)
+		if other.Boot() != boot {
+			c.Broken("%s was reset", other.ID)
+		}
+		master.PowerOff(true)
+		c.Recovered(3*time.Minute, master.N())
+	}})
+}
