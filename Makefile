@@ -65,8 +65,8 @@ clean: ## remove what was built
 
 # Targets that a script implements. Each script describes its own.
 
-UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants
-SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions sweeps pairs steps configs minimise days
+UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants model
+SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest

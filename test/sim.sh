@@ -117,6 +117,10 @@ predictions) # Predicted failovers against their outcome: fixed cases, and SEEDS
 		seeds "$SEEDS" TestPredictionSeeds
 	} | run_jobs
 	;;
+twohosts) # SEEDS clusters of two hosts with random faults, and as many predictions.
+	build
+	seeds "$SEEDS" TestTwoHostSeeds TestTwoHostPredictions | run_jobs
+	;;
 sweeps) # Every variant of the scripts with Go's own scheduling, and a sample with the race detector.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
 	race_test -timeout 60m "$sim"

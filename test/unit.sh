@@ -66,6 +66,7 @@ upgradetest) # Agents of the former version, built from git, beside those of thi
 	go_test -timeout 10m -v -skip TestNothingIsLost ./test/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
 	;;
+model) test/model/check.sh ;; # The store's vote in the model checker spin.
 mutants) # Plants bugs one at a time; a test must find each. ONLY=REGEXP selects some.
 	go_test -timeout 3h -v -run '^TestMutants$' ./test/mutants -args -plant -only "${ONLY:-}"
 	;;

@@ -172,9 +172,9 @@ func (a *app) showInit(r setup.Result) {
 	switch {
 	case r.Status == nil:
 		a.printf("Next, start haven-helper and havend, and add hosts with 'haven host add'.\n")
-	case r.Status.Hosts < 3 && r.BMC != "":
-		a.printf("A failover needs three hosts. Next, for each further host:\n\n  haven host add NAME --bmc ADDRESS\n")
-	case r.Status.Hosts < 3:
-		a.printf("A failover needs three hosts. Next, for each further host:\n\n  haven host add NAME\n")
+	case r.Status.Hosts < r.HostsNeeded() && r.BMC != "":
+		a.printf("A failover needs %d hosts. Next, for each further host:\n\n  haven host add NAME --bmc ADDRESS\n", r.HostsNeeded())
+	case r.Status.Hosts < r.HostsNeeded():
+		a.printf("A failover needs %d hosts. Next, for each further host:\n\n  haven host add NAME\n", r.HostsNeeded())
 	}
 }

@@ -87,8 +87,8 @@ func (a *app) showJoin(r setup.Result) {
 	switch {
 	case r.Status == nil:
 		a.printf("Next, start havend, and haven-helper unless this host is a witness.\n")
-	case r.Status.Hosts < 3:
-		a.printf("A failover needs three hosts. Next, add another with 'haven host add'.\n")
+	case r.Status.Hosts < r.HostsNeeded():
+		a.printf("A failover needs three hosts, or two hypervisors and a store. Next, add another with 'haven host add'.\n")
 	default:
 		a.printf("Next, check the cluster with 'haven status --check' and 'haven doctor'.\n")
 	}

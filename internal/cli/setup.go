@@ -149,7 +149,7 @@ func (a *app) showSetup(headline string, r setup.Result) {
 	}
 	if st := r.Status; st != nil {
 		a.field("Hosts", fmt.Sprintf("%d of %d healthy", st.HostsUp, st.Hosts))
-		if st.Hosts >= 3 { // With fewer, no failover can work, and the next step is to add hosts.
+		if st.Hosts >= r.HostsNeeded() { // With fewer, no failover can work, and the next step is to add hosts.
 			a.field("Recovery", recoveryText(*st))
 			a.showReadiness(st.Readiness)
 		}

@@ -111,6 +111,8 @@ type Heartbeat struct {
 	StaleAfter time.Duration
 	IOTimeout  time.Duration
 	Stores     []Store
+	// DurableStores names the stores that the operator declares never to lose an acknowledged write.
+	DurableStores []string `json:",omitempty"`
 }
 
 // Detection holds the times and counts by which a host is judged.

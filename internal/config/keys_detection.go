@@ -7,6 +7,7 @@ func (h *Heartbeat) keys() []field {
 		duration("interval", &h.Interval, 200*time.Millisecond, 10*time.Second, "How often a host writes its heartbeat to each store and reads those of other hosts."),
 		duration("stale_after", &h.StaleAfter, time.Second, 2*time.Minute, "How long a heartbeat may stay unchanged before it is stale, measured by the reader's clock. At least 2 × interval + io_timeout, at least 3 × interval, and at least 2 × detection.report_interval."),
 		duration("io_timeout", &h.IOTimeout, 200*time.Millisecond, MaxIOTimeout, "How long one read or write on a store may take. After that the store counts as hung, and the process that does its I/O is killed. While I/O takes longer than 2.5 × interval, a dead host's verdict may stay unknown."),
+		texts("durable_stores", &h.DurableStores, maxStores, "Names of stores that you have checked never to lose an acknowledged write. \"haven doctor\" warns if another one is the third voter of two hosts."),
 		list("stores", "list of stores", "The stores that hold heartbeats, the same on every host. A changing heartbeat on any of them shows that a host is alive. Add one with \"haven store add\" or, in a file-based cluster, prepare it with \"haven store init\".", maxStores, func() ([]field, func()) {
 			var s Store
 			return s.keys(), func() { h.Stores = append(h.Stores, s) }

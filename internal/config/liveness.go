@@ -59,7 +59,7 @@ func keyClasses() []keyClass {
 		{class: local, keys: "api.ca_file api.cert_file api.key_file api.socket helper.cert_file helper.key_file helper.password_file"},
 
 		{class: live, keys: "bootstrap_expect fence_without_store lock_release holds.alarm_after holds.repeat_every notify"},
-		{class: live, keys: "heartbeat.interval heartbeat.stale_after heartbeat.io_timeout heartbeat.stores.name"},
+		{class: live, keys: "heartbeat.interval heartbeat.stale_after heartbeat.io_timeout heartbeat.durable_stores heartbeat.stores.name"},
 		{class: live, keys: below("detection", `profile report_interval suspect_after silence rounds round_interval probe_timeout probe_count
 			off_readings off_reading_gap start_up_grace isolation_addresses mass_failure_share mass_failure_calm
 			flap_count flap_window flap_calm disk_idle disk_repeats`)},

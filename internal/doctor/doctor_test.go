@@ -129,6 +129,12 @@ func TestEachFactCounts(t *testing.T) {
 		{"no master", func(s *Seen) { s.Cluster.Master, s.Cluster.Why = "", "sees 1 of 4" }, "fail quorum [] sees 1 of 4"},
 		{"disarmed", func(s *Seen) { s.Cluster.Disarmed = "by maria" }, "warn quorum [] by maria"},
 		{"two hosts", func(s *Seen) { s.Facts[0].Config.Hosts = s.Facts[0].Config.Hosts[:2] }, "warn quorum [] no witness"},
+		{"voting store unchecked", func(s *Seen) { pair(s).DurableStores = nil }, "warn quorum [] can lose acknowledged writes"},
+		{"voting store without barriers", func(s *Seen) {
+			pair(s)
+			one(s).Stores[0].Mount = &Mount{Point: "/srv", Type: "gfs2", Options: []string{"nobarrier"}}
+		}, "warn quorum [kvm-02] mounted nobarrier"},
+		{"voting store unusable", func(s *Seen) { pair(s).StoreVote.Error = "no answer" }, "fail quorum [kvm-01] no answer"},
 		{"one hypervisor", func(s *Seen) {
 			s.Facts[0].Config.Hosts = []Member{{Host: "kvm-01"}, {Host: "wit", Role: haven.RoleWitness}}
 		}, "warn quorum [] one hypervisor"},
@@ -300,4 +306,12 @@ broken line
 	if m, ok := MountOf("", "/srv"); ok {
 		t.Errorf("without a table: %+v", m)
 	}
+}
+
+// pair makes the cluster two hosts, whose store votes and is declared durable.
+func pair(s *Seen) *Cluster {
+	s.Facts[0].Config.Hosts = s.Facts[0].Config.Hosts[:2]
+	name := s.Facts[0].Stores[0].Name
+	s.Cluster.StoreVote.Store, s.Cluster.DurableStores = name, []string{name}
+	return &s.Cluster
 }

@@ -238,6 +238,9 @@ type Cluster struct {
 	Why    string       `json:"why,omitempty"`
 	// Voters are the hosts that elect the master.
 	Voters []haven.HostID `json:"voters,omitempty"`
+	// StoreVote is the third vote of two hosts, and DurableStores is heartbeat.durable_stores.
+	StoreVote     client.StoreVote `json:"store_vote,omitzero"`
+	DurableStores []string         `json:"durable_stores,omitempty"`
 	// Disarmed says who switched recovery off; empty while it is on.
 	Disarmed string           `json:"disarmed,omitempty"`
 	Capacity *client.Capacity `json:"capacity,omitempty"`

@@ -28,7 +28,7 @@ func checkQuorum(b *book, s *Seen) {
 	if own == nil || len(own.Config.Hosts) == 0 {
 		return
 	}
-	checkShape(b, own.Config.Hosts)
+	checkShape(b, s, own.Config.Hosts)
 	checkVoters(b, c.Voters, own.Config.Hosts)
 }
 
@@ -40,7 +40,7 @@ func prefixed(prefix, text string) string {
 }
 
 // checkShape looks at the hosts that are configured.
-func checkShape(b *book, hosts []Member) {
+func checkShape(b *book, s *Seen, hosts []Member) {
 	hypervisors := 0
 	for _, h := range hosts {
 		if h.Role != haven.RoleWitness {
@@ -49,11 +49,9 @@ func checkShape(b *book, hosts []Member) {
 	}
 	switch {
 	case hypervisors == 1:
-		b.warn("", "there is one hypervisor", "If it fails, no other host can start its VMs.", "Add a second one, and a witness.")
+		b.warn("", "there is one hypervisor", "If it fails, no other host can start its VMs.", "Add a second one.")
 	case len(hosts) == 2:
-		b.warn("", "there are two hosts and no witness",
-			"If one fails, the other has no majority, and restarts nothing.",
-			"Add a witness: any small machine that runs havend with role witness, ideally at a third site.")
+		checkStoreVote(b, s)
 	default:
 		b.ok("", fmt.Sprintf("%s and %s are configured", plain.Count(hypervisors, "hypervisor"), plain.Count(len(hosts)-hypervisors, "witness")))
 	}

@@ -173,7 +173,7 @@ var table = map[string]Row{
 	haven.HoldNoQuorum: {
 		Title:  "the cluster has no quorum",
 		Advice: Advice{"Bring the missing voters back. For details, run", "haven status"},
-		Before: Before{"quorum-at-risk", "its failure would end the quorum: {detail}", "A cluster needs three hosts that are up; the third may be a witness. Add hosts, or start those that are down"},
+		Before: Before{"quorum-at-risk", "its failure would end the quorum: {detail}", "A cluster needs three voters that work; the third may be a witness, or the store of two hosts. Add hosts, or repair what is down"},
 		Manual: Manual{"Cluster", "This side of the network has too few voters.", "Repair the network, or [bring voters back](#no-quorum)."},
 	},
 	haven.HoldNotCovered: {

@@ -60,7 +60,7 @@ func (h *Host) run(ctx context.Context, r *Result) error {
 		if err := h.Get(ctx, "/v1/status", &st); err != nil {
 			return err
 		}
-		if r.Status = &st; r.Changed && settling(st) {
+		if r.Status = &st; r.Changed && settling(st, r.HostsNeeded()) {
 			return errors.New("readiness is not known yet")
 		}
 		return nil
@@ -68,10 +68,18 @@ func (h *Host) run(ctx context.Context, r *Result) error {
 	return nil
 }
 
+// HostsNeeded returns how many hosts a failover needs. A store can be the third voter of two hypervisors.
+func (r Result) HostsNeeded() int {
+	if len(r.Stores) > 0 && r.Role != haven.RoleWitness {
+		return 2
+	}
+	return 3
+}
+
 // settling reports whether readiness has a problem that ends by itself within seconds.
-func settling(st client.Status) bool {
+func settling(st client.Status, hostsNeeded int) bool {
 	return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
-		awaitsVote := p.Cause == client.CauseQuorum && st.Hosts >= 3 && st.HostsUp == st.Hosts
+		awaitsVote := p.Cause == client.CauseQuorum && st.Hosts >= hostsNeeded && st.HostsUp == st.Hosts
 		return awaitsVote || p.Level == client.LevelPending && p.Cause != client.CauseStarting
 	})
 }

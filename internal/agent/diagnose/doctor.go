@@ -100,6 +100,8 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen 
 // clusterFacts returns facts from the local ledger copy and the election.
 func (dr *Doctor) clusterFacts() doctor.Cluster {
 	c := doctor.Cluster{Voters: dr.d.Consensus.KnownVoters()}
+	vote := dr.d.Consensus.Election.Store()
+	c.StoreVote, c.DurableStores = client.StoreVote{Store: vote.Name, Error: vote.Error}, dr.d.Config.Current().Heartbeat.DurableStores
 	if master, ok := dr.d.Consensus.Master(); ok {
 		c.Master = master
 	} else if h, held := dr.d.SelfCheck.SelfHold(); held {

@@ -1,0 +1,40 @@
+//go:build lab
+
+package packages
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestInstallOnTwoHosts does what docs/install.md says for two hosts, and hangs the master.
+func TestInstallOnTwoHosts(t *testing.T) {
+	s := newSite(t, 2)
+	first, second := s.hosts["kvm-01"], s.hosts["kvm-02"]
+	s.startGuest("kvm-01")
+	s.follow("Automate it")
+	s.typeOn("kvm-01", "haven host add kvm-02 --bmc 10.1.0.12")
+	if out := s.typeOn("kvm-02", "haven join TOKEN"); !strings.Contains(out, "haven status --check") {
+		t.Errorf("join does not call the cluster complete:\n%s", out)
+	}
+	first.comes("haven status --check && haven vm list | grep db1 && haven raft | grep 'is the third voter'")
+	first.run("haven doctor -o json | grep 'can lose acknowledged writes'")
+	s.follow("Stop at two hosts")
+	first.comes("! haven doctor -o json | grep 'can lose acknowledged writes'")
+
+	s.hang("kvm-01")
+	second.comes("virsh list --name | grep db1")
+	if bmc := s.bmcs["kvm-01"]; bmc.On() {
+		t.Fatalf("the host was not powered off: %v", bmc.Commands())
+	}
+	s.bmcs["kvm-01"].SetPower(true)
+	s.powerOn("kvm-01")
+	second.comes("haven status --check && haven status | grep '2 of 2 healthy'")
+
+	s.addHost(3)
+	s.typeOn("kvm-02", "haven host add kvm-03 --witness")
+	s.typeOn("kvm-03", "haven join TOKEN")
+	second.comes("haven raft | grep -E 'kvm-03 +yes' && ! haven raft | grep 'third voter'")
+	s.typeOn("kvm-02", "haven host remove kvm-03 --drain")
+	second.comes("haven raft | grep 'is the third voter' && haven status --check")
+}

@@ -1,0 +1,107 @@
+//go:build lab
+
+package scenarios
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/storagebeat"
+	"github.com/haven-ha/haven/test/lab"
+)
+
+// paired waits until both hosts are healthy and can use the store's vote.
+func (s *site) paired() (master, other *lab.Host) {
+	s.t.Helper()
+	s.whole()
+	for _, but := range s.lab.Hosts() {
+		ask(s, time.Minute, client.PathRaft, "the store's vote", func(r client.Raft) bool {
+			return r.Leader != "" && r.Store != nil && r.Store.Store != "" && r.Store.Error == ""
+		}, but)
+	}
+	s.settled(time.Minute)
+	return s.master(), s.slave()
+}
+
+// recoversFrom cuts the power of the host with a guest, and switches it on when the guest runs again.
+func (s *site) recoversFrom(victim *lab.Host, g *lab.Guest, what string) {
+	s.t.Helper()
+	before, cut := s.nonce(g), time.Now()
+	s.ok(victim.CutPower(s.t.Context()))
+	s.elsewhere(time.Minute, g, before)
+	s.t.Logf("%s: the guest wrote again after %s", what, time.Since(cut).Round(100*time.Millisecond))
+	s.settled(time.Minute, victim)
+	s.ok(victim.HealMgmt(s.t.Context()))
+	s.ok(victim.PowerOn(s.t.Context()))
+}
+
+// keepsMaster expects a fault to leave the master and the guest where they are.
+func (s *site) keepsMaster(g *lab.Guest, fault func()) {
+	s.t.Helper()
+	master, _ := s.paired()
+	fault()
+	if now, _ := s.paired(); now != master {
+		s.t.Errorf("the master changed from %s to %s", master.Name, now.Name)
+	}
+	s.once(1, g)
+	s.noPowerCommands()
+}
+
+func TestTwoHosts(t *testing.T) {
+	s := newSite(t, options{hosts: 2})
+	a, b := s.paired()
+	guests := s.guests(b, "a")
+	g := guests[0]
+
+	s.keepsMaster(g, func() {
+		s.ok(b.CutMgmt())
+		s.verdict(40*time.Second, b, haven.VerdictIsolated, b)
+		s.untouched(watched, 1, guests)
+		s.ok(b.HealMgmt(t.Context()))
+	})
+	s.keepsMaster(g, func() {
+		s.ok(s.lab.Each(func(h *lab.Host) error { return h.HangStorage() }))
+		ask(s, time.Minute, client.PathRaft, "a master without the store", func(r client.Raft) bool {
+			return r.Leader != "" && r.Store != nil && r.Store.Error != ""
+		})
+		s.ok(s.lab.Each(func(h *lab.Host) error { return h.HealStorage() }))
+	})
+
+	s.recoversFrom(b, g, "the follower dies")
+	s.paired()
+	s.recoversFrom(a, g, "the master dies")
+	s.paired()
+	s.ok(b.CutMgmt())
+	s.untouched(watched, 3, guests)
+	s.recoversFrom(b, g, "the master dies after its network card")
+	s.paired()
+
+	// The host that died first returns alone. It must know the guest that was protected without it.
+	s.ok(b.CutPower(t.Context()))
+	s.verdict(time.Minute, b, haven.VerdictDead, b)
+	late := s.guests(a, "late")[0]
+	before := s.nonce(late)
+	s.ok(a.CutPower(t.Context()))
+	s.ok(b.PowerOn(t.Context()))
+	s.elsewhere(3*time.Minute, late, before)
+	s.settled(time.Minute, a)
+	s.once(2, late)
+}
+
+func TestTwoHostsOnBlockStore(t *testing.T) {
+	device := lun(t)
+	s := newSite(t, options{hosts: 2, stores: "{name: lun1, type: block, path: " + device + "}"})
+	s.withStore(device, func(c *storagebeat.Child) error {
+		_, err := c.Init(t.Context(), storagebeat.InitOptions{Cluster: "lab"})
+		return err
+	})
+	master, _ := s.paired()
+	guests := s.guests(master, "a")
+	s.ok(master.CutMgmt())
+	s.untouched(watched, 1, guests)
+	s.recoversFrom(master, guests[0], "the master dies after its network card")
+	s.paired()
+	s.once(2, guests...)
+}
