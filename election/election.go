@@ -328,7 +328,7 @@ func (n *Node) close() error {
 		_ = n.trans.Close()
 		n.wg.Wait()
 		n.store.turn <- struct{}{} // An operation under way ends with its context.
-		n.store.release()
+		n.store.release("")
 		done <- errors.Join(err, n.stores.close())
 	}()
 	t := time.NewTimer(shutdownTimeout)

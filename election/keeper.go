@@ -52,6 +52,7 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 			return
 		case <-tick.C:
 		}
+		tick.Reset(keeperEvery)
 		now := time.Now()
 		lead := n.Leader()
 		var members []Member
@@ -72,7 +73,7 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		health.Store = n.store.health(conf, len(health.staying()) == 2 && k.StoreMayVote != nil && k.StoreMayVote(), t.spare)
 		t.spare = health.Store.Spare
 		change, ok := PlanVoters(now, k.Policy, conf, health)
-		if !ok || change.Kind == RemoveVoter && change.Server.ID.IsStore() && !n.store.dispensable(conf, lead.Term) {
+		if !ok || !n.store.confirm(change, conf, lead.Term) {
 			continue
 		}
 		if change.Server.ID == t.spare.ID {
@@ -80,6 +81,9 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		}
 		err := n.change(ctx, change, conf.Index)
 		n.cfg.Log.Info("voters change", "kind", change.Kind, "server", change.Server.ID, "reason", change.Reason, "err", err)
+		if err == nil && len(n.servers()) == 2 && len(health.staying()) <= 2 { // Neither of two voters may fail, so go on at once.
+			tick.Reset(keeperEvery / 20)
+		}
 		if change.Kind == RemoveVoter {
 			t.setBack(now, change.Server.ID.Host())
 		}

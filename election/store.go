@@ -37,6 +37,8 @@ type Store struct {
 	Place string
 	// Open does no I/O.
 	Open func() (StoreDevice, error)
+	// Shared reports whether the other host is seen to write to it now. Only then does it get a vote. It must not block.
+	Shared func() bool
 }
 
 // In the Raft configuration, a store's ID is this prefix and a random text. Its address is the IDs of
@@ -76,8 +78,9 @@ type storeVoter struct {
 	n   *Node
 	ctx context.Context // ends with the node
 
-	turn    chan struct{}          // its holder owns the fields up to mu
-	devices map[string]StoreDevice // by place
+	turn     chan struct{}          // its holder owns the fields up to mu
+	devices  map[string]StoreDevice // by place
+	wantedAt time.Time              // when a device was last needed for anything but the seat
 	// The seat stays open if its store or key leaves the settings, until the vote is removed.
 	id       ServerID
 	store    Store
@@ -159,6 +162,7 @@ func (v *storeVoter) outdated() bool {
 }
 
 func (v *storeVoter) device(s Store) (StoreDevice, error) {
+	v.wantedAt = time.Now()
 	if v.devices[s.Place] == nil {
 		dev, err := s.Open()
 		if err != nil {
@@ -169,23 +173,41 @@ func (v *storeVoter) device(s Store) (StoreDevice, error) {
 	return v.devices[s.Place], nil
 }
 
-// release closes the seat and all devices. The caller has the turn.
-func (v *storeVoter) release() {
+// release closes all devices, except that of the given vote. The caller has the turn.
+func (v *storeVoter) release(keep ServerID) {
+	if keep != v.id {
+		v.id, v.store, v.seat = "", Store{}, nil
+	}
 	for place, dev := range v.devices {
+		if place == v.store.Place {
+			continue
+		}
 		if err := dev.Close(); err != nil {
 			v.n.cfg.Log.Warn("a store did not close after its vote ended", "place", place, "err", err)
 		}
+		delete(v.devices, place)
 	}
-	clear(v.devices)
-	v.id, v.seat = "", nil
 }
 
-func (v *storeVoter) nextLane() (uint64, error) {
+// releaseIdle closes the devices that are no longer used, so that their stores can be unmounted.
+func (v *storeVoter) releaseIdle(keep ServerID) {
+	select {
+	case v.turn <- struct{}{}:
+		if time.Since(v.wantedAt) > storeWriteEvery {
+			v.release(keep)
+		}
+		<-v.turn
+	default:
+	}
+}
+
+func (v *storeVoter) nextLane(above uint64) (uint64, error) {
 	lane, err := getStableUint64(v.n.stores.stable, keyLane)
 	if err != nil {
 		return 0, err
 	}
-	return lane + 1, v.n.stores.stable.SetUint64(keyLane, lane+1)
+	lane = max(lane, above) + 1
+	return lane, v.n.stores.stable.SetUint64(keyLane, lane)
 }
 
 // create makes a new vote on the first store that works, other than the one named. The result has
@@ -198,6 +220,9 @@ func (v *storeVoter) create(except string) (spare Server, err error) {
 		}
 		id := ServerID(storePrefix + rand.Text())
 		failure := v.inTurn(func(ctx context.Context) error {
+			if !s.Shared() {
+				return errors.New("the other host's heartbeat does not advance on it")
+			}
 			dev, err := v.device(s)
 			if err != nil {
 				return err

@@ -61,6 +61,9 @@ func (t *transport) appendToStore(id ServerID, args *raft.AppendEntriesRequest, 
 // preVote refuses while the other server leads with the store's vote, so that a cut cable leaves the
 // master where it is. If that server has died with entries that this one lacks, they are replayed first.
 func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) (granted bool, storeTerm uint64, err error) {
+	if v.standsAside() {
+		return false, 0, nil
+	}
 	state, err := v.use(id, readSeat)
 	for pulse := state.Other.Pulse; err == nil && time.Now().Before(v.current().otherAliveUntil); state, err = v.use(id, readSeat) {
 		if state.Other.Pulse != pulse || !v.pause(v.n.cfg.Heartbeat/4) {
@@ -93,7 +96,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 		if hostsAnswer && last.Index == 0 {
 			return term, nil
 		}
-		if !hostsAnswer || time.Since(begun) >= patience {
+		if (!hostsAnswer || time.Since(begun) >= patience) && !v.standsAside() {
 			if storeTerm, err := v.append(id, term, last); err == nil {
 				return storeTerm, nil
 			}

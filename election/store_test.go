@@ -73,7 +73,7 @@ func newPair(t *testing.T, broken string) pair {
 	c := newTestCluster(t, 2, 2, func(cfg *Config) {
 		cfg.Stores = func() (all []Store) {
 			for _, name := range []string{"a", "b"} {
-				all = append(all, Store{Name: name, Place: "/" + name, Open: func() (StoreDevice, error) { return memStore{m, name}, nil }})
+				all = append(all, Store{Name: name, Place: "/" + name, Open: func() (StoreDevice, error) { return memStore{m, name}, nil }, Shared: func() bool { return true }})
 			}
 			return all
 		}
@@ -113,7 +113,8 @@ func (p pair) takesOver() {
 
 func TestStoreVoteLosesNoCommit(t *testing.T) {
 	for name, before := range map[string]func(p pair){
-		"both hosts have it": func(pair) {},
+		"both hosts have it":     func(pair) {},
+		"just after a cut cable": pair.cutCable,
 		"after a cut cable": func(p pair) {
 			term := p.lead.node.Leader().Term
 			p.cutCable()

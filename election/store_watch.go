@@ -31,8 +31,12 @@ type storeView struct {
 	// err is that of the latest operation. worked is when the last one succeeded, or when the first one ended.
 	err    error
 	worked time.Time
-	// retired is set if the vote must be created again.
-	retired bool
+	// outdated is set if the vote works, but its store or key has left the settings.
+	outdated bool
+	// otherWrote is when the other server's record was last seen to change.
+	otherWrote time.Time
+	// asideUntil is how long this server does not use the vote; see StandAside.
+	asideUntil time.Time
 	// otherAliveUntil is how long the other server's last pulse keeps this one from the vote. pulsed is
 	// false if it was only read, and not seen to advance.
 	otherAliveUntil time.Time
@@ -40,13 +44,13 @@ type storeView struct {
 	// unreplayable is the end of a journal that this server cannot catch up from.
 	unreplayable storevote.Position
 	createErr    error
-	slowReads    int // in a row
+	slowTests    int // in a row
 }
 
 const (
 	storeReadEvery  = time.Second
 	storeWriteEvery = 10 * time.Second
-	maxSlowReads    = 3
+	maxSlowTests    = 3
 )
 
 func (v *storeVoter) current() storeView {
@@ -64,12 +68,12 @@ func (v *storeVoter) update(f func(*storeView)) {
 // observe records the result of an operation. The caller has the turn.
 func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	now := time.Now()
-	retired := errors.Is(err, storevote.ErrGone) || errors.Is(err, errStoreUnknown) || v.id == id && v.outdated()
+	outdated := err == nil && v.outdated()
 	v.update(func(w *storeView) {
 		if w.id != id {
-			*w = storeView{id: id, worked: now}
+			*w = storeView{id: id, worked: now, otherWrote: now}
 		}
-		if w.err, w.retired = err, retired; err != nil {
+		if w.err, w.outdated = err, outdated; err != nil {
 			return
 		}
 		switch {
@@ -77,6 +81,9 @@ func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 			w.otherAliveUntil = now.Add(v.n.cfg.Heartbeat)
 		case state.Other.Pulse != w.state.Other.Pulse:
 			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat), true
+		}
+		if state.Other != w.state.Other {
+			w.otherWrote = now
 		}
 		w.state, w.worked = state, now
 	})
@@ -95,31 +102,28 @@ func (v *storeVoter) watch() {
 		case <-tick.C:
 		}
 		server, votes := findStore(v.n.servers())
-		if !votes {
-			if last != "" && v.inTurn(func(context.Context) error { v.release(); return nil }) == nil {
-				last = ""
-			}
+		if v.releaseIdle(server.ID); !votes {
 			continue
 		}
 		begun, lead := time.Now(), v.n.Leader()
-		test := server.ID != last || v.current().err != nil || begun.Sub(written) >= storeWriteEvery
+		w := v.current()
+		write := server.ID != last || w.err != nil || w.slowTests > 0 || begun.Sub(written) >= storeWriteEvery
 		last = server.ID
 		state, err := v.use(server.ID, func(ctx context.Context, seat *storevote.Seat) error {
-			reading := time.Now()
+			tested := time.Now()
 			err := seat.Read(ctx)
+			if err == nil && write {
+				written, err = begun, seat.TestWrite(ctx)
+			}
 			v.update(func(w *storeView) {
-				if w.slowReads++; time.Since(reading) < v.n.cfg.Lease/4 {
-					w.slowReads = 0
+				if w.slowTests++; time.Since(tested) < v.n.cfg.Lease/2 {
+					w.slowTests = 0
 				}
 				if lead.Server != "" {
 					w.unreplayable = storevote.Position{}
 				}
 			})
-			if err != nil || !test {
-				return err
-			}
-			written = begun
-			return seat.TestWrite(ctx)
+			return err
 		})
 		if err == nil && lead.Self && state.Term() <= lead.Term {
 			v.n.contacts.note(server.ID, contact{term: lead.Term, at: begun}, 0)
@@ -147,9 +151,16 @@ func (n *Node) Store() (s StoreStatus) {
 	default:
 		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
 		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
-		if w.slowReads >= maxSlowReads {
+		if w.slowTests >= maxSlowTests {
 			s.Error = "it answers too slowly for a lease of " + n.cfg.Lease.String()
 		}
 	}
 	return s
 }
+
+// StandAside makes this server do without the store's vote for a while. If it leads alone, the other host can then take over.
+func (n *Node) StandAside(d time.Duration) {
+	n.store.update(func(w *storeView) { w.asideUntil = time.Now().Add(d) })
+}
+
+func (v *storeVoter) standsAside() bool { return time.Now().Before(v.current().asideUntil) }

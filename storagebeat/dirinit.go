@@ -141,7 +141,7 @@ func removeBeats(path string) error {
 	}
 	for _, name := range names {
 		_, _, beat := parseBeatName(name)
-		if _, mail := parseMailboxName(name); !beat && !mail {
+		if _, mail := parseMailboxName(name); !beat && !mail && name != votesName {
 			continue
 		}
 		if err := os.Remove(d.beatPath(name)); err != nil && !errors.Is(err, os.ErrNotExist) {

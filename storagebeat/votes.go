@@ -10,7 +10,7 @@ import (
 )
 
 // A store has VoteBlocks blocks of VoteBlockSize bytes for its vote in a cluster of two hosts. Their
-// content belongs to package election.
+// content belongs to package election, and begins with "HAVEN".
 const (
 	VoteBlocks    = 1280
 	VoteBlockSize = 4096

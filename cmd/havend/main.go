@@ -298,7 +298,7 @@ func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer
 		return err
 	}
 	cfg.Log.Level = "error"
-	return system.RecoverQuorum(context.Background(), cfg, host, by, os.Stdin, stdout, service.NewLog(cfg.Log, stderr))
+	return system.RecoverQuorum(context.Background(), cfg, host, []string{"/proc/self/exe", storeChild}, by, os.Stdin, stdout, service.NewLog(cfg.Log, stderr))
 }
 
 // dropHosts lets a cluster form again without hosts that will not return.

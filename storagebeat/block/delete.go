@@ -26,7 +26,7 @@ func (s *store) Delete(ctx context.Context, id storagebeat.Identity) (err error)
 		return fmt.Errorf("delete store: %w", storagebeat.ErrForeign)
 	}
 	zeros := blockio.Buffer(chunk)
-	for end := h.area(); end > 0; end -= chunk {
+	for end := h.used(d); end > 0; end -= chunk {
 		if err := ctx.Err(); err != nil {
 			return err
 		}

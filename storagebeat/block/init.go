@@ -104,10 +104,7 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	}
 	from := int64(0)
 	if ours {
-		from = min(old.area(), h.area()) // What lies before is the old store's.
-		if first := blockio.Buffer(headerSize); g.Size >= old.voteNeeds() && d.ReadAt(first, old.voteAt(0)) == nil && bytes.HasPrefix(first, []byte("HAVEN")) {
-			from = min(old.voteAt(storagebeat.VoteBlocks), h.area())
-		}
+		from = min(old.used(d), h.area()) // What lies before is the old store's.
 	}
 	what, err := foreign(ctx, d, from, h.area(), g)
 	if err != nil {

@@ -1,6 +1,7 @@
 package block
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -13,6 +14,14 @@ func (h header) voteAt(block int) int64 { return h.area() + int64(block)*int64(h
 
 // voteNeeds is the size of a device that can vote. The last MiB stays blank; see Init.
 func (h header) voteNeeds() int64 { return h.voteAt(storagebeat.VoteBlocks) + chunk }
+
+// used is where the store ends, with its vote if it ever had one.
+func (h header) used(d *blockio.Device) int64 {
+	if first := blockio.Buffer(headerSize); d.ReadAt(first, h.voteAt(0)) == nil && bytes.HasPrefix(first, []byte("HAVEN")) {
+		return h.voteAt(storagebeat.VoteBlocks)
+	}
+	return h.area()
+}
 
 func (s *store) voteDevice(ctx context.Context, write bool, first, size int) (*blockio.Device, error) {
 	if err := storagebeat.CheckVoteRange(first, size); err != nil {

@@ -66,6 +66,7 @@ func Run(t *testing.T, factory Factory) {
 		{"pills for elsewhere", testPillsElsewhere},
 		{"P5: a damaged pill is none", testDamagedPill},
 		{"pills of a store that is no more", testPillsReinit},
+		{"the blocks of a vote", testVote},
 	} {
 		t.Run(tc.name, func(t *testing.T) { tc.run(t, factory(t)) })
 	}

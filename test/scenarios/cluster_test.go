@@ -405,7 +405,7 @@ func (s *site) whole() client.Status {
 		}
 		return good == n
 	})
-	s.votes(90*time.Second, "all votes", func(voters []string) bool { return len(voters) == min(5, n-1+n%2) })
+	s.votes(90*time.Second, "all votes", func(voters []string) bool { return len(voters) == max(min(n, 2), min(5, n-1+n%2)) })
 	return ask(s, 90*time.Second, "/v1/status", "a master that nothing holds back", func(st client.Status) bool {
 		return !st.Stale && len(st.Holds) == 0 && st.HostsUp == n
 	})

@@ -62,11 +62,11 @@ func TestTwoHosts(t *testing.T) {
 		s.ok(b.HealMgmt(t.Context()))
 	})
 	s.keepsMaster(g, func() {
-		s.ok(s.lab.Each(func(h *lab.Host) error { return h.HangStorage() }))
+		s.ok(s.lab.StorageAll(t.Context(), lab.StorageHang))
 		ask(s, time.Minute, client.PathRaft, "a master without the store", func(r client.Raft) bool {
 			return r.Leader != "" && r.Store != nil && r.Store.Error != ""
 		})
-		s.ok(s.lab.Each(func(h *lab.Host) error { return h.HealStorage() }))
+		s.ok(s.lab.StorageAll(t.Context(), lab.StorageOK))
 	})
 
 	s.recoversFrom(b, g, "the follower dies")
@@ -74,7 +74,7 @@ func TestTwoHosts(t *testing.T) {
 	s.recoversFrom(a, g, "the master dies")
 	s.paired()
 	s.ok(b.CutMgmt())
-	s.untouched(watched, 3, guests)
+	s.untouched(5*time.Second, 3, guests)
 	s.recoversFrom(b, g, "the master dies after its network card")
 	s.paired()
 
@@ -100,7 +100,7 @@ func TestTwoHostsOnBlockStore(t *testing.T) {
 	master, _ := s.paired()
 	guests := s.guests(master, "a")
 	s.ok(master.CutMgmt())
-	s.untouched(watched, 1, guests)
+	s.untouched(5*time.Second, 1, guests)
 	s.recoversFrom(master, guests[0], "the master dies after its network card")
 	s.paired()
 	s.once(2, guests...)

@@ -97,6 +97,7 @@ export const raft = {
     return [
       el("p", { class: "dim" }, `Raft replicates the cluster's state between the voting hosts. This is how ${r.self} sees it.`),
       facts(["State", r.state], ["Leader", r.leader || "unknown"], ["Term", r.term], ["Generation", r.generation], ["Committed", r.commit_index], ["Applied", r.applied_index], ["Snapshot", r.snapshot_index]),
+      r.store && facts(["Voting store", [r.store.store, r.store.error].filter(Boolean).join(": ")]),
       section("Servers", table("Raft servers", ["Host", "Role", "Last contact", "Address", "Server ID"], r.servers.map((s) => ({
         key: s.id, cells: [s.host || "unknown", word(s.leader ? "leader" : s.voter ? "voter" : "learner", s.leader ? "good" : "none"), s.last_contact_ms === undefined ? "" : age(s.last_contact_ms) + " ago", s.address, dim(s.id)], sort: { 2: s.last_contact_ms },
       })))),

@@ -94,10 +94,9 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 // that failed may still arrive, and so may one of an earlier process. So the writer then moves to the
 // next lane. It assumes only that no write stays under way while all lanes are used up.
 type writer struct {
-	m     *medium
-	first int
-	// nextLane returns a number that it never returned before, also across crashes, in ascending order.
-	nextLane func() (uint64, error)
+	m        *medium
+	first    int
+	nextLane func(above uint64) (uint64, error)
 
 	own            stored // the last acknowledged record, or at first the one that was read
 	ownAt          int
@@ -113,7 +112,7 @@ func (w *writer) write(ctx context.Context, s stored) (err error) {
 		w.lane, w.failed = 0, false
 	}
 	if w.lane == 0 {
-		lane, err := w.nextLane()
+		lane, err := w.nextLane(w.own.Lane)
 		if err != nil {
 			return fmt.Errorf("save the vote's lane on the data disk: %w", err)
 		}

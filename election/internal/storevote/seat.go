@@ -11,8 +11,8 @@ type Options struct {
 	Keys [][]byte
 	Name string
 	Seat int // 0 or 1
-	// NextLane counts up from 1, and has saved its result durably when it returns.
-	NextLane func() (uint64, error)
+	// NextLane returns the next number above the given one and all that it returned before, also across crashes.
+	NextLane func(above uint64) (uint64, error)
 }
 
 // Seat is one server's access to a vote. It is not safe for concurrent use.

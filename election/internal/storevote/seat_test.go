@@ -46,7 +46,7 @@ func (d *disk) open(t *testing.T, seat int) *Seat {
 	t.Helper()
 	s, err := Open(t.Context(), Options{
 		Device: d, Keys: [][]byte{[]byte("newer"), []byte("key")}, Name: "vote", Seat: seat,
-		NextLane: func() (uint64, error) { d.lanes[seat]++; return d.lanes[seat], nil },
+		NextLane: func(uint64) (uint64, error) { d.lanes[seat]++; return d.lanes[seat], nil },
 	})
 	must(t, err)
 	return s

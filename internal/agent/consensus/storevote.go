@@ -3,6 +3,7 @@ package consensus
 import (
 	"errors"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/storagebeat"
@@ -23,7 +24,7 @@ func (nd *Node) voteStores() (all []election.Store) {
 		return nil
 	}
 	for _, s := range nd.d.Config.Current().VoteStores() {
-		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Open: func() (election.StoreDevice, error) {
+		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
 			dev, err := nd.d.OpenStore(s)
 			voter, ok := dev.(election.StoreDevice)
 			if err == nil && !ok {
@@ -33,6 +34,24 @@ func (nd *Node) voteStores() (all []election.Store) {
 		}})
 	}
 	return all
+}
+
+// sharesStore reports whether another agent's heartbeat advances on a store.
+func (nd *Node) sharesStore(name string) bool {
+	_, found := nd.OtherHeartbeat(name)
+	return found
+}
+
+// OtherHeartbeat returns the heartbeat of another agent that advances on a store.
+func (nd *Node) OtherHeartbeat(store string) (storagebeat.Beat, bool) {
+	for _, s := range nd.d.Snapshots() {
+		for _, h := range s.Hosts {
+			if s.Store == store && h.Host != nd.d.Host && h.Agent.Moving == haven.Yes {
+				return h.Agent.Beat, true
+			}
+		}
+	}
+	return storagebeat.Beat{}, false
 }
 
 func (nd *Node) voteKeys() (keys [][]byte) {

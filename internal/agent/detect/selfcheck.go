@@ -61,9 +61,10 @@ func (sc *SelfCheck) RunSelfCheck(ctx context.Context) {
 
 // SelfWatch is the state of RunSelfCheck.
 type SelfWatch struct {
-	Check   *SelfCheck
-	machine isolation.Machine
-	pings   chan isolation.Ping // room for more than can be under way
+	Check    *SelfCheck
+	machine  isolation.Machine
+	handOver handOver
+	pings    chan isolation.Ping // room for more than can be under way
 
 	gateways []netip.Addr
 	readAt   time.Time
@@ -80,6 +81,7 @@ func (w *SelfWatch) look(ctx context.Context, now time.Time) {
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
 	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts}
 	w.Quorum(now, &v, reached)
+	w.handOverIfIsolated(now, v.State)
 	w.publish(&v)
 	w.last = v
 	w.Check.Self.Store(&v)
@@ -159,7 +161,7 @@ func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 	_, known := w.Check.d.Consensus.Master()
 	w.Founded = w.Founded || known || w.Check.d.Ledger.Generation() > 0
-	if known || !w.Founded {
+	if known || !w.Founded || w.Check.d.Consensus.Election.Store().OtherLeads {
 		w.masterless = time.Time{}
 		return
 	}

@@ -44,7 +44,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		judged, _ := j.Host(id)
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
-		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others)
+		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
+			f.VotingStore != "" && (judged.Verdict == haven.VerdictPartitioned || judged.Verdict == haven.VerdictIsolated) // It could lead through the store.
 		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
 		h.Dormant = pl.dormantInventory(m, id)

@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -38,17 +39,19 @@ type QuorumRecovery struct {
 	Journal vmrestart.Journal
 	// Hello asks another host's agent who it is.
 	Hello func(ctx context.Context, host haven.HostID, _ peer.None) (peer.Hello, error)
-	By    string // the operator
-	In    io.Reader
-	Out   io.Writer
-	Log   *slog.Logger
+	// OpenStore opens a store, to look for the heartbeat of a master. Optional.
+	OpenStore storeset.Opener
+	By        string // the operator
+	In        io.Reader
+	Out       io.Writer
+	Log       *slog.Logger
 	// Applied is called for each replayed log entry, like agent.Deps.Applied. The last entries may
 	// never have been committed. Optional.
 	Applied func(at ledger.Position, entry []byte, words []error)
 }
 
 // RecoverQuorum runs a QuorumRecovery on this host.
-func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, by string, in io.Reader, out io.Writer, log *slog.Logger) error {
+func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, storeChild []string, by string, in io.Reader, out io.Writer, log *slog.Logger) error {
 	if by == "YOUR-NAME" || by == "NAME" {
 		return fmt.Errorf("--recover-quorum %q is a placeholder; replace it with your name", by)
 	}
@@ -68,7 +71,7 @@ func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, b
 	return errors.Join(QuorumRecovery{
 		Config: cfg, Host: host, By: by, In: in, Out: out, Log: log,
 		Raft: election.DirStorage(filepath.Join(cfg.DataDir, "raft")), Journal: vmrestart.FileJournal{Path: filepath.Join(cfg.DataDir, "orders.json")},
-		Hello: peer.New("", client.New(transport)).Hello.Call,
+		Hello: peer.New("", client.New(transport)).Hello.Call, OpenStore: storeset.ChildOpener(storeChild, cfg.Cluster),
 	}.Run(ctx), unlock())
 }
 
@@ -182,7 +185,9 @@ func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []
 			}
 		})
 	}
+	leads := q.masterOnStore(context.WithoutCancel(ctx))
 	all.Wait()
+	err = cmp.Or(err, leads)
 	slices.Sort(running)
 	return running, err
 }

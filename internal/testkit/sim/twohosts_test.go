@@ -15,7 +15,7 @@ import (
 
 // TestTwoHostSeeds is TestSeeds with two hosts and no witness.
 func TestTwoHostSeeds(t *testing.T) {
-	for _, seed := range seedsAnd(1) {
+	for _, seed := range seedsAnd(1, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := guardedChaos(seed, nil)
@@ -93,8 +93,26 @@ func TestTwoHosts(t *testing.T) {
 		},
 		"the master's network fails before it does": func(c *sim.Cluster, master, _ *sim.Host) {
 			c.Isolate(master, true)
-			c.Calm(30 * time.Second)
+			c.Calm(8 * time.Second)
 			dies(c, master)
+		},
+		"an isolated master hands over": func(c *sim.Cluster, master, other *sim.Host) {
+			c.Isolate(master, true)
+			c.Calm(time.Minute)
+			if c.Master() != other || c.Verdict(master) != haven.VerdictIsolated {
+				c.Broken("%s did not take over from the isolated host", other.ID)
+			}
+		},
+		"maintenance and a reboot": func(c *sim.Cluster, master, other *sim.Host) {
+			if err := c.Operate("/v1/hosts/"+string(master.ID)+"/maintenance", client.Act{Reason: "patches"}); err != nil {
+				c.Broken("%v", err)
+			}
+			c.Until("an empty host", time.Minute, func() bool { return len(protectedOn(c, other)) == 2 && len(protectedOn(c, master)) == 0 })
+			master.ShutDown()
+			c.Calm(time.Minute)
+			if c.Master() != other {
+				c.Broken("%s is not the master", other.ID)
+			}
 		},
 		"only the host that died first returns": func(c *sim.Cluster, master, other *sim.Host) {
 			dies(c, other)

@@ -1,0 +1,54 @@
+package system
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// masterOnStore returns an error if a store shows that another host is the master. Of two hosts, one
+// leads with the store's vote while the other cannot reach it.
+func (q QuorumRecovery) masterOnStore(ctx context.Context) error {
+	for _, s := range q.Config.Heartbeat.Stores {
+		if q.OpenStore == nil {
+			break
+		}
+		dev, err := q.OpenStore(s)
+		if err != nil {
+			return err
+		}
+		before := q.masterBeats(ctx, dev)
+		if len(before) > 0 {
+			<-time.After(q.Config.Heartbeat.StaleAfter)
+			for host, sequence := range q.masterBeats(ctx, dev) {
+				if sequence != before[host] {
+					err = fmt.Errorf("the heartbeat of %s on store %s shows that it is the master: the cluster has a quorum, so repair the network instead", host, s.Name)
+				}
+			}
+		}
+		if c, ok := dev.(io.Closer); ok {
+			_ = c.Close() // It was only read.
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// masterBeats returns the sequence numbers of the other hosts that call themselves the master. A store that fails shows none.
+func (q QuorumRecovery) masterBeats(ctx context.Context, dev storagebeat.Device) map[string]uint64 {
+	ctx, cancel := context.WithTimeout(ctx, q.Config.Heartbeat.IOTimeout)
+	defer cancel()
+	contents, _ := dev.ReadAll(ctx)
+	masters := map[string]uint64{}
+	for _, e := range storagebeat.Dump(contents) {
+		if b := e.Beat; b != nil && b.Master == b.Host && b.Host != q.Host {
+			masters[e.Host] = b.Sequence
+		}
+	}
+	return masters
+}
