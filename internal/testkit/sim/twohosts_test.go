@@ -1,13 +1,16 @@
 package sim_test
 
 import (
+	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/test/race"
@@ -96,15 +99,8 @@ func TestTwoHosts(t *testing.T) {
 			c.Calm(8 * time.Second)
 			dies(c, master)
 		},
-		"an isolated master hands over": func(c *sim.Cluster, master, other *sim.Host) {
-			c.Isolate(master, true)
-			c.Calm(time.Minute)
-			if c.Master() != other || c.Verdict(master) != haven.VerdictIsolated {
-				c.Broken("%s did not take over from the isolated host", other.ID)
-			}
-		},
 		"maintenance and a reboot": func(c *sim.Cluster, master, other *sim.Host) {
-			if err := c.Operate("/v1/hosts/"+string(master.ID)+"/maintenance", client.Act{Reason: "patches"}); err != nil {
+			if err := c.Operate("/v1/hosts/"+string(master.ID)+"/maintenance", client.Act{Reason: "patches", VMs: "migrate"}); err != nil {
 				c.Broken("%v", err)
 			}
 			c.Until("an empty host", time.Minute, func() bool { return len(protectedOn(c, other)) == 2 && len(protectedOn(c, master)) == 0 })
@@ -150,4 +146,32 @@ func TestTwoHostsWithWatchdogs(t *testing.T) {
 		master.PowerOff(true)
 		c.Recovered(3*time.Minute, master.N())
 	}})
+}
+
+// gateway always answers pings.
+type gateway struct{}
+
+func (gateway) Ping(context.Context, netip.Addr) (haven.Tri, string) { return haven.Yes, "" }
+func (gateway) Gateways() ([]netip.Addr, error) {
+	return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, nil
+}
+
+func TestTwoHostsIsolatedMasterHandsOver(t *testing.T) {
+	race.Skip(t)
+	run(t, sim.Scenario{
+		Seed: 1, Hosts: 2, VMs: 2, PlainHelpers: true,
+		Wrap: func(h *sim.Host, d *agent.Deps) {
+			if h.N() == 2 {
+				d.Echo = gateway{}
+			}
+		},
+		Script: func(c *sim.Cluster) {
+			master := c.Master()
+			c.Isolate(master, true)
+			c.Calm(time.Minute)
+			if c.Master() != c.At(2) || c.Verdict(master) != haven.VerdictIsolated {
+				c.Broken("the other host did not take over from %s", master.ID)
+			}
+		},
+	})
 }
