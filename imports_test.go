@@ -45,6 +45,8 @@ var ranks = map[string]int{
 
 	"fencing/internal/slot": 0, // the session that a BMC driver keeps between calls
 
+	"election/internal/storevote": 0,
+
 	// Adapters are named after what they adapt.
 	"fencing/ipmi": 4, "fencing/ipmi/ipmitest": 3, "fencing/redfish": 4, "fencing/redfish/redfishtest": 3, "fencing/command": 4, "fencing/watchdog": 4,
 	"fencing/ceph": 4, "fencing/scsi": 4,

@@ -15,7 +15,7 @@ import (
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
 	if !ServerID(id).IsStore() {
-		return t.NetworkTransport.RequestPreVote(id, target, args, resp)
+		return onAnyPath(func() error { return t.NetworkTransport.RequestPreVote(id, target, args, resp) })
 	}
 	<-t.started
 	resp.Granted, resp.Term, err = t.store.preVote(ServerID(id), args.Term, storevote.Position{Term: args.LastLogTerm, Index: args.LastLogIndex})
@@ -25,7 +25,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 // RequestVote implements raft.Transport.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if !ServerID(id).IsStore() {
-		return t.NetworkTransport.RequestVote(id, target, args, resp)
+		return onAnyPath(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 	}
 	<-t.started
 	state, err := t.store.use(ServerID(id), func(ctx context.Context, seat *storevote.Seat) (err error) {

@@ -38,11 +38,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return t.appendToStore(ServerID(id), args, resp)
 	}
 	sent, committed := time.Now(), t.contacts.commitIndex()
-	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
-	for try := 0; try < 4 && netx.PathLost(err); try++ { // Raft would pause after each pooled connection, and lose its lease.
-		err = t.NetworkTransport.AppendEntries(id, target, args, resp)
-	}
-	if err != nil {
+	if err := onAnyPath(func() error { return t.NetworkTransport.AppendEntries(id, target, args, resp) }); err != nil {
 		if err.Error() == errStray.Error() {
 			select {
 			case t.strays <- resp.LastLog:
@@ -59,6 +55,16 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		t.contacts.note(ServerID(id), c, committed)
 	}
 	return nil
+}
+
+// onAnyPath repeats a call whose pooled connection was on a lost network path. Raft would pause after
+// each such connection, and lose its lease or an election.
+func onAnyPath(call func() error) error {
+	err := call()
+	for try := 0; try < 4 && netx.PathLost(err); try++ {
+		err = call()
+	}
+	return err
 }
 
 // Consumer gives the requests that filter let pass.

@@ -173,15 +173,16 @@ func scriptedHistory() (all []happened) {
 		SetSigner{Signer{Chain: "chain", Sealed: []byte("sealed"), By: "op", At: stamp}},
 		SetRemoval{Host: "c", On: true, Drain: true, By: "op", At: stamp}, RemoveHost{Host: "c", Boot: "c1", Listed: true, By: "op", At: stamp},
 		changeSettings(Stamp{}, "a", "1"),
+		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
+		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
+	}
+	for _, c := range with(takeoverOf(RegisterHost{Host: "a", Boot: "a2", State: "new", Incarnation: 1, Level: Newest}), with(firmwareRestoreHistory(),
 		BeginRoll{RollSpec{ID: "r", By: "op", At: stamp, Hosts: []haven.HostID{"b"}}},
 		AdvanceRoll{"r", RollProgress{Revision: 1, State: RollRunning, Host: "b", Step: RollDrain, Since: stamp}},
 		BeginShutdown{By: "op", At: stamp},
 		AdvanceRoll{"r", RollProgress{Revision: 3, State: RollCancelled, Host: "b", Step: RollDrain, Since: stamp}},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
-		TrustStorage{Host: "b", Device: "ceph", Fingerprint: "f"}) {
-		all = append(all, happened{c, Position{Index: uint64(i + 1), Term: pos.Term}})
-	}
-	for _, c := range with(takeoverOf(RegisterHost{Host: "a", Boot: "a2", State: "new", Incarnation: 1, Level: Newest}), firmwareRestoreHistory()...) {
+	)...) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}
 	return all

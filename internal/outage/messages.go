@@ -123,13 +123,16 @@ func ofIncident(s *ledger.State, in *ledger.Incident, now time.Time) (all []Mess
 // coverLasts is how long an incident may outlast the wider problem that explains it, without a message.
 const coverLasts = time.Minute
 
+// coverBegins is how long after the cluster's return a new incident is still taken for part of its outage.
+const coverBegins = 10 * time.Minute
+
 // isCovered reports whether the messages about a shutdown, or an outage of the cluster or its storage, suffice.
 func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 	end := cmp.Or(in.ClosedAt, now)
 	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) && (d.Active() || in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts) {
 		return true
 	}
-	if c := Covering(s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in.OpenedAt); c != nil {
+	if c := Covering(s, ledger.HostBoot{Host: in.Host, Boot: in.Boot}, in.OpenedAt); c != nil && in.OpenedAt.Sub(c.BackAt) < coverBegins {
 		return c.ClosedAt.IsZero() || end.Sub(c.ClosedAt) < coverLasts
 	}
 	if in.Proof != nil || in.Response != "" || in.Verdict.Actionable() {

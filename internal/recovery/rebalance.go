@@ -120,3 +120,13 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 	}
 	return !approved(r, in), ""
 }
+
+// anyLacksHost reports whether a VM waits for room. A migration takes memory on both of its hosts.
+func anyLacksHost(s *ledger.State) bool {
+	for _, vm := range s.VMs {
+		if vm.Hold.Reason == haven.HoldNoHost {
+			return true
+		}
+	}
+	return false
+}

@@ -71,13 +71,13 @@ func (ns *Sender) Prepare(all ...recovery.Notice) (out []Prepared) {
 	return out
 }
 
-// Send counts, logs and sends prepared notices. If their decisions were not committed, it leaves out the
-// steps that were therefore not taken, and all that name an incident which the ledger lacks.
+// Send counts, logs and sends prepared notices. After a failed commit, it leaves out those that name an
+// incident which the ledger lacks. The others are sent, because that commit may still succeed.
 func (ns *Sender) Send(all []Prepared, committed bool) {
 	for _, p := range all {
 		e, recorded := p.event, true
 		if !committed {
-			ns.view(func(s *ledger.State) { recorded = !p.step && (e.Incident == "" || s.Incidents[e.Incident] != nil) })
+			ns.view(func(s *ledger.State) { recorded = e.Incident == "" || s.Incidents[e.Incident] != nil })
 		}
 		if !recorded {
 			continue

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/settings"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
@@ -43,6 +44,9 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 		return api.Refused("the first addresses of %s cannot change together, because their agents restart: change one at a time with 'haven host set-address'", plain.JoinSome(moved, maxNamed))
 	case len(moved) == 1 && m.d.Ledger.Level() < readdressLevel:
 		return api.Refused("the address of %s cannot change while some agents are of an older version: upgrade all hosts first", moved[0])
+	case len(moved) == 1 && leavesCut(p.Old.Hosts[moved[0]], p.New.Hosts[moved[0]]):
+		return api.Refused("%s may still reach its storage from %s, which a storage cut would then miss: first add that address to hosts.%[1]s.storage_addresses",
+			moved[0], p.Old.Hosts[moved[0]].Address)
 	case len(moved) == 1:
 		p.Warnings = append(p.Warnings, m.consequences(moved[0])...)
 	}
@@ -61,6 +65,11 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 		}
 	}
 	return nil
+}
+
+// leavesCut reports whether a storage cut would no longer cover a host's old address, from which open sessions go on (P1).
+func leavesCut(old, next config.Host) bool {
+	return len(next.Fencing.Storage) > 0 && !slices.Contains(next.StorageAddresses, old.Address)
 }
 
 // consequences returns the warnings for a change of a host's first address.

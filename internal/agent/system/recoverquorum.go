@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -63,7 +64,9 @@ func RecoverQuorum(ctx context.Context, cfg *config.Config, host haven.HostID, s
 	if err != nil {
 		return errors.Join(fmt.Errorf("load certificates: %w", err), unlock())
 	}
-	transport := tlsmux.NewTransport(netx.Real{}, creds, func(id haven.HostID) (string, bool) {
+	stack := paths.NewStack(netx.Real{}, cfg, host) // A master may be reachable only by a spare path.
+	defer func() { _ = stack.Close() }()
+	transport := tlsmux.NewTransport(stack, creds, func(id haven.HostID) (string, bool) {
 		h, ok := cfg.Host(id)
 		return netip.AddrPortFrom(h.Address, uint16(cfg.API.Port)).String(), ok
 	})

@@ -170,3 +170,10 @@ func TestSetAddress(t *testing.T) {
 		d.expect("haven host set-address {host} --other none", 0, "Nothing to change")
 	})
 }
+
+func TestSetAddressKeepsStorageCutsWhole(t *testing.T) {
+	atDesk(t, func(s *sim.Scenario) { s.Cuts, s.PlainHelpers = true, true }, func(d *desk) {
+		d.Adopt()
+		d.expect("haven host set-address {host} 10.0.0.99 --force", cli.ExitRefused, "storage_addresses")
+	})
+}

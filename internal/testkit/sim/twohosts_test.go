@@ -175,3 +175,14 @@ func TestTwoHostsIsolatedMasterHandsOver(t *testing.T) {
 		},
 	})
 }
+
+func TestTwoHostsRoll(t *testing.T) {
+	race.Skip(t)
+	whenReady(t, func(s *sim.Scenario) { s.Hosts, s.VMs = 2, 2 }, func(d *desk) {
+		d.expect(fullRoll, 0)
+		d.wantPrograms(4)
+		if starts, boots := d.Count(sim.StartCall), len(d.Since(time.Second, "power-on")); starts > 0 || boots != 2 {
+			d.Broken("%d VMs were booted, and %d hosts", starts, boots)
+		}
+	})
+}
