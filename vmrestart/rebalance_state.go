@@ -124,7 +124,8 @@ func (b *balancer) tooBusy(v, h int) bool {
 // next lower count guides the search.
 type deficit struct{ count, distance int64 }
 
-func (t deficit) plus(o deficit) deficit  { return deficit{t.count + o.count, t.distance + o.distance} }
+func (t deficit) plus(o deficit) deficit { return deficit{t.count + o.count, t.distance + o.distance} }
+
 func (t deficit) minus(o deficit) deficit { return deficit{t.count - o.count, t.distance - o.distance} }
 
 // overload measures how far a host is from being relieved.

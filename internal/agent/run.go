@@ -61,12 +61,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("isolation", infallible(a.detect.SelfCheck.RunSelfCheck))
 	part("detector", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
-	part("reconcile loop", infallible(a.master.Reconciler.Run))
-	part("capacity", a.while(func(c *config.Config) bool { return c.Restart.HostFailures > 0 }, a.planner.RunCapacity))
-	part("cloud manager", infallible(a.platform.RunSurvey))
-	part("takeovers", infallible(a.platform.RunTakeovers))
-	part("readiness", infallible(a.planner.Run))
-	part("VM requirements", infallible(a.master.Surveyor.Run))
+	a.runMasterParts(part)
 	if a.d.LastAlive != nil && a.d.Hypervisor != nil {
 		part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
 	}
@@ -207,4 +202,14 @@ func within(limit time.Duration, wait func()) bool {
 	case <-t.C:
 		return false
 	}
+}
+
+// runMasterParts starts the parts that work while this agent is the master.
+func (a *Agent) runMasterParts(part func(string, func(context.Context) error)) {
+	part("reconcile loop", infallible(a.master.Reconciler.Run))
+	part("capacity", a.while(func(c *config.Config) bool { return c.Restart.HostFailures > 0 }, a.planner.RunCapacity))
+	part("cloud manager", infallible(a.platform.RunSurvey))
+	part("takeovers", infallible(a.platform.RunTakeovers))
+	part("readiness", infallible(a.planner.Run))
+	part("VM requirements", infallible(a.master.Surveyor.Run))
 }

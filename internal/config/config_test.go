@@ -251,7 +251,8 @@ func TestWarnings(t *testing.T) {
 			"{driver: command, command: {program: /usr/local/sbin/strip, "+more+"}}", 1)
 	}
 	tests := []struct{ name, text, want string }{
-		{"two hosts and no witness", hosts(2, ""), "no third vote"},
+		{"two hosts and a store", hosts(2, ""), ""},
+		{"two hosts and no store", strings.Replace(hosts(2, ""), "heartbeat:", "heartbeat: {}\n#", 1), "no third vote"},
 		{"one host", hosts(1, ""), "no other host can detect its failure"},
 		{"even number", hosts(4, ""), "two equal halves"},
 		{"odd number", hosts(3, ""), ""},

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -142,6 +143,7 @@ type Predictor struct {
 
 // NewPredictor prepares predictions. The state must not change while they are made.
 func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
+	s = withoutDrain(s)
 	m := New(cfg)
 	m.in, m.now = in, in.Now
 	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: FenceTook(s), restored: generation(s)}
@@ -154,6 +156,18 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	p.countSurvivors()
 	p.askAboutAnyVM()
 	return p
+}
+
+// withoutDrain returns the state without the maintenance of a host that a roll is draining. Any incident ends that.
+func withoutDrain(s *ledger.State) *ledger.State {
+	r := s.Rollout
+	if !r.Active() || r.Step != ledger.RollDrain || !r.Holds(s.Hosts[r.Host]) {
+		return s
+	}
+	next, host := *s, *s.Hosts[r.Host]
+	next.Hosts, host.Maintenance = maps.Clone(s.Hosts), nil
+	next.Hosts[r.Host] = &host
+	return &next
 }
 
 // VMs returns the number of protected VMs that are to run on a host.

@@ -74,7 +74,7 @@ func (vw *Views) Status() client.Status {
 				continue
 			}
 			st.VMs++
-			if vm.Phase == ledger.PhaseOwned && vw.InfoOf(vm).State == haven.VMRunning {
+			if state := vw.InfoOf(vm).State; vm.Phase == ledger.PhaseOwned && (state == haven.VMRunning || state == haven.VMMigrating) {
 				st.VMsUp++
 			}
 		}

@@ -251,6 +251,7 @@ func rollCancelled(d *desk) {
 	d.expect(fullRoll+" --hosts {host} --detach", 0)
 	d.Sleep(3 * time.Second)
 	d.expect("haven maintenance off {host}", cli.ExitRefused, "haven roll pause")
+	d.expect("haven status", 0, "3 of 3 protected VMs running", "!maintenance off", "!would not work")
 	d.expect("haven roll pause", 0, "paused at {host}, step drain")
 	d.Sleep(20 * time.Second)
 	d.expect("haven roll cancel", 0, "cancelled", "!stays in maintenance")

@@ -12,7 +12,7 @@ import (
 // PacketConn is a datagram socket.
 type PacketConn struct {
 	p        *Process
-	at netip.AddrPort
+	at       netip.AddrPort
 	in       chan packet
 	closed   chan struct{}
 	isClosed bool
@@ -68,8 +68,8 @@ func (s *PacketConn) WriteTo(b []byte, to net.Addr) (int, error) {
 func (n *Net) send(s *PacketConn, to netip.AddrPort, data []byte) {
 	from := s.at.Addr()
 	if from.IsUnspecified() {
-from = s.p.m.source(to.Addr())
-}
+		from = s.p.m.source(to.Addr())
+	}
 	delay, ok := n.transmit(from, to.Addr())
 	if !ok || s.p.dead {
 		return

@@ -13,7 +13,7 @@ import (
 // Listener accepts streams.
 type Listener struct {
 	p        *Process
-	at netip.AddrPort
+	at       netip.AddrPort
 	backlog  chan *Conn
 	closed   chan struct{}
 	isClosed bool
