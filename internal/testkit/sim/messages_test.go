@@ -79,7 +79,7 @@ func TestMessagesAreTrue(t *testing.T) {
 			d.h.KillAgent()
 			d.Sleep(15 * time.Second)
 			const remove = "haven host remove {host} --drain"
-			d.expect("haven config set hosts.{host}.address=10.0.0.99", cli.ExitRefused, "while its agent runs .*: "+remove)
+			d.expect("haven config set hosts.{host}.address=10.0.0.99", cli.ExitRefused, "configure the host's network first", "!host remove")
 			d.expect(remove, cli.ExitRefused, "Start the agent", "!fence confirm")
 			d.h.StartAgent()
 			d.Sleep(15 * time.Second)
