@@ -84,6 +84,16 @@ func (u *uptime) lastRun(vm haven.VMID, host haven.HostID, by time.Duration) (vm
 	return vmRun{}, false
 }
 
+// ranUntil returns when a VM last ran on any host, up to a given time. A migration by hand may have moved it.
+func (u *uptime) ranUntil(vm haven.VMID, by time.Duration) (last time.Duration) {
+	for _, r := range u.runs {
+		if r.vm == vm && r.from < by {
+			last = max(last, min(cmp.Or(r.until, by), by))
+		}
+	}
+	return last
+}
+
 // checkDowntime compares every recorded outage with what happened to its VM (P9).
 func (c *Cluster) checkDowntime() {
 	recorded := map[haven.VMID][]ledger.Outage{}
@@ -113,7 +123,7 @@ func (u *uptime) wrong(vm haven.VMID, o ledger.Outage, zero time.Time, earliest 
 	if r, ok := u.lastRun(vm, o.Host, noticed); ok && r.boot == o.Boot {
 		stopped := min(cmp.Or(r.until, noticed), noticed)
 		switch {
-		case o.Dated && from > max(stopped, earliest)+downtimeSlack:
+		case o.Dated && from > max(u.ranUntil(vm, noticed), earliest)+downtimeSlack:
 			return fmt.Sprintf("the VM stopped at %s, and it is not marked as a lower bound", stopped)
 		case u.reported(o.Host, max(from, r.from), stopped) > downtimeSlack:
 			return fmt.Sprintf("the VM ran in view of the master until %s", stopped)
