@@ -113,14 +113,14 @@ func reference(t *testing.T) string {
 	b.WriteString("## Commands\n\n")
 	var list func(v Verb)
 	list = func(v Verb) {
+		own := slices.DeleteFunc(slices.Clone(v.Flags), func(f Flag) bool { return slices.Contains(shared, f) })
+		if len(v.Verbs) == 0 || len(own) > 0 && v.Path != root.Path {
+			fmt.Fprintf(&b, "### `%s`\n\n%s.\n\n", strings.TrimSuffix(v.Use, " [flags]"), v.Short)
+			listFlags(&b, own)
+		}
 		for _, below := range v.Verbs {
 			list(below)
 		}
-		if len(v.Verbs) > 0 {
-			return
-		}
-		fmt.Fprintf(&b, "### `%s`\n\n%s.\n\n", strings.TrimSuffix(v.Use, " [flags]"), v.Short)
-		listFlags(&b, slices.DeleteFunc(slices.Clone(v.Flags), func(f Flag) bool { return slices.Contains(shared, f) }))
 	}
 	list(root)
 	return b.String()

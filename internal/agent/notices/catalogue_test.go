@@ -31,7 +31,7 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range regexp.MustCompile(`Kind:\s*"([a-z-]+)"(\s*\+)?`).FindAllStringSubmatch(string(text), -1) {
+		for _, m := range regexp.MustCompile(`Kind(?::|, \w+ =)\s*"([a-z-]+)"(\s*\+)?`).FindAllStringSubmatch(string(text), -1) {
 			kinds := []string{m[1]}
 			if m[2] != "" { // "vm-" + the status of an order
 				kinds = []string{m[1] + "started", m[1] + "refused", m[1] + "failed"}
@@ -46,7 +46,7 @@ func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
 		}
 	}
 	own := []string{
-		notify.KindPathLost, notify.KindPathsOK,
+		notify.KindPathLost, notify.KindPathsOK, notify.KindRollPaused, notify.KindRollDone, notify.KindClusterStarts,
 		notify.KindAdmission, notify.KindUncheckedStart, notify.KindClusterOutage, notify.KindClusterBack,
 		notify.KindTest, notify.KindSummary, notify.KindOperator, notify.KindIsolated, notify.KindCutOff, notify.KindRejoined,
 		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindReleases, notify.KindReleased, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,

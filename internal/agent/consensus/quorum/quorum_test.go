@@ -24,7 +24,7 @@ func TestLost(t *testing.T) {
 		{"abc", "ab", "", ""},
 		{"edcba", "abx", "cde", "run on a: systemctl stop havend && havend --recover-quorum"},
 		{"abcd", "ab", "cd", "c, d: unreachable (2 of 4 voters), so there is no quorum. Bring back 1 "},
-		{"abc", "x", "abc", "snapshot restore"},
+		{"abc", "x", "abc", "haven restore"},
 	} {
 		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable))
 		if found != (tt.lost != "") || !slices.Equal(p.Hosts, hosts(tt.lost)) || !strings.Contains(p.Text()+". "+p.Fix, tt.says) {

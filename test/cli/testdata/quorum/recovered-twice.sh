@@ -5,8 +5,8 @@ crash h1 h2 h3
 recover h1
 recover h2
 start h1 h2
-await 'following a second master, h2.*snapshot restore.*exit [1-9]' ask h1 status --check
-await 'following a second master, h1.*snapshot restore.*exit [1-9]' ask h2 status --check
+await 'following a second master, h2.*haven restore.*exit [1-9]' ask h1 status --check
+await 'following a second master, h1.*haven restore.*exit [1-9]' ask h2 status --check
 
 shows 'exit 0' ask h2 raft snapshot save backup
 shows 'exit 0' ask h2 raft snapshot restore backup --reason 'keep this one' --yes
