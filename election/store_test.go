@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/haven-ha/haven"
 )
 
 // memStores are two stores and the key of a test cluster.
@@ -220,4 +222,16 @@ func TestTwoHostsKeepOneVoterUntilAStoreWorks(t *testing.T) {
 		}
 		p.waitLeader(time.Minute, p.other)
 	})
+}
+
+// A host leaves just after a third has joined, while the store still votes.
+func TestStoreVoteEndsBeforeItsHostLeaves(t *testing.T) {
+	now, a, b := time.Now(), newServerID("a"), newServerID("b")
+	store := Server{ID: storePrefix + "1", Address: storeAddress(a, b, "nfs1"), Voter: true}
+	change, _ := PlanVoters(now, DefaultVoterPolicy(),
+		VoterConfig{Self: a, Settled: true, Servers: []Server{{ID: a, Voter: true}, {ID: b, Voter: true}, store}},
+		Health{Configured: []haven.HostID{"a", "b", "c"}, Leaving: "b", Contacts: map[ServerID]ServerContact{b: {now, now}, store.ID: {now, now}}})
+	if change.Kind != RemoveVoter || change.Server != store {
+		t.Errorf("got %+v, want the store's removal", change)
+	}
 }

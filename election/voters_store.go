@@ -41,8 +41,10 @@ func (m *voterMap) dropStore() (Change, bool) {
 		return Change{}, false
 	case len(m.voters) > 2:
 		reason = "a third host votes"
-	case len(m.voters) < 2 || len(m.h.Configured) < 2 || !slices.Contains(seats, m.voters[0].ID) || !slices.Contains(seats, m.voters[1].ID):
+	case len(m.voters) < 2 || !slices.Contains(seats, m.voters[0].ID) || !slices.Contains(seats, m.voters[1].ID):
 		reason = "one of its two hosts has left"
+	case slices.ContainsFunc(seats, func(id ServerID) bool { return !slices.Contains(m.h.Configured, id.Host()) }):
+		reason = "one of its two hosts is leaving"
 	case m.h.Store.Lost || m.h.Store.Outdated || m.h.Store.Spare.ID != "":
 		reason = "its vote is created again"
 	default:
