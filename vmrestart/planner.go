@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/plain"
@@ -410,98 +409,4 @@ func (p *planner) settle(v, h int, note string) {
 	}
 	p.put(v, h)
 	p.placed[v] = Placement{VM: p.vms[v].ID, Host: host.ID, Why: why}
-}
-
-const (
-	// reasonsGiven is how many hosts an answer speaks of.
-	reasonsGiven = 8
-	// reasonLength is how much of one reason is shown, in bytes.
-	reasonLength = 200
-	// remedyLength is the same for an entry of PlanVM.Lacks, which ends with its remedy.
-	remedyLength = 600
-)
-
-// clip shortens a reason.
-func clip(s string) string { return clipTo(s, reasonLength) }
-
-func clipTo(s string, length int) string {
-	if len(s) <= length {
-		return s
-	}
-	return strings.ToValidUTF8(s[:length], "") + "…"
-}
-
-// shortReason is reason for a list of all hosts. What several hosts lack is spelled out once.
-func (p *planner) shortReason(v, h, obstacle int) string {
-	why, vm := p.reason(v, h, obstacle), &p.vms[v]
-	if why != vm.Lacks[p.hosts[h].ID] {
-		return clip(why)
-	}
-	for g := range h {
-		if p.obstacle(v, g) == obstacle && p.reason(v, g, obstacle) == why {
-			return "same as " + string(p.hosts[g].ID)
-		}
-	}
-	return clipTo(why, remedyLength)
-}
-
-// unplaced says why there is no host for a VM.
-func (p *planner) unplaced(v int) Placement {
-	if p.silent {
-		return Placement{}
-	}
-	worst := free
-	var why []string
-	var others [busy + 1]int
-	for h := range p.hosts {
-		o := p.obstacle(v, h)
-		worst = max(worst, o)
-		if len(why) == reasonsGiven {
-			others[o]++
-			continue
-		}
-		why = append(why, string(p.hosts[h].ID)+": "+p.shortReason(v, h, o))
-	}
-	a := Placement{VM: p.vms[v].ID, Why: cmp.Or(strings.Join(why, "; "), "no host is available")}
-	if more := len(p.hosts) - reasonsGiven; more > 0 {
-		a.Why += "; and " + plain.Count(more, "more host")
-		sep := ": "
-		for o, name := range [...]string{refuses: "refuse", unsuited: "lack something", ruled: "against a strict rule", short: "without room", busy: "busy with starts"} {
-			if others[o] > 0 {
-				a.Why += fmt.Sprintf("%s%d %s", sep, others[o], name)
-				sep = ", "
-			}
-		}
-	}
-	switch worst {
-	case busy:
-	case short:
-		a.Hold = haven.HoldCapacity
-	default:
-		a.Hold = haven.HoldNoHost
-	}
-	return a
-}
-
-// reason puts an obstacle into words.
-func (p *planner) reason(v, h, obstacle int) string {
-	host := &p.hosts[h]
-	switch obstacle {
-	case refuses:
-		return host.Refuses
-	case unsuited:
-		return lacks(&p.vms[v], host)
-	case ruled:
-		group := p.groups[p.rule(v, h)]
-		if group.Apart {
-			return "runs another VM of anti-affinity group " + group.Name
-		}
-		return "does not run the other VMs of affinity group " + group.Name
-	case short:
-		if host.FreeMiB < p.need[v] {
-			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.need[v])
-		}
-		return fmt.Sprintf("%s on %s, %d more needed, limit %g per CPU", plain.Count(host.VCPUs, "vCPU"), plain.Count(host.CPUs, "CPU"), p.vms[v].VCPUs, p.limits.VCPURatio)
-	}
-	return plain.Count(host.Starting, "start") + " in progress"
 }
