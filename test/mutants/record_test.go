@@ -8,8 +8,8 @@ func recordMutants() []mutant {
 			old: "return down, false", new: "return down, true", tests: "internal/outage", only: "TestDate",
 		},
 		{
-			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/master/reconcile.go",
-			old: "Send(notices, false)", new: "Send(notices, true)", tests: "internal/testkit/sim", only: "TestRecordOfLostQuorum",
+			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/notices/pending.go",
+			old: "return certain || ", new: "return true || certain || ", tests: "internal/testkit/sim", only: "TestRecordOfLostQuorum",
 		},
 		{
 			name: "any new address restores the trust in a BMC", promise: "P2", file: "internal/agent/power/trust.go",

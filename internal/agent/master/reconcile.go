@@ -47,7 +47,7 @@ func (rn *Reconciler) Run(ctx context.Context) {
 	}
 }
 
-// reconcile runs one pass, and returns the delay until the next one if it needs a timer. It does
+// reconcile runs one pass, and returns the delay until the next one if it needs a timer. It decides
 // nothing unless this agent is the master.
 func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	select {
@@ -58,6 +58,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	}
 	m := rn.updateTerm(ctx)
 	if m == nil {
+		rn.d.Notices.SendPending()
 		return 0, false
 	}
 	rn.followConfig(m)

@@ -71,29 +71,20 @@ func (ns *Sender) Prepare(all ...recovery.Notice) (out []Prepared) {
 	return out
 }
 
-// Send counts, logs and sends prepared notices. After a failed commit, it leaves out those that name an
-// incident which the ledger lacks. The others are sent, because that commit may still succeed.
-func (ns *Sender) Send(all []Prepared, committed bool) {
-	for _, p := range all {
-		e, recorded := p.event, true
-		if !committed {
-			ns.view(func(s *ledger.State) { recorded = e.Incident == "" || s.Incidents[e.Incident] != nil })
-		}
-		if !recorded {
-			continue
-		}
-		ns.noticeCount.Inc(e.Kind)
-		level := slog.LevelInfo
-		if p.alarm {
-			level = slog.LevelWarn
-		}
-		ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
-		ns.Notify(e)
-		if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Standing {
-			ns.mu.Lock()
-			ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
-			ns.mu.Unlock()
-		}
+// deliver counts, logs and sends a notice.
+func (ns *Sender) deliver(p Prepared) {
+	e := p.event
+	ns.noticeCount.Inc(e.Kind)
+	level := slog.LevelInfo
+	if p.alarm {
+		level = slog.LevelWarn
+	}
+	ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
+	ns.Notify(e)
+	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Standing {
+		ns.mu.Lock()
+		ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
+		ns.mu.Unlock()
 	}
 }
 

@@ -32,6 +32,9 @@ type Sender struct {
 
 	mu     sync.Mutex
 	alarms []string // IDs that are not in the ledger yet
+
+	pendingMu sync.Mutex // taken before mu and the ledger's lock
+	pending   []pendingNotice
 }
 
 // New returns the part without starting it. It does no I/O.

@@ -140,6 +140,9 @@ func (dr *Driver) commit(ctx context.Context, d rollout.Decision) {
 	rejected, err := dr.d.Consensus.Commit(ctx, d.Command)
 	if err = errors.Join(append(rejected, err)...); err != nil {
 		dr.d.Log.Info("a step of planned work was not committed", "error", err)
+		if d.Notice != nil {
+			dr.d.Notices.PublishOnceRecorded(*d.Notice, d.Recorded)
+		}
 		return
 	}
 	dr.d.Detector.Wake()

@@ -341,9 +341,13 @@ func (r roll) commit(p ledger.RollProgress) Decision {
 		d.Notice = &recovery.Notice{Kind: notify.KindRollPaused, Alarm: true, Host: p.Host, About: about, Text: fmt.Sprintf("the roll is paused at %s: %s", p.Host, p.Why)}
 	case ledger.RollDone:
 		d.Notice = &recovery.Notice{Kind: notify.KindRollDone, About: about, Text: fmt.Sprintf("the roll that %s started is done", r.By)}
-		if len(r.Incomplete) > 0 {
+		incomplete := r.Incomplete
+		if r.Skipped { // The ledger adds the last host only with this command.
+			incomplete = append(slices.Clone(incomplete), r.Host)
+		}
+		if len(incomplete) > 0 {
 			d.Notice.Alarm, d.Notice.Do = true, "For hosts that are still in maintenance, run: haven roll status"
-			d.Notice.Text += ", but steps were skipped on " + someNames(r.Incomplete)
+			d.Notice.Text += ", but steps were skipped on " + someNames(incomplete)
 		}
 	case ledger.RollRunning, ledger.RollCancelled:
 	}
