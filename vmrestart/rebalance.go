@@ -134,8 +134,11 @@ func (c Balance) CheckMove(m Move) error {
 		return fmt.Errorf("%s: %s", m.To, b.p.reason(v, to, o))
 	}
 	g := survival
-	if m.Goal == GoalLoad {
+	switch {
+	case m.Goal == GoalLoad:
 		g = relief
+	case m.Goal == GoalRule && b.total(strictRules, failoverPlan{}).count <= b.unavoidable(true):
+		g = preferredRules // No strict rule is left to repair, and only that justifies a busy target.
 	}
 	if !b.accepts(g, v, to) {
 		return fmt.Errorf("%s is too busy or unstable, or its load is not measured yet", m.To)

@@ -104,6 +104,17 @@ func TestRebalanceCheckMove(t *testing.T) {
 	}
 }
 
+func TestRebalanceCheckMoveToBusyHost(t *testing.T) {
+	for strict, want := range map[bool]string{true: "<nil>", false: "b is too busy"} {
+		c := roomy()
+		inGroup(PlanGroup{Name: "web", Apart: true, Strict: strict}, 0, 1)(&c)
+		c.Hosts[1].MilliCPU = 9000
+		if got := fmt.Sprint(c.CheckMove(Move{VM: "a1", From: "a", To: "b", Goal: GoalRule})); !strings.HasPrefix(got, want) {
+			t.Errorf("strict %t: got %s, want %s", strict, got, want)
+		}
+	}
+}
+
 // thousandHosts has ten VMs on each host. Some hosts are overloaded or break a rule, and each in a
 // hundred has a VM for which no other has room.
 func thousandHosts(free uint64) (c Balance) {

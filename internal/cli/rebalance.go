@@ -50,6 +50,7 @@ makes one migration at a time, and checks each again just before it begins.`,
 		}
 		running := v.Run != nil && v.Run.State == client.RebalanceRunning
 		switch {
+		case a.json() && running && *wait: // follow prints the result.
 		case a.json():
 			a.printRaw(doc)
 		case running:
@@ -162,6 +163,11 @@ func (r rebalancer) follow(ctx context.Context, v client.Rebalance) error {
 			return errors.New("the rebalance has ended, and its result was replaced. To see what moved, run: haven audit")
 		default:
 			v, answered = next, time.Now()
+		}
+	}
+	if r.a.json() {
+		if err := r.a.printJSON(v); err != nil {
+			return err
 		}
 	}
 	if v.Run.State != client.RebalanceDone {

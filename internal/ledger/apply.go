@@ -37,7 +37,8 @@ func (c Found) apply(s *State, _ Position) error {
 	}
 	s.Cluster, s.Generation = c.Cluster, c.Generation
 	s.Invitations = nil // A restored copy may be older than their use.
-	// Nor may it reboot hosts or power them off.
+	// Nor may it migrate VMs, reboot hosts or power them off.
+	s.stopRebalance("the ledger was restored", c.At)
 	s.interruptRoll(RollCancelled, "the ledger was restored", c.At)
 	s.endShutdown(c.At)
 	for _, h := range s.Hosts {

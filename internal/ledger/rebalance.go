@@ -127,7 +127,7 @@ func (c StopRebalance) apply(s *State, _ Position) error {
 	case r.Next() == nil || r.N != c.N:
 		return reject("no rebalance is running")
 	}
-	s.Rebalance.Stopped, s.Rebalance.EndedAt = c.Why, c.At
+	s.stopRebalance(c.Why, c.At)
 	return nil
 }
 
@@ -169,6 +169,13 @@ func (s *State) endRebalanceMove(vm *VM, host haven.HostID, detail string, at ti
 // cancelRebalanceOf stops the run if an operator cancels the migration that it is making.
 func (s *State) cancelRebalanceOf(vm *VM, w MoveWish) {
 	if next := s.Rebalance.Next(); next != nil && next.VM == vm.ID {
-		s.Rebalance.Stopped, s.Rebalance.EndedAt = w.By+" cancelled the migration of "+vm.Name, w.At
+		s.stopRebalance(w.By+" cancelled the migration of "+vm.Name, w.At)
+	}
+}
+
+// stopRebalance ends the run early, if one is in progress.
+func (s *State) stopRebalance(why string, at time.Time) {
+	if r := s.Rebalance; r.Next() != nil {
+		r.Stopped, r.EndedAt = why, at
 	}
 }

@@ -219,7 +219,7 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 		view := mg.in.Hosts[mig.From]
 		return view.Connected && view.Leave == haven.LeaveNone
 	case ledger.MoveRebalance:
-		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil || s.PlannedWork() || anyLacksHost(s)
+		return !s.Rebalance.Caused(mig) || s.Rebalance.Next() == nil || s.PlannedWork() || lacksHostSince(s, mig.BegunAt)
 	case ledger.MoveBack:
 		return vm.Left == nil
 	case ledger.MoveFailback:

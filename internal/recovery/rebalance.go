@@ -121,10 +121,11 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 	return !approved(r, in), ""
 }
 
-// anyLacksHost reports whether a VM waits for room. A migration takes memory on both of its hosts.
-func anyLacksHost(s *ledger.State) bool {
+// lacksHostSince reports whether a VM has begun to wait for a host since a migration began. That takes
+// memory on both of its hosts. An older wait has another cause, and would cancel every attempt.
+func lacksHostSince(s *ledger.State, begun time.Time) bool {
 	for _, vm := range s.VMs {
-		if vm.Hold.Reason == haven.HoldNoHost {
+		if h := vm.Hold; (h.Reason == haven.HoldCapacity || h.Reason == haven.HoldNoHost) && !h.Since.Before(begun) {
 			return true
 		}
 	}

@@ -113,3 +113,25 @@ func TestRebalanceOverload(t *testing.T) {
 		"the busy VM has left": func(p *quietPair) { p.in.Hosts["a"].Usage.VMs["vm"] = 100 },
 	})
 }
+
+func TestRebalanceYieldsToARestart(t *testing.T) {
+	for _, reason := range []string{haven.HoldCapacity, haven.HoldNoHost} {
+		for after, want := range map[time.Duration]bool{time.Second: true, -time.Hour: false} {
+			p := newQuietPair()
+			p.s.Rebalance = &ledger.Rebalance{N: 1, At: p.in.Now, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}}
+			p.s.VMs["down"] = &ledger.VM{ID: "down", Hold: haven.Hold{Reason: reason, Since: p.in.Now.Add(after)}}
+			mig := &ledger.Migration{From: "a", To: "b", BegunAt: p.in.Now, Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: p.in.Now}}
+			if got := dryRun(p.s, p.in, p.cfg).migrations.withdrawn(p.s, p.vm, mig); got != want {
+				t.Errorf("a hold %s from %s after its start cancels the migration: %t", reason, after, got)
+			}
+		}
+	}
+}
+
+func TestRestoreStopsRebalance(t *testing.T) {
+	s := ledger.New("c")
+	s.Rebalance = &ledger.Rebalance{N: 1, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}}
+	if err := s.Apply(ledger.Found{Cluster: "c", Generation: 2, By: "op"}, ledger.Position{}); err != nil || s.Rebalance.Stopped != "the ledger was restored" {
+		t.Errorf("got %+v, %v", s.Rebalance, err)
+	}
+}
