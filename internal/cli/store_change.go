@@ -167,7 +167,7 @@ can unmount it. The storage need not work, and is not changed.`,
 		Example: "  haven store remove nfs1",
 	}
 	f := a.changeFlags(cmd)
-	cmd.Flag("force").Usage = "remove even the last store"
+	cmd.Flag("force").Usage = "remove even a store that failovers need"
 	cmd.ValidArgsFunction = a.completeStores
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		base, err := f.changeable(cmd.Context())
@@ -179,21 +179,40 @@ can unmount it. The storage need not work, and is not changed.`,
 		if i < 0 {
 			i = slices.IndexFunc(stores, func(s config.Store) bool { return s.Place() == path || s.Path == filepath.Join(path, setup.StoreDir) })
 		}
-		switch {
-		case i < 0:
+		if i < 0 {
 			return fmt.Errorf("the cluster has no store %s; it has %s", args[0], cmp.Or(strings.Join(storeNames(stores), ", "), "none"))
-		case len(stores) == 1 && !f.force:
-			return exitError{ExitRefused, fmt.Errorf("%s is the last store, without which Haven cannot tell a dead host from an isolated one; "+
-				"add another with 'haven store add' first, or use --force", stores[i].Name)}
+		}
+		next, err := withoutStore(base.Values, i, f.force)
+		if err != nil {
+			return err
 		}
 		done := fmt.Sprintf("No host relies on store %s now.", stores[i].Name)
 		if stores[i].Path != "" {
 			done += " To erase it, run: haven store delete " + plain.ShellWord(stores[i].Path)
 		}
-		act := client.SettingsAct{Act: f.signed(client.Act{}), Base: base.Version, Unset: []string{fmt.Sprint("heartbeat.stores.", i)}}
+		act := client.SettingsAct{Act: f.signed(client.Act{}), Base: base.Version, Changes: changesOf(base.Values, next)}
 		return f.changeStores(cmd.Context(), act, done, "Keep the storage mounted until 'haven config show' no longer warns")
 	}
 	return cmd
+}
+
+// withoutStore removes the store at an index. Unless forced, it refuses one that failovers need.
+func withoutStore(s config.Settings, index int, force bool) (config.Settings, error) {
+	next, err := s.WithoutStore(index)
+	if err != nil || force {
+		return next, err
+	}
+	var why string
+	store := s.Stores()[index]
+	switch left := next.Stores(); {
+	case len(left) == 0:
+		why = "the last store, without which Haven cannot tell a dead host from an isolated one"
+	case len(s.Hosts()) == 2 && store.CanVote() && !slices.ContainsFunc(left, config.Store.CanVote):
+		why = "the last store in a directory or on a block device, which two hosts need as their third voter"
+	default:
+		return next, nil
+	}
+	return nil, exitError{ExitRefused, fmt.Errorf("%s is %s; add another with 'haven store add' first, or use --force", store.Name, why)}
 }
 
 // helperLag is longer than the helpers go on writing to a store that was just removed.

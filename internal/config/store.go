@@ -1,6 +1,8 @@
 package config
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"slices"
@@ -73,6 +75,30 @@ func (s Settings) WithStore(store Store) (_ Settings, err error) {
 	}
 	return s, err
 }
+
+// WithoutStore returns the settings without the store at an index of Stores. Its name leaves
+// heartbeat.durable_stores, because other storage may get that name later.
+func (s Settings) WithoutStore(index int) (Settings, error) {
+	const durableKey = "heartbeat.durable_stores"
+	var durable []string
+	if err := yaml.Unmarshal([]byte(cmp.Or(s[durableKey], "[]")), &durable); err != nil {
+		return nil, fmt.Errorf("%s: %w", durableKey, err)
+	}
+	name := s.Stores()[index].Name
+	durable = slices.DeleteFunc(durable, func(other string) bool { return other == name })
+	next, err := s.Unset(fmt.Sprint(storesKey, ".", index), durableKey)
+	if err != nil || len(durable) == 0 {
+		return next, err
+	}
+	list, err := json.Marshal(durable)
+	if err != nil {
+		return nil, err
+	}
+	return next.Set(durableKey, string(list))
+}
+
+// CanVote reports whether a store of this type can be the third voter of two hosts.
+func (s Store) CanVote() bool { return s.Type != typeRados }
 
 const (
 	typeDir   = "dir"

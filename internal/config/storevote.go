@@ -4,5 +4,5 @@ import "slices"
 
 // VoteStores returns the stores that can be the third voter of two hosts.
 func (c *Config) VoteStores() []Store {
-	return slices.DeleteFunc(slices.Clone(c.Heartbeat.Stores), func(s Store) bool { return s.Type == typeRados })
+	return slices.DeleteFunc(slices.Clone(c.Heartbeat.Stores), func(s Store) bool { return !s.CanVote() })
 }

@@ -70,6 +70,18 @@ func (m membership) bound() bool {
 	return (m.unknown != nil || len(m.others) > 0) && !m.removed && !m.joining
 }
 
+// afterLeaving says what it means for the cluster if this host leaves.
+func (m membership) afterLeaving() string {
+	text := fmt.Sprintf("It leaves cluster %s.", m.cluster)
+	switch n := len(m.others); {
+	case n == 2 && slices.ContainsFunc(m.stores, config.Store.CanVote):
+		text += " The cluster then has 2 hosts. If both are hypervisors, a store becomes the third voter; see \"Stop at two hosts\" in docs/install.md."
+	case n < 3:
+		text += fmt.Sprintf(" The cluster then has %s, which is too few for a failover.", plain.Count(n, "host"))
+	}
+	return text
+}
+
 // resetting is one run of Reset.
 type resetting struct {
 	*Host
@@ -213,11 +225,7 @@ func (r *resetting) awaitMaster(ctx context.Context) (reached bool) {
 // leave has the master remove this host, which it refuses while VMs depend on it. The agent then
 // hands back the VMs that stay, wipes the cluster's secrets and exits.
 func (r *resetting) leave(ctx context.Context, m membership) error {
-	text := fmt.Sprintf("It leaves cluster %s.", m.cluster)
-	if len(m.others) < 3 {
-		text += fmt.Sprintf(" The cluster then has %s, and a failover needs three.", plain.Count(len(m.others), "host"))
-	}
-	if err := r.Confirm(text); err != nil {
+	if err := r.Confirm(m.afterLeaving()); err != nil {
 		return err
 	}
 	if err := r.Leave(ctx, m.self); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/doctor"
 	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/service"
@@ -236,5 +237,21 @@ func TestStoreInUseIsLeftAlone(t *testing.T) {
 	// This one is a copy of the machine that writes.
 	if r := c.first.resets(c.first.resetPlan(handover.ReleaseAll)); !exists(c.store.Path) {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestResetSaysWhatRemains(t *testing.T) {
+	for _, c := range []struct {
+		others      int
+		store, want string
+	}{
+		{1, storagebeat.TypeDir, "1 host, which is too few"},
+		{2, storagebeat.TypeRados, "2 hosts, which is too few"},
+		{2, storagebeat.TypeDir, "a store becomes the third voter"},
+	} {
+		m := membership{others: make([]haven.HostID, c.others), stores: []config.Store{{Type: c.store}}}
+		if got := m.afterLeaving(); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: got %q", c, got)
+		}
 	}
 }
