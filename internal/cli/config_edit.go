@@ -137,7 +137,7 @@ func (e *settingsEdit) run(ctx context.Context) (done bool, err error) {
 		if failed != nil {
 			return untouched, failed
 		}
-		if len(bytes.TrimSpace(bytes.TrimPrefix(text, []byte(editHeader)))) == 0 {
+		if onlyComments(text) {
 			return true, errors.New("cancelled: the file is empty, and nothing was changed")
 		}
 		if err = e.apply(ctx, text); err == nil || untouched {
@@ -150,6 +150,15 @@ func (e *settingsEdit) run(ctx context.Context) (done bool, err error) {
 			return false, exitError{a.code(err), reworded{"", err}} // It is printed already.
 		}
 	}
+}
+
+func onlyComments(text []byte) bool {
+	for line := range bytes.Lines(text) {
+		if line = bytes.TrimSpace(line); len(line) > 0 && line[0] != '#' {
+			return false
+		}
+	}
+	return true
 }
 
 func (e *settingsEdit) again(ctx context.Context) bool {
