@@ -62,7 +62,7 @@ agents) # A quick part of "clusters": the API description, hostile peers, events
 	;;
 upgradetest) # Agents of the former version, built from git, beside those of this one.
 	go_test -timeout 15m -v -parallel 3 ./test/upgrade |
-		.ci/require-pass TestRollingUpgrade TestStoredDataOpens TestFormerLedger
+		.ci/require-pass TestRollingUpgrade TestUpgradeOfTwoHosts TestStoredDataOpens TestFormerLedger
 	go_test -timeout 10m -v -skip TestNothingIsLost ./test/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
 	;;

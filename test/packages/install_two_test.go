@@ -7,17 +7,24 @@ import (
 	"testing"
 )
 
-// TestInstallOnTwoHosts does what docs/install.md says for two hosts, and hangs the master.
-func TestInstallOnTwoHosts(t *testing.T) {
+// newPair installs a cluster of two hosts and a voting store. kvm-01 is the master, and runs db1.
+func newPair(t *testing.T) *site {
+	t.Helper()
 	s := newSite(t, 2)
-	first, second := s.hosts["kvm-01"], s.hosts["kvm-02"]
 	s.startGuest("kvm-01")
 	s.follow("Automate it")
 	s.typeOn("kvm-01", "haven host add kvm-02 --bmc 10.1.0.12")
 	if out := s.typeOn("kvm-02", "haven join TOKEN"); !strings.Contains(out, "haven status --check") {
 		t.Errorf("join does not call the cluster complete:\n%s", out)
 	}
-	first.comes("haven status --check && haven vm list | grep db1 && haven raft | grep 'is the third voter'")
+	s.hosts["kvm-01"].comes("haven status --check && haven vm list | grep db1 && haven raft | grep 'is the third voter'")
+	return s
+}
+
+// TestInstallOnTwoHosts does what docs/install.md says for two hosts, and hangs the master.
+func TestInstallOnTwoHosts(t *testing.T) {
+	s := newPair(t)
+	first, second := s.hosts["kvm-01"], s.hosts["kvm-02"]
 	first.run("haven doctor -o json | grep 'can lose acknowledged writes'")
 	s.follow("Stop at two hosts")
 	first.comes("! haven doctor -o json | grep 'can lose acknowledged writes'")

@@ -3,6 +3,7 @@
 package packages
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -46,12 +47,28 @@ func slowProgramBlocksReboot(s *site) {
 
 // TestRoll upgrades the package and reboots every host, and then shuts the cluster down and starts it.
 func TestRoll(t *testing.T) {
-	const bootID, roll = "cat /proc/sys/kernel/random/boot_id", "haven roll --run '/usr/local/sbin/patch $HOME 100%n' --reboot --detach"
-	s, boots := newSite(t, 3), map[string]string{}
-	first := s.hosts["kvm-01"]
+	s := newSite(t, 3)
 	s.startGuest("kvm-03")
 	s.follow("Create the cluster", "10.1.0.11", "haven", bmcPassword)
-	first.comes("haven status --check && haven vm list | grep db1")
+	s.hosts["kvm-01"].comes("haven status --check && haven vm list | grep db1")
+	rollUpgrades(s, "kvm-03")
+	clusterRestarts(s, "kvm-03")
+}
+
+// TestRollOnTwoHosts is TestRoll where the master needs the store's vote during each reboot.
+func TestRollOnTwoHosts(t *testing.T) {
+	s := newPair(t)
+	rollUpgrades(s, "kvm-01")
+	clusterRestarts(s, "kvm-01")
+	for _, m := range s.hosts {
+		m.comes("haven status --check && haven raft | grep 'is the third voter'")
+	}
+}
+
+// rollUpgrades upgrades and reboots every host. db1 must keep running, and end up on home.
+func rollUpgrades(s *site, home string) {
+	const bootID, roll = "cat /proc/sys/kernel/random/boot_id", "haven roll --run '/usr/local/sbin/patch $HOME 100%n' --reboot --detach"
+	t, first, boots := s.t, s.hosts["kvm-01"], map[string]string{}
 	first.refuses(roll, "not in allowed_programs")
 	for name, m := range s.hosts {
 		m.write("/usr/local/sbin/patch", "#!/bin/sh\necho \"$*\" >>/root/patched\nexec dpkg -i /next/*.deb\n")
@@ -60,7 +77,8 @@ func TestRoll(t *testing.T) {
 	}
 	slowProgramBlocksReboot(s)
 	first.run(roll)
-	if out := s.comesAcrossBoots("kvm-01", "haven roll status >/tmp/roll; cat /tmp/roll; ! grep -q 'is running' /tmp/roll"); !strings.Contains(out, "3 of 3 hosts completed") {
+	done := fmt.Sprintf("%d of %[1]d hosts completed", len(s.hosts))
+	if out := s.comesAcrossBoots("kvm-01", "haven roll status >/tmp/roll; cat /tmp/roll; ! grep -q 'is running' /tmp/roll"); !strings.Contains(out, done) {
 		t.Fatal(out)
 	}
 	for name, m := range s.hosts {
@@ -68,11 +86,15 @@ func TestRoll(t *testing.T) {
 			t.Errorf("%s was not upgraded once and rebooted:\n%s", name, got)
 		}
 	}
-	s.hosts["kvm-03"].run("virsh domstate db1 | grep running")
+	s.hosts[home].run("virsh domstate db1 | grep running")
 	if n := s.guestBoots(); n != 1 {
 		t.Errorf("the guest has booted %d times", n)
 	}
+}
 
+// clusterRestarts shuts the cluster down and powers it on. db1 must start on home, with no host ever fenced.
+func clusterRestarts(s *site, home string) {
+	t, first := s.t, s.hosts["kvm-01"]
 	t.Log(first.run("haven cluster shutdown --guest-timeout 3s"))
 	for name, m := range s.hosts {
 		for end := time.Now().Add(limit); m.pid != 0; time.Sleep(200 * time.Millisecond) {
@@ -85,7 +107,7 @@ func TestRoll(t *testing.T) {
 		bmc.SetPower(true)
 		s.powerOn(name)
 	}
-	s.hosts["kvm-03"].comes("virsh domstate db1 | grep running")
+	s.hosts[home].comes("virsh domstate db1 | grep running")
 	for name, bmc := range s.bmcs {
 		if len(bmc.Commands()) > 0 {
 			t.Errorf("%s was fenced: %v", name, bmc.Commands())

@@ -25,7 +25,7 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	;;
 packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease|TestRoll' ;; # Install, upgrade and remove.
-installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow docs/install.md on three hosts; patch them.
+installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow docs/install.md on two and three hosts; patch them.
 ansibletest) package_test -run TestAnsible ;;                                     # Follow docs/ansible.md.
 hosts) # Three hosts to use by hand, or from SCRIPT. "go test" would not pass the terminal on.
 	is_root || fail "make hosts needs root"

@@ -419,6 +419,42 @@ func (c *cluster) settle(level int) {
 		}
 		return nil
 	})
+	c.awaitOneLedger(level)
+}
+
+// settleUnready is settle for a cluster that would not survive a failure, such as two hosts with one voter.
+func (c *cluster) settleUnready(level int) {
+	c.t.Helper()
+	c.until("all hosts and VMs are up", func() error {
+		st, err := c.status()
+		if err == nil && (st.Stale || st.HostsUp != len(c.machines) || st.VMsUp != c.vms) {
+			err = errors.New(st.Sentence)
+		}
+		return err
+	})
+	c.awaitOneLedger(level)
+}
+
+// awaitStoreVote waits until every host can use the store's vote.
+func (c *cluster) awaitStoreVote() {
+	c.t.Helper()
+	for _, m := range c.machines {
+		c.until(string(m.name)+" can use the store's vote", func() error {
+			ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
+			defer cancel()
+			var raft client.Raft
+			err := c.api.Get(ctx, m.name, "/v1/raft", &raft)
+			if err == nil && (raft.Store == nil || *raft.Store != client.StoreVote{Store: "nfs1"}) {
+				err = fmt.Errorf("the vote is %+v", raft.Store)
+			}
+			return err
+		})
+	}
+}
+
+// awaitOneLedger waits until all agents have the same ledger, at a level, and checks that every VM runs.
+func (c *cluster) awaitOneLedger(level int) {
+	c.t.Helper()
 	c.until(fmt.Sprintf("all have one ledger at level %d", level), func() error {
 		var first string
 		for _, m := range c.machines {

@@ -19,19 +19,9 @@ const root = "../.."
 
 // TestRollingUpgrade upgrades a cluster host by host, as operators do. In each mix a
 // host loses its power, and its VMs are started elsewhere; each agent that comes back
-// replays a log that the other version wrote; and all come to the same ledger. If
-// both versions have the same ledger level, this one is built with one more, so that
-// there is one to raise at the end.
+// replays a log that the other version wrote; and all come to the same ledger.
 func TestRollingUpgrade(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it builds two versions and runs for a minute; make upgradetest runs it")
-	}
-	source := checkOut(t, commits(t, "former")[0])
-	oldLevel, newLevel, tags := len(schemas(t, source)), ledger.Newest, ""
-	if oldLevel == newLevel {
-		newLevel, tags = newLevel+1, "nextlevel"
-	}
-	old, now := build(t, source, "old", ""), build(t, root, "new", tags)
+	old, now, oldLevel, newLevel := buildBoth(t)
 	c := newCluster(t, 3, old)
 	for i, m := range c.machines {
 		m.start(old)
@@ -84,6 +74,51 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	master.start(now)
 	c.settle(newLevel)
+}
+
+// TestUpgradeOfTwoHosts upgrades two hosts without a witness, in both orders. The store must then vote,
+// so that the cluster survives the loss of its master.
+func TestUpgradeOfTwoHosts(t *testing.T) {
+	old, now, oldLevel, newLevel := buildBoth(t)
+	for name, masterFirst := range map[string]bool{"master first": true, "master last": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, 2, old)
+			for i, m := range c.machines {
+				m.start(old)
+				c.runVM(i+1, m)
+			}
+			c.settleUnready(oldLevel)
+			first, last := c.machines[0], c.machines[1]
+			if (first == c.master()) != masterFirst {
+				first, last = last, first
+			}
+			first.restart(now)
+			c.settleUnready(oldLevel)
+			last.restart(now)
+			c.awaitStoreVote()
+			c.settle(newLevel)
+
+			master := c.master()
+			c.powerCut(master)
+			master.powerOn(now)
+			c.settle(newLevel)
+		})
+	}
+}
+
+// buildBoth builds the former version and this one. If both have the same ledger level, this one
+// gets one more, so that there is one to raise.
+func buildBoth(t *testing.T) (old, now string, oldLevel, newLevel int) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("it builds two versions and runs for a minute; make upgradetest runs it")
+	}
+	source, tags := checkOut(t, commits(t, "former")[0]), ""
+	if oldLevel, newLevel = len(schemas(t, source)), ledger.Newest; oldLevel == newLevel {
+		newLevel, tags = newLevel+1, "nextlevel"
+	}
+	return build(t, source, "old", ""), build(t, root, "new", tags), oldLevel, newLevel
 }
 
 // TestFormerLedger checks this version's ledger against those of the earlier versions:
