@@ -480,16 +480,15 @@ func (s *site) guest(h *lab.Host, c lab.GuestConfig) *lab.Guest {
 	return g
 }
 
+// protected waits until each of the guests is protected on a host.
 func (s *site) protected(h *lab.Host, guests ...*lab.Guest) {
 	s.t.Helper()
 	ask(s, 30*time.Second, "/v1/vms", "protected VMs", func(vms []client.VM) bool {
-		n := 0
+		owned := map[string]bool{}
 		for _, v := range vms {
-			if v.Protected && string(v.Owner) == h.Name && v.Phase == "owned" && v.Desired == "running" {
-				n++
-			}
+			owned[string(v.VM)] = v.Protected && string(v.Owner) == h.Name && v.Phase == "owned" && v.Desired == "running"
 		}
-		return n >= len(guests)
+		return !slices.ContainsFunc(guests, func(g *lab.Guest) bool { return !owned[g.UUID] })
 	})
 }
 

@@ -64,7 +64,7 @@ func TestPhaseTable(t *testing.T) {
 		return func(ctx context.Context, h *lab.Host) error { return f(h, ctx) }
 	}
 	t.Run("normal", func(t *testing.T) {
-		phaseTable(t, "", []row{
+		phaseTable(t, options{}, []row{
 			{name: "power cut", victim: (*site).slave, strike: strike(cut), guests: 1},
 			{name: "master's own host", victim: (*site).master, strike: strike(cut), guests: 1},
 			{name: "kernel hang", victim: (*site).slave, strike: strike(hang), guests: 1},
@@ -76,9 +76,17 @@ func TestPhaseTable(t *testing.T) {
 		})
 	})
 	t.Run("fast", func(t *testing.T) {
-		phaseTable(t, "profile: fast", []row{
+		phaseTable(t, options{detection: "profile: fast"}, []row{
 			{name: "power cut", victim: (*site).slave, strike: strike(cut), guests: 1, long: true},
 			{name: "kernel hang", victim: (*site).slave, strike: strike(hang), guests: 1, long: true},
+		})
+	})
+	t.Run("two hosts", func(t *testing.T) {
+		master := func(s *site) *lab.Host { h, _ := s.paired(); return h }
+		follower := func(s *site) *lab.Host { _, h := s.paired(); return h }
+		phaseTable(t, options{hosts: 2}, []row{
+			{name: "two hosts, follower", victim: follower, strike: strike(cut), guests: 1, long: true},
+			{name: "two hosts, master", victim: master, strike: strike(cut), guests: 1, long: true},
 		})
 	})
 	t.Run("in place", restartsInPlace)
@@ -137,7 +145,7 @@ func firstFailovers(t *testing.T) {
 	t.Logf("FIRST FAILOVER, ms after the fault: %slibvirt and QEMU alone %s n=%d", line.String(), spread(alone, func(d time.Duration) time.Duration { return d }), n)
 }
 
-func phaseTable(t *testing.T, profile string, rows []row) {
+func phaseTable(t *testing.T, o options, rows []row) {
 	n := runs(t)
 	wanted, err := regexp.Compile(os.Getenv("HAVEN_LAB_ROWS"))
 	if err != nil {
@@ -148,7 +156,8 @@ func phaseTable(t *testing.T, profile string, rows []row) {
 		t.Skip("measured by make phases only")
 	}
 	// The cap would stop the hangs, as it should.
-	s := newSite(t, options{fencing: "limit: {count: 100, window: 1h}", detection: profile})
+	o.fencing = "limit: {count: 100, window: 1h}"
+	s := newSite(t, o)
 	var table strings.Builder
 	for _, f := range rows {
 		var all []measured

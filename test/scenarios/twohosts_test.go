@@ -3,10 +3,16 @@
 package scenarios
 
 import (
+	"crypto/rand"
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/test/lab"
@@ -104,4 +110,59 @@ func TestTwoHostsOnBlockStore(t *testing.T) {
 	s.recoversFrom(master, guests[0], "the master dies after its network card")
 	s.paired()
 	s.once(2, guests...)
+}
+
+// overflowJournal commits more than a host's half of the vote holds, as definitions that do not compress.
+func (s *site) overflowJournal(h *lab.Host) {
+	s.t.Helper()
+	noise := make([]byte, 200<<10)
+	for i := range election.StoreBlocks*election.StoreBlockSize/2/len(noise) + 1 {
+		_, err := rand.Read(noise)
+		s.ok(err)
+		g := s.guest(h, lab.GuestConfig{
+			Name: fmt.Sprintf("large-%d", i), Slow: true,
+			Metadata: `<lab:noise xmlns:lab="urn:haven:lab">` + base64.StdEncoding.EncodeToString(noise) + `</lab:noise>`,
+		})
+		s.protected(h, g)
+		s.remove(g)
+	}
+}
+
+// TestStaleHostWaits boots a host alone that has missed more than it can replay from the store.
+func TestStaleHostWaits(t *testing.T) {
+	s := newSite(t, options{hosts: 2})
+	master, stale := s.paired()
+	g := s.guests(master, "a")[0]
+	s.ok(stale.CutPower(t.Context()))
+	s.verdict(time.Minute, stale, haven.VerdictDead, stale)
+	s.settled(time.Minute, stale)
+	s.overflowJournal(master)
+	term := ask(s, time.Minute, client.PathRaft, "a master", func(r client.Raft) bool { return r.Leader != "" }, stale).Term
+	before := s.nonce(g)
+	s.ok(master.CutPower(t.Context()))
+	s.ok(stale.PowerOn(t.Context()))
+
+	ask(s, 2*time.Minute, "/v1/status", "the stale host to say why it waits", func(st client.Status) bool {
+		return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
+			return p.Cause == client.CauseNoQuorum && strings.Contains(p.Detail, "neither this host nor store nfs1")
+		})
+	}, master)
+	begun := time.Now()
+	ask(s, watched+time.Minute, client.PathRaft, "the stale host to keep answering", func(r client.Raft) bool {
+		if r.Leader != "" || r.Term > term {
+			t.Fatalf("the stale host campaigned after term %d: %+v", term, r)
+		}
+		return time.Since(begun) > watched
+	}, master)
+	if commands := s.powerCommands()[master]; len(commands) > 0 {
+		t.Errorf("the BMC of %s got %v", master.Name, commands)
+	}
+	if s.nonce(g) != before {
+		t.Errorf("%s was started without a master", g.Name)
+	}
+
+	s.ok(master.PowerOn(t.Context()))
+	s.elsewhere(3*time.Minute, g, before)
+	s.paired()
+	s.once(2, g)
 }
