@@ -101,6 +101,8 @@ type testCluster struct {
 	tune   func(*Config)
 	alone  bool // no keeper runs
 
+	unstarted haven.HostID // configured besides the hosts; guarded by mu
+
 	hasMaster atomic.Bool // the answer of Bootstrap.HasMaster on every host
 
 	mu sync.Mutex // guards up and node of the hosts against the others' goroutines
@@ -154,6 +156,19 @@ func (c *testCluster) members() []haven.HostID {
 	return ids
 }
 
+func (c *testCluster) unstartedHost() haven.HostID {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unstarted
+}
+
+func (c *testCluster) configured() []haven.HostID {
+	if id := c.unstartedHost(); id != "" {
+		return append(c.members(), id)
+	}
+	return c.members()
+}
+
 func (c *testCluster) startAll() {
 	c.t.Helper()
 	for _, h := range c.hosts {
@@ -195,7 +210,10 @@ func (h *testHost) start() {
 		return
 	}
 	h.wg.Go(func() {
-		node.RunKeeper(ctx, Keeper{Configured: h.c.members, Members: func() []Member { return h.c.gossip(h) }, StoreMayVote: func() bool { return true }})
+		node.RunKeeper(ctx, Keeper{
+			Configured: h.c.configured, Unstarted: h.c.unstartedHost,
+			Members: func() []Member { return h.c.gossip(h) }, StoreMayVote: func() bool { return true },
+		})
 	})
 }
 

@@ -28,6 +28,8 @@ type Keeper struct {
 	Policy VoterPolicy // the zero value is DefaultVoterPolicy
 	// Leaving returns [Health.Leaving]. It is optional, and must not block.
 	Leaving func() haven.HostID
+	// Unstarted returns the configured host whose agent has never run, if any. It is optional, and must not block.
+	Unstarted func() haven.HostID
 	// StoreMayVote reports whether every host supports a store as a voter. It is optional, and must not block.
 	StoreMayVote func() bool
 }
@@ -70,14 +72,16 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		if k.Leaving != nil {
 			health.Leaving = k.Leaving()
 		}
-		health.Store = n.store.health(conf, len(health.staying()) == 2 && k.StoreMayVote != nil && k.StoreMayVote(), t.spare)
-		t.spare = health.Store.Spare
+		if k.Unstarted != nil {
+			health.Configured = health.withoutUnstarted(k.Unstarted(), conf.Servers)
+		}
+		health.Store = n.store.health(conf, len(health.staying()) == 2 && k.StoreMayVote != nil && k.StoreMayVote(), &t.stores)
 		change, ok := PlanVoters(now, k.Policy, conf, health)
 		if !ok || !n.store.confirm(change, conf, lead.Term) {
 			continue
 		}
-		if change.Server.ID == t.spare.ID {
-			t.spare = Server{}
+		if change.Server.ID == t.stores.spare.ID {
+			t.stores.spare = Server{}
 		}
 		err := n.change(ctx, change, conf.Index)
 		n.cfg.Log.Info("voters change", "kind", change.Kind, "server", change.Server.ID, "reason", change.Reason, "err", err)
@@ -98,7 +102,7 @@ type memberTracker struct {
 	hosts map[haven.HostID]HostHealth
 	// servers is since when each server has been in the configuration.
 	servers map[ServerID]time.Time
-	spare   Server // see StoreHealth
+	stores  storeChoice
 }
 
 // observe takes in hosts and configuration as they are now. It returns false when this

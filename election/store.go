@@ -35,6 +35,8 @@ type Store struct {
 	Name string
 	// Place is its location, the same on both hosts. A copy of the store in another place has no vote.
 	Place string
+	// Rank orders the stores. The vote goes to the lowest that works, and among equals to the first.
+	Rank int
 	// Open does no I/O.
 	Open func() (StoreDevice, error)
 	// Shared reports whether the other host is seen to write to it now. Only then does it get a vote. It must not block.
@@ -210,29 +212,21 @@ func (v *storeVoter) nextLane(above uint64) (uint64, error) {
 	return lane, v.n.stores.stable.SetUint64(keyLane, lane)
 }
 
-// create makes a new vote on the first store that works, other than the one named. The result has
-// the store's name as its address.
-func (v *storeVoter) create(except string) (spare Server, err error) {
-	keys := v.n.cfg.StoreKeys()
-	for _, s := range v.n.cfg.Stores() {
-		if s.Name == except || len(keys) == 0 {
-			continue
+// create makes a new vote on a store. The result has the store's name as its address.
+func (v *storeVoter) create(s Store) (Server, error) {
+	keys, id := v.n.cfg.StoreKeys(), ServerID(storePrefix+rand.Text())
+	err := v.inTurn(func(ctx context.Context) error {
+		if len(keys) == 0 {
+			return errors.New("this host has no gossip key")
 		}
-		id := ServerID(storePrefix + rand.Text())
-		failure := v.inTurn(func(ctx context.Context) error {
-			if !s.Shared() {
-				return errors.New("the other host's heartbeat does not advance on it")
-			}
-			dev, err := v.device(s)
-			if err != nil {
-				return err
-			}
-			return storevote.Create(ctx, dev, keys[0], string(id)+s.Place)
-		})
-		if failure == nil {
-			return Server{ID: id, Address: s.Name}, nil
+		dev, err := v.device(s)
+		if err != nil {
+			return err
 		}
-		err = fmt.Errorf("store %s cannot vote: %w", s.Name, failure)
+		return storevote.Create(ctx, dev, keys[0], string(id)+s.Place)
+	})
+	if err != nil {
+		return Server{}, fmt.Errorf("store %s cannot vote: %w", s.Name, err)
 	}
-	return Server{}, err
+	return Server{ID: id, Address: s.Name}, nil
 }

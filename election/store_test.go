@@ -19,6 +19,9 @@ type memStores struct {
 	blocks map[string]map[int][]byte
 	broken string
 	key    string
+	// These name stores, like broken.
+	slow, worse, removed string
+	denied               haven.HostID // reaches no store
 }
 
 func (m *memStores) change(f func()) {
@@ -30,12 +33,19 @@ func (m *memStores) change(f func()) {
 type memStore struct {
 	*memStores
 	name string
+	host haven.HostID
 }
 
 func (m memStore) do(f func(blocks map[int][]byte)) (err error) {
-	time.Sleep(time.Millisecond)
+	delay := time.Millisecond
 	m.change(func() {
-		if strings.Contains(m.broken, m.name) {
+		if strings.Contains(m.slow, m.name) {
+			delay = 300 * time.Millisecond
+		}
+	})
+	time.Sleep(delay)
+	m.change(func() {
+		if strings.Contains(m.broken, m.name) || m.denied == m.host {
 			err = errors.New("input/output error")
 		} else {
 			f(m.blocks[m.name])
@@ -74,8 +84,15 @@ func newPair(t *testing.T, broken string) pair {
 	m := &memStores{blocks: map[string]map[int][]byte{"a": {}, "b": {}}, key: "first", broken: broken}
 	c := newTestCluster(t, 2, 2, func(cfg *Config) {
 		cfg.Stores = func() (all []Store) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
 			for _, name := range []string{"a", "b"} {
-				all = append(all, Store{Name: name, Place: "/" + name, Open: func() (StoreDevice, error) { return memStore{m, name}, nil }, Shared: func() bool { return true }})
+				if name != m.removed {
+					all = append(all, Store{
+						Name: name, Place: "/" + name, Rank: strings.Count(m.worse, name),
+						Open: func() (StoreDevice, error) { return memStore{m, name, cfg.Host}, nil }, Shared: func() bool { return true },
+					})
+				}
 			}
 			return all
 		}

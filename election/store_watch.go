@@ -18,6 +18,9 @@ type StoreStatus struct {
 	// lead with it or, on a leader without a store's vote, why none could be created.
 	Usable bool   `json:"usable"`
 	Error  string `json:"error,omitempty"`
+	// OtherError says why the other server could not lead with the vote. It comes from the store, so
+	// it is also known during a cut cable, but only while Usable is set.
+	OtherError string `json:"other_error,omitempty"`
 	// OtherLeads is set while the other server leads with the store's vote, so without this one.
 	OtherLeads bool `json:"other_leads,omitempty"`
 	// Stale is set if this server lacks committed entries that are not on the store either. It cannot lead.
@@ -44,7 +47,8 @@ type storeView struct {
 	// unreplayable is the end of a journal that this server cannot catch up from.
 	unreplayable storevote.Position
 	createErr    error
-	slowTests    int // in a row
+	slowTests    int       // in a row
+	fast         time.Time // when a test was last fast enough
 }
 
 const (
@@ -71,7 +75,7 @@ func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	outdated := err == nil && v.outdated()
 	v.update(func(w *storeView) {
 		if w.id != id {
-			*w = storeView{id: id, worked: now, otherWrote: now}
+			*w = storeView{id: id, worked: now, otherWrote: now, fast: now}
 		}
 		if w.err, w.outdated = err, outdated; err != nil {
 			return
@@ -117,7 +121,7 @@ func (v *storeVoter) watch() {
 			}
 			v.update(func(w *storeView) {
 				if w.slowTests++; time.Since(tested) < v.n.cfg.Lease/2 {
-					w.slowTests = 0
+					w.slowTests, w.fast = 0, tested
 				}
 				if lead.Server != "" {
 					w.unreplayable = storevote.Position{}
@@ -151,11 +155,24 @@ func (n *Node) Store() (s StoreStatus) {
 	default:
 		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
 		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
+		s.OtherError = w.otherError(n.cfg.RPCTimeout, n.otherSeatMatched(n.Leader().Term))
 		if w.slowTests >= maxSlowTests {
 			s.Error = "it answers too slowly for a lease of " + n.cfg.Lease.String()
 		}
 	}
 	return s
+}
+
+// otherError returns StoreStatus.OtherError. matched is the last index that the other server has
+// acknowledged, or 0 if that is not known.
+func (w storeView) otherError(timeout time.Duration, matched uint64) string {
+	switch {
+	case w.worked.Sub(w.otherWrote) > storeWriteEvery+2*storeReadEvery+timeout:
+		return "its test writes do not arrive there"
+	case matched > 0 && matched < w.state.Own.Journal.Base.Index:
+		return "it has missed more ledger entries than the store holds"
+	}
+	return ""
 }
 
 // StandAside makes this server do without the store's vote for a while. If it leads alone, the other host can then take over.

@@ -1,12 +1,11 @@
 package election
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/haven-ha/haven/election/internal/storevote"
+	"github.com/haven-ha/haven"
 )
 
 // StoreHealth is what the leader knows about stores as voters.
@@ -66,27 +65,13 @@ func (m *voterMap) addStore() (Change, bool) {
 	return Change{Kind: AddVoter, Server: s, Reason: "two hosts need a third vote"}, true
 }
 
-// moveStoreAfter is how long a store must fail, for either host, before another one takes over its vote.
-const moveStoreAfter = 30 * time.Second
-
-// health creates a spare vote if one is wanted and due. spare is that of the previous call, unless it was used.
-func (v *storeVoter) health(c VoterConfig, wanted bool, spare Server) StoreHealth {
-	w := v.current()
-	server, votes := findStore(c.Servers)
-	_, name := server.seats()
-	known := votes && w.id == server.ID
-	var err error
-	switch {
-	case !wanted || votes && (!known || time.Since(w.otherWrote) < moveStoreAfter):
-		spare = Server{}
-	case spare.ID == "" && c.Settled:
-		spare, err = v.create(name)
+// withoutUnstarted returns the configured hosts without a third one whose agent has never run, so that
+// the other two still vote with a store. It counts as soon as it is alive or in the configuration.
+func (h Health) withoutUnstarted(host haven.HostID, servers []Server) []haven.HostID {
+	if len(h.staying()) != 3 || !h.Hosts[host].Since.IsZero() || slices.ContainsFunc(servers, func(s Server) bool { return s.ID.Host() == host }) {
+		return h.Configured
 	}
-	v.update(func(w *storeView) { w.createErr = err })
-	// If the other host does not write here, this one may just have the wrong storage mounted.
-	lost := errors.Is(w.err, errStoreUnknown) || errors.Is(w.err, storevote.ErrGone) &&
-		slices.ContainsFunc(v.n.cfg.Stores(), func(s Store) bool { return s.Name == name && s.Shared() })
-	return StoreHealth{Spare: spare, Lost: known && lost && time.Since(w.worked) > storeWriteEvery, Outdated: known && w.outdated}
+	return slices.DeleteFunc(slices.Clone(h.Configured), func(id haven.HostID) bool { return id == host })
 }
 
 // confirm checks the removal of a voter once more while a store votes, because the two that stay

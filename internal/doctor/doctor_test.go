@@ -134,6 +134,7 @@ func TestEachFactCounts(t *testing.T) {
 			pair(s)
 			one(s).Stores[0].Mount = &Mount{Point: "/srv", Type: "gfs2", Options: []string{"nobarrier"}}
 		}, "warn quorum [kvm-02] mounted nobarrier"},
+		{"voting store beside an unstarted host", func(s *Seen) { s.Cluster.StoreVote.Store = "nfs1" }, "warn quorum [] can lose acknowledged writes"},
 		{"voting store unusable", func(s *Seen) { pair(s).StoreVote.Error = "no answer" }, "fail quorum [kvm-01] no answer"},
 		{"one hypervisor", func(s *Seen) {
 			s.Facts[0].Config.Hosts = []Member{{Host: "kvm-01"}, {Host: "wit", Role: haven.RoleWitness}}

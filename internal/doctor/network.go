@@ -50,7 +50,7 @@ func checkShape(b *book, s *Seen, hosts []Member) {
 	switch {
 	case hypervisors == 1:
 		b.warn("", "there is one hypervisor", "If it fails, no other host can start its VMs.", "Add a second one.")
-	case len(hosts) == 2:
+	case len(hosts) == 2 || s.Cluster.StoreVote.Store != "":
 		checkStoreVote(b, s)
 	default:
 		b.ok("", fmt.Sprintf("%s and %s are configured", plain.Count(hypervisors, "hypervisor"), plain.Count(len(hosts)-hypervisors, "witness")))

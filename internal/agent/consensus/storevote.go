@@ -23,8 +23,9 @@ func (nd *Node) voteStores() (all []election.Store) {
 	if nd.d.OpenStore == nil {
 		return nil
 	}
-	for _, s := range nd.d.Config.Current().VoteStores() {
-		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
+	cfg := nd.d.Config.Current()
+	for _, s := range cfg.VoteStores() {
+		all = append(all, election.Store{Name: s.Name, Place: s.Place(), Rank: cfg.VoteRank(s), Shared: func() bool { return nd.sharesStore(s.Name) }, Open: func() (election.StoreDevice, error) {
 			dev, err := nd.d.OpenStore(s)
 			voter, ok := dev.(election.StoreDevice)
 			if err == nil && !ok {

@@ -10,7 +10,10 @@ import (
 
 // RunVoterKeeper replaces dead voters while this agent leads.
 func (nd *Node) RunVoterKeeper(ctx context.Context) {
-	nd.Election.RunKeeper(ctx, election.Keeper{Configured: nd.d.Hosts.All, Leaving: nd.leaving, Members: nd.raftServers, Places: nd.places, StoreMayVote: nd.storeMayVote})
+	nd.Election.RunKeeper(ctx, election.Keeper{
+		Configured: nd.d.Hosts.All, Unstarted: nd.d.Hosts.Unstarted, Leaving: nd.leaving,
+		Members: nd.raftServers, Places: nd.places, StoreMayVote: nd.storeMayVote,
+	})
 }
 
 // leaving returns the host that is about to be removed, or "". It loses its vote before it leaves

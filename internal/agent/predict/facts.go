@@ -1,6 +1,7 @@
 package predict
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -88,7 +89,7 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 		if srv.BehindMS < 0 { // It has never caught up with this master.
 			srv.BehindMS = masterFor.Milliseconds()
 		}
-		storeError := others[srv.Host].StoreVoteError
+		storeError := cmp.Or(others[srv.Host].StoreVoteError, status.Store.OtherError)
 		if srv.Self {
 			storeError = status.Store.Error
 		}
