@@ -23,7 +23,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
-	case vm.Move != nil && (!empties || vm.Move.At.After(w.At)): // An older request, maybe one that cannot be met, does not keep it here.
+	case vm.Move != nil && !cutOff && (!empties || vm.Move.At.After(w.At)): // An older request, maybe one that cannot be met, does not keep it here.
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true

@@ -57,14 +57,19 @@ func networksUnread(s *ledger.State, vm *ledger.VM) bool {
 // networkMove returns the migration that is due for a VM that is cut off, or why there is none.
 func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []haven.GuestNetwork) (want moveRequest, whyNot string) {
 	state := in.Networks
+	first := state.Networks[lost[0]]
 	lost = slices.DeleteFunc(slices.Clone(lost), func(n haven.GuestNetwork) bool { return state.Networks[n].Widespread })
 	switch {
+	case len(lost) == 0 && len(first.Faulty) == 1:
+		return want, "that network is not known to work on any other host"
 	case len(lost) == 0:
 		return want, "most hosts have lost that network"
 	case networkPolicy(s, vm, cfg) != haven.NetworkLostMigrate:
 		return want, "its network_lost policy is report"
 	case s.Level < ledger.NetworkLevel:
 		return want, "not all hosts are upgraded"
+	case s.Shutdown.Active():
+		return want, "the cluster is shutting down or starting"
 	case s.Disarm != nil:
 		return want, "recovery is disarmed"
 	case s.Hosts[vm.Owner].Maintenance != nil:
@@ -75,6 +80,9 @@ func networkMove(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, lost []
 		if at := state.Of(n, vm.Owner).Since; at.Before(since) {
 			since = at
 		}
+	}
+	if vm.Move != nil && vm.Move.At.After(since) { // An older request may have failed long ago.
+		return want, "the migration that an operator requested comes first"
 	}
 	if in.Now.Sub(since) < cfg.NetworkLostDelay {
 		return want, "the network has not been down for " + plain.Duration(cfg.NetworkLostDelay) + " yet"

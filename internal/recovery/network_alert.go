@@ -52,8 +52,8 @@ func NetworkFaults(s *ledger.State, in *Input, cfg *Config) map[haven.HostID][]N
 	return all
 }
 
-// networkAlerter notifies once of each lost network and each VM that is cut off, until the host's
-// networks are steady again. A flapping link therefore causes one notification.
+// networkAlerter notifies once of each lost network and each VM that is cut off, until that network
+// is steady again. A flapping link therefore causes one notification.
 type networkAlerter struct {
 	*stepContext
 	open map[haven.HostID]*networkAlert
@@ -62,8 +62,10 @@ type networkAlerter struct {
 // networkAlert is what has been reported about one host.
 type networkAlert struct {
 	since    time.Time
-	networks map[haven.GuestNetwork]bool
-	vms      map[string]bool
+	sent     int
+	repaired bool // one of the networks has become steady
+	// networks has the names of the VMs that each lost network has cut off.
+	networks map[haven.GuestNetwork]map[string]bool
 }
 
 func (na *networkAlerter) step(s *ledger.State) {
@@ -72,8 +74,9 @@ func (na *networkAlerter) step(s *ledger.State) {
 	for _, host := range na.hostIDs {
 		if len(faults[host]) > 0 {
 			na.raise(host, faults[host])
-		} else if na.open[host] != nil {
-			na.end(host)
+		}
+		if na.open[host] != nil {
+			na.end(host, len(faults[host]) > 0)
 		}
 	}
 }
@@ -81,24 +84,30 @@ func (na *networkAlerter) step(s *ledger.State) {
 func (na *networkAlerter) raise(host haven.HostID, faults []NetworkFault) {
 	a := na.open[host]
 	if a == nil {
-		a = &networkAlert{since: na.now, networks: map[haven.GuestNetwork]bool{}, vms: map[string]bool{}}
+		a = &networkAlert{since: na.now, networks: map[haven.GuestNetwork]map[string]bool{}}
 	}
 	var down []haven.GuestNetwork
 	var vms []string
-	reported := len(a.networks) + len(a.vms)
+	changed := false
 	for _, f := range faults {
-		if st := na.in.Networks.Of(f.Network, host); st.Failures > 2 || na.now.Sub(st.Since) >= networkAlertAfter {
-			down, vms, a.networks[f.Network] = append(down, f.Network), append(vms, f.VMs...), true
+		if st := na.in.Networks.Of(f.Network, host); st.Failures <= 2 && na.now.Sub(st.Since) < networkAlertAfter {
+			continue
+		}
+		down, vms = append(down, f.Network), append(vms, f.VMs...)
+		if a.networks[f.Network] == nil {
+			a.networks[f.Network], changed = map[string]bool{}, true
+		}
+		for _, name := range f.VMs {
+			changed = changed || !a.networks[f.Network][name]
+			a.networks[f.Network][name] = true
 		}
 	}
-	for _, name := range vms {
-		a.vms[name] = true
-	}
-	if len(a.networks)+len(a.vms) == reported {
+	if !changed {
 		return
 	}
+	a.sent++
 	na.open[host] = a
-	n := Notice{Kind: "host-network-lost", Alarm: true, Host: host, About: fmt.Sprint(a.since.Unix(), reported)}
+	n := Notice{Kind: "host-network-lost", Alarm: true, Host: host, About: fmt.Sprint(a.since.Unix(), a.sent)}
 	effect := "No protected VM there uses it."
 	if slices.SortFunc(vms, natural.Compare); len(vms) > 0 {
 		n.Kind, effect = "vm-network-lost", "This cuts off "+SomeNames(slices.Compact(vms))+"."
@@ -107,16 +116,20 @@ func (na *networkAlerter) raise(host haven.HostID, faults []NetworkFault) {
 	na.notice(n)
 }
 
-func (na *networkAlerter) end(host haven.HostID) {
-	a, repaired := na.open[host], false
+// end forgets the networks that are steady or no longer watched, and closes the alert once none is
+// left. anyDown keeps it open for a failure that is too recent to be reported.
+func (na *networkAlerter) end(host haven.HostID, anyDown bool) {
+	a := na.open[host]
 	for n := range a.networks {
-		network, watched := na.in.Networks.Networks[n]
-		if watched && !network.Hosts[host].Steady {
-			return
+		if network, watched := na.in.Networks.Networks[n]; !watched || network.Hosts[host].Steady {
+			delete(a.networks, n)
+			a.repaired = a.repaired || watched
 		}
-		repaired = repaired || watched
 	}
-	if delete(na.open, host); repaired {
+	if anyDown || len(a.networks) > 0 {
+		return
+	}
+	if delete(na.open, host); a.repaired {
 		na.notice(Notice{Kind: "host-network-back", Host: host, About: fmt.Sprint(a.since.Unix()), Text: fmt.Sprintf("The guests' networks work again on %s.", host)})
 	}
 }

@@ -41,3 +41,26 @@ func TestFlappingNetworkNotifiesOnce(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestDeadNetworkDoesNotHideFailuresOfAnother(t *testing.T) {
+	s := &ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": {ID: "a"}}}
+	needs := haven.VMNeeds{Networks: []string{"bridge:br0", "bridge:br1"}}
+	m := dryRun(s, Input{Hosts: map[haven.HostID]HostView{"a": {Connected: true}}}, Config{})
+	var got []int64
+	ids := map[string]bool{}
+	for second := range int64(600) {
+		links := []guestnet.Observation{carrier(guestnet.CarrierDown), carrier(guestnet.CarrierUp)}
+		if second%300 >= 100 && second%300 < 120 {
+			links[1] = links[0]
+		}
+		m.now, m.out.Notices = time.Unix(second, 0), nil
+		m.in.Networks = m.in.Networks.Next(guestnet.Round{Now: m.now, Networks: needs.GuestNetworks(), Answers: map[haven.HostID][]guestnet.Observation{"a": links}})
+		m.networkAlerts.step(s)
+		for _, n := range m.out.Notices {
+			got, ids[n.About] = append(got, second), true
+		}
+	}
+	if want := []int64{5, 105, 405}; !slices.Equal(got, want) || len(ids) != len(want) {
+		t.Errorf("notified at %v s as %v, want %v", got, ids, want)
+	}
+}
