@@ -55,7 +55,7 @@ func (s State) Next(r Round) State {
 				seen[host] = answer[i]
 			}
 		}
-		hosts := byCarrier(seen, r.Users[n])
+		hosts := byCarrier(seen, r.Users[n], s.Networks[n].Hosts)
 		byProbe(seen, hosts)
 		for host, st := range hosts {
 			hosts[host] = st.after(s.Of(n, host), r.Now)
@@ -72,7 +72,8 @@ func (s State) Next(r Round) State {
 }
 
 // byCarrier evaluates the links. It leaves out hosts on which the network is not meant to lead anywhere.
-func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool) map[haven.HostID]Status {
+// A network that had a card on a host is meant to, however many other hosts have lost theirs.
+func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
 	count, physical := map[Carrier]int{}, 0
 	for _, o := range seen {
 		if count[o.Carrier]++; o.Physical {
@@ -81,15 +82,15 @@ func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool) m
 	}
 	hosts := map[haven.HostID]Status{}
 	for host, o := range seen {
-		st := Status{Detail: o.Detail}
+		st := Status{Detail: o.Detail, hadCard: o.Physical || last[host].hadCard}
 		switch {
-		case o.Carrier == Local, o.Carrier == NoUplink && physical < count[NoUplink]:
+		case o.Carrier == Local, o.Carrier == NoUplink && physical < count[NoUplink] && !st.hadCard:
 			continue
 		case o.Carrier == CarrierUp:
 			st.Works, st.canProbe = haven.Yes, o.Probe != nil
 		case o.Carrier == CarrierDown, o.Carrier == NoUplink:
 			st.Works = haven.No
-		case o.Carrier == Missing && users[host] && count[CarrierUp] > 0: // Any other host without it gets no such VM anyway.
+		case o.Carrier == Missing && users[host] && (count[CarrierUp] > 0 || st.hadCard): // Any other host without it gets no such VM anyway.
 			st.Works = haven.No
 		}
 		hosts[host] = st

@@ -111,3 +111,17 @@ func TestFewHostsSend(t *testing.T) {
 		t.Errorf("%d hosts with a carrier send", senders)
 	}
 }
+
+func TestUplinkRemovedOnMostHosts(t *testing.T) {
+	for hosts, want := range map[string]string{
+		"no-uplink no-uplink up":        "[0 1]",
+		"no-uplink no-uplink no-uplink": "[0 1 2]",
+		"missing missing missing":       "[0]",
+		"local local local":             "[]",
+	} {
+		s := State{}.Next(round(1, "up up up")).Next(round(3, hosts)).Next(round(5, hosts))
+		if got := fmt.Sprint(s.Networks[br0].Faulty); got != want {
+			t.Errorf("%s: down on %s, want %s", hosts, got, want)
+		}
+	}
+}

@@ -89,6 +89,7 @@ type Status struct {
 	Unheard bool
 
 	answered    time.Time
+	hadCard     bool // this master has seen a network card among its uplinks
 	canProbe    bool
 	probeFailed haven.Tri
 }

@@ -100,7 +100,7 @@ func (r *Reader) inspect(ctx context.Context, name string) Result {
 	switch physical := r.has(name, "device"); {
 	case physical, len(lower) == 0 && !bridge && r.leadsOut(name) && !r.isOVSBridge(ctx, name):
 		res = result(guestnet.CarrierUp, name+" has a carrier")
-		res.Physical = physical
+		res.Physical = physical || r.has(name, "bonding") // A bond whose cards have vanished is still the uplink.
 	case len(lower) == 0 && !bridge:
 		return r.virtual(ctx, name, err == nil)
 	}

@@ -55,6 +55,7 @@ func TestKernelDevices(t *testing.T) {
 		{bridge + vlan + "lower_good lower_dead bonding/active_slave=dead", 0, "down: dead has no carrier"},
 		{bridge + vlan + "lower_good carrier=0", 0, "down: b has no carrier"},
 		{bridge + vlan + "carrier=0", 0, "down: b has no carrier"},
+		{bridge + "lower_veth0 " + vlan + "bonding/slaves carrier=0", 0, "down: b has no carrier"},
 		{"x uevent=DEVTYPE=bond lower_good", 0, "up: good has a carrier [x] 0"},
 		{"x device carrier=0", 0, "down: x has no carrier"},
 		{"other", 0, "missing: x does not exist"},
