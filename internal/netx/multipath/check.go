@@ -137,6 +137,9 @@ func (s *Stack) finish(p *peer, c *check) {
 		c.silent = c.Addresses
 	}
 	if len(c.silent) == len(c.Addresses) {
+		for _, open := range p.conns { // The host may come back on another path only.
+			open.recheck()
+		}
 		return
 	}
 	for _, addr := range c.Addresses {

@@ -11,6 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
+// maxRechecks bounds the further checks for one write while its host is silent on all paths.
+const maxRechecks = 8
+
 // conn is a connection that this host has made. A write that gets no answer starts a check.
 type conn struct {
 	net.Conn
@@ -20,9 +23,10 @@ type conn struct {
 	hasSpare  atomic.Bool // its host has several addresses, which can change while it is open
 	lost      atomic.Bool
 
-	mu      sync.Mutex
-	waiting bool // the timer runs
-	timer   *time.Timer
+	mu       sync.Mutex
+	waiting  bool // the timer runs
+	timer    *time.Timer
+	rechecks int // left for the last write; 0 once it has an answer
 }
 
 func (s *Stack) track(first netip.Addr, a attempt) *conn {
@@ -57,6 +61,14 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) setWaiting(waiting bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.rechecks = 0; waiting {
+		c.rechecks = maxRechecks
+	}
+	c.setTimer(waiting)
+}
+
+// setTimer starts or stops the timer. The caller holds c.mu.
+func (c *conn) setTimer(waiting bool) {
 	switch wait := patience * c.stack.cfg.Interval; {
 	case waiting == c.waiting:
 	case !waiting:
@@ -70,8 +82,20 @@ func (c *conn) setWaiting(waiting bool) {
 }
 
 func (c *conn) stalled() {
-	c.setWaiting(false)
+	c.mu.Lock()
+	c.setTimer(false)
+	c.mu.Unlock()
 	c.stack.startCheck(c.first)
+}
+
+// recheck schedules another check if the last write still has no answer.
+func (c *conn) recheck() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.rechecks > 0 {
+		c.rechecks--
+		c.setTimer(true)
+	}
 }
 
 func (c *conn) explain(err error) error {

@@ -112,6 +112,19 @@ func TestStalledHostKeepsItsConnections(t *testing.T) {
 	})
 }
 
+func TestPathFailsWhileHostIsStalled(t *testing.T) {
+	pair(t, func(t *testing.T, wire *simnet.Net, a, b node) {
+		c := dialVia(t, a, "10.0.0.2:7")
+		wire.Cut(addr(0, 1), addr(0, 2), true)
+		b.machine.Freeze(true)
+		time.AfterFunc(700*time.Millisecond, func() { b.machine.Freeze(false) })
+		began := time.Now()
+		if err := echo(c); !errors.Is(err, netx.ErrPathLost) || time.Since(began) > time.Second {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestWorkingConnectionCausesNoProbes(t *testing.T) {
 	pair(t, func(t *testing.T, _ *simnet.Net, a, _ node) {
 		dialVia(t, a, "10.0.0.2:7")
