@@ -39,14 +39,16 @@ func (m *Monitor) gather() (all reports, more bool) {
 }
 
 // blamed returns the paths to show, sorted. A host with a dead link reports all others, so a path is left
-// out if only one host reports it, and several report that host.
+// out if each host that reports it is itself reported by more hosts.
 func (r reports) blamed() []peer.LostPath {
-	suspects := map[haven.HostID]bool{}
+	reported := map[haven.HostID]int{}
 	for p, by := range r {
-		suspects[p.Host] = suspects[p.Host] || len(by) > 1
+		reported[p.Host] = max(reported[p.Host], len(by))
 	}
 	all := slices.SortedFunc(maps.Keys(r), func(a, b peer.LostPath) int { return a.Address.Compare(b.Address) })
-	return slices.DeleteFunc(all, func(p peer.LostPath) bool { return len(r[p]) == 1 && suspects[r[p][0]] })
+	return slices.DeleteFunc(all, func(p peer.LostPath) bool {
+		return !slices.ContainsFunc(r[p], func(by haven.HostID) bool { return reported[by] <= len(r[p]) })
+	})
 }
 
 // Warning returns the hosts that have lost a path, and a description. Only the master knows them.

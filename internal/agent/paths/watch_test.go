@@ -77,3 +77,19 @@ func TestAlarm(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyHostsWithDeadLinksAreNamed(t *testing.T) {
+	for dead, want := range map[byte]string{1: "[h0]", 2: "[h0 h1]", 3: "[h0 h1 h2]", 5: "[h0 h1 h2 h3 h4]"} {
+		r := reports{}
+		for from := range byte(5) {
+			for to := range byte(5) {
+				if from != to && min(from, to) < dead {
+					r[pathTo(to)] = append(r[pathTo(to)], pathTo(from).Host)
+				}
+			}
+		}
+		if hosts, _ := describe(r.blamed()); fmt.Sprint(hosts) != want {
+			t.Errorf("%d dead links: got %v, want %s", dead, hosts, want)
+		}
+	}
+}
