@@ -1,12 +1,13 @@
 package cli
 
 import (
-	"net/netip"
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/setup"
 )
 
@@ -27,16 +28,17 @@ old address, run this command on another host.`,
 	others := cmd.Flags().StringSlice("other", nil, "all its `addresses` on other networks, or none")
 	cmd.ValidArgsFunction = a.completeHosts(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		given, removes := args[1:], slices.Equal(*others, []string{none})
-		if !removes {
-			if given = slices.Concat(given, *others); len(given) == 0 {
-				return usagef("nothing to change: give the new ADDRESS, --other, or both")
-			}
+		removes := slices.Equal(*others, []string{none})
+		switch {
+		case len(*others) == 0 && cmd.Flags().Changed("other"):
+			return usagef("--other is empty: give addresses, or none to remove them")
+		case len(*others) == 0 && len(args) == 1:
+			return usagef("nothing to change: give the new ADDRESS, --other, or both")
+		case removes:
+			*others = nil
 		}
-		for _, text := range given {
-			if _, err := netip.ParseAddr(text); err != nil {
-				return usagef("%q is not an IP address, such as 10.0.0.12", text)
-			}
+		if err := cmp.Or(normalizeAddresses(args[1:]), normalizeAddresses(*others)); err != nil {
+			return err
 		}
 		return f.change(cmd.Context(), args[0], func(d *draft) error {
 			if len(args) == 2 {
@@ -54,6 +56,18 @@ old address, run this command on another host.`,
 		})
 	}
 	return cmd
+}
+
+// normalizeAddresses rewrites each spelling that the settings accept, such as 10.0.0.12/24, as a plain address.
+func normalizeAddresses(texts []string) error {
+	for i, text := range texts {
+		addr, err := config.ParseAddress(text)
+		if err != nil || addr.Zone() != "" {
+			return usagef("%q is not an IP address, such as 10.0.0.12", text)
+		}
+		texts[i] = addr.String()
+	}
+	return nil
 }
 
 // proposePaths prints the command that makes this host's other networks spare paths.

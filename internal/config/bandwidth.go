@@ -17,7 +17,7 @@ const (
 	bandwidthLimits = "1Mbit/s to 1000Gbit/s, or 0"
 )
 
-var bandwidthPattern = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?(?:((?i:[kmg]i?))?((?i:bits?)|b|B)(?:/s|ps)?)?$`)
+var bandwidthPattern = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?(?:((?i:[kmg]i?))?((?i:bits?)|b|B)((?i:/s|ps))?)?$`)
 
 // parseBandwidth returns bytes a second. A bare number is in MiB/s, as for virsh.
 func parseBandwidth(text string) (float64, bool) {
@@ -30,11 +30,17 @@ func parseBandwidth(text string) (float64, bool) {
 	switch {
 	case unit == "":
 		prefix = "mi"
-	case unit == "b" && strings.HasSuffix(prefix, "i"): // MiB in lower case
+	case unit == "b" && m[2] == prefix && strings.HasSuffix(prefix, "i"): // MiB in lower case
+	case unit == "b" && m[2] == prefix && !strings.EqualFold(m[4], "ps"): // "mb/s" may mean bits or bytes
+		return 0, false
 	case unit != "B":
 		v /= 8
 	}
-	return math.Round(v * map[string]float64{"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}[prefix]), err == nil
+	v *= map[string]float64{"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}[prefix]
+	if v > 0 {
+		v = max(1, math.Round(v)) // 0 would mean no limit.
+	}
+	return v, err == nil
 }
 
 func formatBandwidth(v float64) string {
@@ -57,9 +63,9 @@ func bandwidth(key string, dst *int64, doc string) field {
 			}
 			switch v, ok := parseBandwidth(text); {
 			case !ok:
-				d.bad(n, path, fmt.Sprintf("%q is not a bandwidth", text), "write a number with a unit, such as 100MiB/s or 2.5Gbit/s, or 0 for no limit")
+				d.bad(n, path, fmt.Sprintf("%q is not a bandwidth", text), "write a number with a unit of bytes or bits, such as 100MiB/s or 2.5Gbit/s, or 0 for no limit")
 			case v != 0 && (v < minBandwidth || v > maxBandwidth):
-				d.bad(n, path, formatBandwidth(v)+" is out of range", "choose from "+bandwidthLimits)
+				d.bad(n, path, text+" is out of range", "choose from "+bandwidthLimits+"; a number without a unit is in MiB/s")
 			default:
 				*dst = int64(v)
 			}

@@ -13,7 +13,8 @@ func TestBandwidthSpellings(t *testing.T) {
 	for text, want := range map[string]string{
 		"0": "0", "100": "100MiB/s", "100 MiB/s": "100MiB/s", "100mib": "100MiB/s", "1GiB/s": "1024MiB/s", "100MB/s": "800Mbit/s",
 		"100Mb/s": "100Mbit/s", "100Mbps": "100Mbit/s", "2.5gbit": "2500Mbit/s", "1.5": "12.582912Mbit/s",
-		"100M": "", "-1": "", "fast": "", "50%": "", "1e3": "",
+		"800Mib/s": "100MiB/s", "100mbps": "100Mbit/s", "100MBit/S": "100Mbit/s",
+		"100mb/s": "", "1gb": "", "100M": "", "-1": "", "fast": "", "50%": "", "1e3": "",
 	} {
 		v, ok := parseBandwidth(text)
 		if again, _ := parseBandwidth(want); ok != (want != "") || ok && (normalScalar(kindBandwidth, "", text) != want || again != v) {
@@ -25,7 +26,8 @@ func TestBandwidthSpellings(t *testing.T) {
 func TestMigrationKeysAreChecked(t *testing.T) {
 	for keys, want := range map[string]string{
 		"bandwidth: 100M":      `"100M" is not a bandwidth`,
-		"bandwidth: 10kbit":    "0.01Mbit/s is out of range",
+		"bandwidth: 10kbit":    "10kbit is out of range",
+		"bandwidth: 2bit":      "2bit is out of range",
 		"network: 10.9.0.1":    "is not a subnet",
 		"network: 10.9.0.1/24": "10.9.0.0/24 contains no address of",
 	} {
@@ -48,5 +50,13 @@ func TestMigrationAddress(t *testing.T) {
 		if got, ok := c.MigrationAddress("a"); got != want || ok != want.IsValid() {
 			t.Errorf("in %q: %s, want %s", network, got, want)
 		}
+	}
+}
+
+func TestMigrationNetworkTooWide(t *testing.T) {
+	hosts := strings.Replace(small, "10.0.0.3,", "10.0.0.3, other_addresses: [10.0.2.3],", 1)
+	c := load(t, hosts+"migration: {network: 10.0.2.0/16}\n")
+	if got := fmt.Sprint(c.Warnings); !strings.Contains(got, "10.0.0.0/16 contains several addresses of h3, so migrations there use the first, 10.0.0.3") {
+		t.Errorf("warnings: %s", got)
 	}
 }

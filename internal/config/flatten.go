@@ -179,7 +179,7 @@ func normalScalar(kind, limits, text string) string {
 			return filepath.Clean(text)
 		}
 	case "IP address", "list of IP addresses":
-		if v, err := parseAddress(text); err == nil {
+		if v, err := ParseAddress(text); err == nil {
 			return v.Unmap().String()
 		}
 	}

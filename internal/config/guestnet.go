@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -38,10 +39,15 @@ func (n *NetworkLost) section() field {
 
 func (k *checker) networkLost() {
 	const key = "response.network_lost.gateways"
-	n := k.c.Response.NetworkLost
+	n, hosts := k.c.Response.NetworkLost, k.c.HostIDs()
 	for i, addr := range n.Gateways {
-		if !addr.Is4() {
-			k.wrong(addr.String()+" cannot be asked by ARP", "write the gateway's IPv4 address", fmt.Sprintf("%s.%d", key, i))
+		at := fmt.Sprintf("%s.%d", key, i)
+		switch owner := slices.IndexFunc(hosts, func(id haven.HostID) bool { return k.c.Hosts[id].HasAddress(addr) }); {
+		case !addr.Is4(), addr.IsLoopback():
+			k.wrong(addr.String()+" cannot be asked by ARP", "write the gateway's IPv4 address on the guests' network", at)
+		case owner >= 0 && k.c.Hosts[hosts[owner]].Role != haven.RoleWitness:
+			k.wrong(fmt.Sprintf("%s is an address of host %s, so its answers do not show which hosts are cut off", addr, hosts[owner]),
+				"write the address of a router on the guests' network", at)
 		}
 	}
 	if len(n.Gateways) > 0 && !n.Probe {

@@ -47,6 +47,13 @@ func (k *checker) migrationNetwork() {
 	if !network.IsValid() {
 		return
 	}
+	for _, id := range k.c.HostIDs() {
+		if inside := slices.DeleteFunc(k.c.Hosts[id].Addresses(), func(a netip.Addr) bool { return !network.Contains(a) }); len(inside) > 1 {
+			k.warn(fmt.Sprintf("%s contains several addresses of %s, so migrations there use the first, %s", network, id, inside[0]),
+				"write a longer prefix, which covers only the network for migrations", "migration.network")
+			break
+		}
+	}
 	var outside []haven.HostID
 	for _, id := range k.c.HostIDs() {
 		if _, ok := k.c.MigrationAddress(id); !ok && k.c.Hosts[id].Role != haven.RoleWitness {

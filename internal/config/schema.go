@@ -90,6 +90,20 @@ func list(name, kind, doc string, most int, entry func() ([]field, func())) fiel
 	}
 }
 
+// withUnits suggests up to two units with which a bare number is in range.
+func withUnits(number string, least, most time.Duration) string {
+	var fit []string
+	for _, unit := range []string{"s", "ms", "m", "h", "d"} {
+		if v, ok := parseDuration(number + unit); ok && v >= least && v <= most && len(fit) < 2 {
+			fit = append(fit, number+unit)
+		}
+	}
+	if len(fit) == 0 {
+		return "a number with a unit"
+	}
+	return strings.Join(fit, " or ")
+}
+
 func duration(name string, dst *time.Duration, least, most time.Duration, doc string) field {
 	limits := fmt.Sprintf("%s to %s", short(least), short(most))
 	return field{
@@ -102,7 +116,7 @@ func duration(name string, dst *time.Duration, least, most time.Duration, doc st
 			v, ok := parseDuration(text)
 			switch _, bare := strconv.ParseFloat(text, 64); {
 			case bare == nil && !ok:
-				d.bad(n, path, fmt.Sprintf("%s has no unit", text), fmt.Sprintf("write %ss or %sms; the range is %s", text, text, limits))
+				d.bad(n, path, fmt.Sprintf("%s has no unit", text), fmt.Sprintf("write %s; the range is %s", withUnits(text, least, most), limits))
 			case !ok:
 				d.bad(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 1.5s or 1h30m; the range is "+limits)
 			case v < least || v > most:

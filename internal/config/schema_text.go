@@ -161,7 +161,7 @@ func address(key string, dst *netip.Addr, doc string) field {
 			if !ok {
 				return
 			}
-			a, err := parseAddress(text)
+			a, err := ParseAddress(text)
 			switch {
 			case err != nil || a.Zone() != "":
 				d.bad(n, path, "is not an IP address", "write the address itself, such as 10.0.0.11 or fd00::11, without port, interface or leading zeros; names are not resolved, because DNS may be down during a failure")

@@ -136,9 +136,9 @@ func rewrittenWord(text string) string {
 // foldKey is the spelling of a key in the schema.
 func foldKey(key string) string { return strings.ReplaceAll(strings.ToLower(key), "-", "_") }
 
-// parseAddress also accepts [fd00::11], and 10.0.0.11/24 as "ip address" prints it.
+// ParseAddress reads an IP address. It also accepts [fd00::11], and 10.0.0.11/24 as "ip address" prints it.
 // The address of a whole network is refused.
-func parseAddress(text string) (netip.Addr, error) {
+func ParseAddress(text string) (netip.Addr, error) {
 	text = strings.TrimSpace(text)
 	if p, err := netip.ParsePrefix(text); err == nil && (p.IsSingleIP() || p != p.Masked()) {
 		return p.Addr(), nil
