@@ -48,7 +48,7 @@ func (a *Agent) newOperator() *operator.Parts {
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
-		Views: a.views,
+		Views: a.views, Admission: a.master.Server,
 	})
 }
 

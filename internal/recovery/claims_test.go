@@ -124,7 +124,7 @@ func TestAdmission(t *testing.T) {
 	}
 	check := func(name string, host haven.HostID, failures int, want string) {
 		t.Helper()
-		if got := Admit(w.state, in, w.cfg, w.claimOf(name, host)).Shortage(failures); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := Admit(w.state, in, w.cfg, w.claimOf(name, host)).Shortage(failures).Why; !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("%s, %d failures: %q, want %q", name, failures, got, want)
 		}
 	}
@@ -136,4 +136,35 @@ func TestAdmission(t *testing.T) {
 	check("two", "c", 0, "")
 	w.must(t, ledger.FreeVM{VM: w.web.ID, Epoch: w.web.Epoch, Host: "a", Boot: w.web.OwnerBoot, At: w.now})
 	check("web", "c", 1, "")
+	check("two", "c", 1, "no room for web, which is waiting to start")
+}
+
+// web was stopped on a, which has died.
+func TestAdmissionOfAStrandedVM(t *testing.T) {
+	w := newWriterWorld(t, diskOnNFS)
+	w.stopWeb()
+	w.kill("a")
+	w.cfg.ReserveMiB, w.cfg.OverheadMiB = 0, 0
+	withRoom := func(b, c uint64) Input {
+		in := w.input()
+		for id, vms := range map[haven.HostID]uint64{"b": b, "c": c} {
+			v := in.Hosts[id]
+			v.Load.MemoryFreeMiB = vms * w.web.MemoryMiB
+			in.Hosts[id] = v
+		}
+		return in
+	}
+	check := func(a Admission, want Shortage) {
+		t.Helper()
+		if got := a.Shortage(1); got != want {
+			t.Errorf("%+v, want %+v", got, want)
+		}
+	}
+	const noRoom = "there would be no room for web if b failed (restart.host_failures is 1)"
+	check(AdmitStranded(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
+	check(AdmitStranded(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
+	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
+	w.must(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
+	check(AdmitStranded(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
+	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
 }

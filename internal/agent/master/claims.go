@@ -11,18 +11,13 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-const (
-	// admitWithin is how long a start waits for the planner. After that it is admitted.
-	admitWithin = 500 * time.Millisecond
-	// firstReportsWithin is how long a new master waits for all hosts' reports before it allows a start.
-	firstReportsWithin = time.Second
-)
+// firstReportsWithin is how long a new master waits for all hosts' reports before it allows a start.
+const firstReportsWithin = time.Second
 
 // ServeClaim decides on a start by hand, and records it before it is allowed.
 func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.ClaimRequest) (peer.ClaimAnswer, error) {
@@ -41,7 +36,7 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 		return peer.ClaimAnswer{Refusal: refusal}, err
 	}
 	firmware, err := sv.firmwareFor(ctx, m, q.Claim)
-	if err != nil {
+	if err != nil && !q.Override { // An override starts the VM anyway, and the stored copy is the best there is.
 		return peer.ClaimAnswer{Refusal: fmt.Sprintf("its UEFI variables and TPM state are not available: %v. Try again, or start it on its last host", err)}, nil
 	}
 	return peer.ClaimAnswer{Firmware: firmware}, nil
@@ -64,7 +59,12 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		return "", ctx.Err()
 	}
 	defer func() { <-sv.claiming }()
-	shortage := sv.shortage(ctx, m, q.Claim)
+	var shortage recovery.Shortage
+	if !q.Claim.Firmware { // A claim with Firmware repeats an admitted one.
+		shortage = sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
+			return recovery.Admit(s, in, cfg, q.Claim)
+		})
+	}
 	if !acquire(ctx, sv.reconciler.turn) {
 		return "", ctx.Err()
 	}
@@ -84,8 +84,8 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		case q.Override:
 		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:
 			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellWord(vm.Name))
-		case shortage != "" && settings.Admission == config.GuardEnforce:
-			refusal = shortage + ". Stop another VM or add a host. For details, run: haven capacity"
+		case shortage.Why != "" && settings.Admission == config.GuardEnforce:
+			refusal = shortage.Why + ". " + makeRoom
 		}
 	})
 	if err != nil || refusal != "" {
@@ -94,13 +94,13 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 	if sv.d.Ledger.Level() < ledger.ClaimLevel {
 		err = sv.d.Consensus.VerifyLeadership(ctx, m.Leadership)
 	} else if err = sv.commit(ctx, ledger.ClaimStart{Claim: c}); errors.Is(err, ledger.ErrRejected) {
-		return err.Error(), nil
+		if q.Override { // The ledger records no second holder, but the VM starts and needs its firmware state.
+			return "", nil
+		}
+		return ledger.Reason(err), nil
 	}
-	if err == nil && shortage != "" {
-		sv.d.Notices.Publish(recovery.Notice{
-			Kind: notify.KindAdmission, Alarm: true, Host: c.Host, About: string(c.VM),
-			Text: fmt.Sprintf("%s is being started on %s although %s.", c.Name, c.Host, shortage),
-		})
+	if err == nil {
+		sv.warnOfShortage(c.VM, c.Name, shortage)
 	}
 	return "", err
 }
@@ -119,30 +119,6 @@ func (sv *Server) commit(ctx context.Context, c ledger.Command) error {
 	rejected, err := sv.d.Consensus.Commit(ctx, c)
 	sv.d.Detector.Wake()
 	return errors.Join(append(rejected, err)...)
-}
-
-// shortage runs the admission check. It returns "" if the planner takes too long.
-func (sv *Server) shortage(ctx context.Context, m *Term, c ledger.Claim) string {
-	ctx, cancel := context.WithTimeout(ctx, admitWithin)
-	defer cancel()
-	failures := sv.d.Config.Current().Restart.HostFailures
-	if failures == 0 || c.Firmware || !sv.planning.TryLock() { // A claim with Firmware repeats an admitted one.
-		return ""
-	}
-	result := make(chan string, 1)
-	sv.d.Tasks.Go(func() {
-		var a recovery.Admission
-		sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { a = recovery.Admit(s, in, cfg, c) })
-		shortage := a.Shortage(failures)
-		sv.planning.Unlock()
-		result <- shortage
-	})
-	select {
-	case shortage := <-result:
-		return shortage
-	case <-ctx.Done():
-		return ""
-	}
 }
 
 // needsFirmware reports whether a host's own files are not a VM's newest firmware state.

@@ -98,7 +98,7 @@ type Server struct {
 	reconciler *Reconciler
 
 	checksums checksums
-	claiming  chan struct{} // held while a claim is decided
+	claiming  chan struct{} // held while a claim or an operator's start is decided
 	planning  sync.Mutex    // held while its admission check runs, which may take longer
 }
 

@@ -90,7 +90,7 @@ func (cm *Commands) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q
 func (cm *Commands) checkStart(v client.VM) error {
 	return cm.feasible("cannot start "+v.Name, false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		vm := s.VMs[v.VM]
-		if vm == nil || vm.Passenger || vm.Phase != ledger.PhaseOwned || vm.Desired == ledger.DesiredRunning || s.Boots(vm.Owner, vm.OwnerBoot) {
+		if !recovery.Stranded(s, vm) {
 			return nil // The ledger answers these.
 		}
 		return recovery.CheckStart(s, in, cfg, vm)

@@ -43,6 +43,7 @@ type Deps struct {
 	Tasks    *sync.WaitGroup // owns power commands that outlive their request
 
 	Actions    *master.Actions
+	Admission  *master.Server
 	Consensus  *consensus.Node
 	Detector   *detect.Loop
 	Doctor     *diagnose.Doctor

@@ -77,7 +77,9 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if err := cm.checkStart(vm); err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
+	return cm.d.Admission.AdmitStart(ctx, vm.VM, vm.Name, func() error {
+		return cm.audit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
+	})
 }
 
 // askMove records or cancels an operator's request to migrate a VM.

@@ -43,6 +43,9 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 	defer cancel()
 	err := g.decide(ctx, s)
 	if s.Override {
+		if err != nil {
+			g.d.Log.Warn("a VM starts with an override in spite of a problem", "vm", s.Name, "uuid", s.VM, "problem", err)
+		}
 		g.soon() // for its audit entry
 		return nil
 	}
@@ -56,7 +59,10 @@ func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	protected := slices.Contains(g.saved.Load().Protected, s.VM)
 	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
 	q := g.request(ctx, s)
-	answer, err := g.ask(ctx, q, required)
+	answer, err := g.ask(ctx, q, func(err error) bool {
+		// A protected VM waits out an election in every mode. An older master will never answer.
+		return required || protected && !s.MaybeIncoming && !errors.Is(err, haven.ErrNotFound)
+	})
 	switch {
 	case answer.Refusal != "":
 		return errors.New(answer.Refusal)
@@ -89,9 +95,9 @@ func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
 	}
 }
 
-// ask returns the master's last answer and the error of the last call. It waits out an election
-// only if the answer is required.
-func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, required bool) (last peer.ClaimAnswer, err error) {
+// ask returns the master's last answer and the error of the last call. After an error it asks
+// again if retry says so.
+func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for began := time.Now(); ; {
@@ -102,7 +108,7 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, required bool) (la
 				last = answer
 			}
 		}
-		if err == nil && (last.Refusal == "" || time.Since(began) >= settleWithin) || err != nil && !required {
+		if err == nil && (last.Refusal == "" || time.Since(began) >= settleWithin) || err != nil && !retry(err) {
 			return last, err
 		}
 		select {
@@ -125,6 +131,9 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimReq
 		return fmt.Errorf("its UEFI variables and TPM state cannot be restored here: %w. Correct that, or start it on its last host", err)
 	}
 	q.Claim.Firmware = true
-	_, _ = g.ask(ctx, q, false) // Without this confirmation the ledger pins its copy, as after an unchecked start.
+	// Without this confirmation the ledger pins its copy, as after an unchecked start.
+	if answer, _ := g.ask(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
+		return errors.New(answer.Refusal) // The master has learned of a conflict meanwhile.
+	}
 	return nil
 }

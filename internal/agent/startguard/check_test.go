@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/inventory"
+	"github.com/haven-ha/haven/internal/agent/vms/firmware"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/hook"
 	"github.com/haven-ha/haven/internal/peer"
@@ -21,6 +22,17 @@ type orders struct{ Orders }
 func (orders) CallsLibvirtFor(id haven.VMID) bool { return id == "ordered" }
 func (orders) WritableDisksOf(context.Context, []byte) ([]haven.WritableDisk, error) {
 	return nil, nil
+}
+
+func (orders) FirmwareKeys() firmware.Keys { return firmware.Keys{make([]byte, 32)} }
+
+func sealedFirmware(t *testing.T) firmware.Sealed {
+	t.Helper()
+	sealed, err := orders{}.FirmwareKeys().Seal("db", firmware.State{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sealed
 }
 
 func newGuard(mode config.GuardMode) *Guard {
@@ -35,10 +47,11 @@ func newGuard(mode config.GuardMode) *Guard {
 
 func TestCheck(t *testing.T) {
 	const enforce, warn = config.GuardEnforce, config.GuardWarn
+	sealed := sealedFirmware(t)
 	for name, tt := range map[string]struct {
 		mode  config.GuardMode
 		start hook.Start
-		// answers are the master's: yes, no, an error, or it hangs. The last one repeats.
+		// answers are the master's: yes, no, firmware state, unavailable, an older one's error, or it hangs. The last one repeats.
 		answers         string
 		refused, warned bool
 	}{
@@ -47,7 +60,11 @@ func TestCheck(t *testing.T) {
 		"just stopped":       {enforce, hook.Start{VM: "db"}, "nny", false, false},
 		"election":           {enforce, hook.Start{VM: "db"}, "eeeeeeeey", false, false},
 		"no answer":          {enforce, hook.Start{VM: "db"}, "h", true, false},
-		"older master":       {warn, hook.Start{VM: "db"}, "e", false, true},
+		"election, conflict": {warn, hook.Start{VM: "db"}, "uuuuuuuun", true, false},
+		"no master":          {warn, hook.Start{VM: "db"}, "u", false, true},
+		"firmware":           {enforce, hook.Start{VM: "db"}, "fu", false, false},
+		"firmware, conflict": {enforce, hook.Start{VM: "db"}, "fn", true, false},
+		"older master":       {warn, hook.Start{VM: "db"}, "en", false, true},
 		"unprotected":        {enforce, hook.Start{VM: "other"}, "h", false, false},
 		"Haven's own":        {enforce, hook.Start{VM: "ordered"}, "", false, false},
 		"override":           {enforce, hook.Start{VM: "db", Override: true}, "n", false, false},
@@ -55,11 +72,16 @@ func TestCheck(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g, calls, warned, began := newGuard(tt.mode), 0, false, time.Now()
+			g.d.Hook.PlaceFirmware = func(context.Context, []byte, firmware.State) error { return nil }
 			g.d.Publish = func(recovery.Notice) { warned = true }
 			g.d.Peers.Claim.Serve = func(ctx context.Context, _ haven.HostID, _ peer.ClaimRequest) (a peer.ClaimAnswer, err error) {
 				switch calls++; tt.answers[min(calls, len(tt.answers))-1] {
 				case 'n':
 					a.Refusal = "no"
+				case 'f':
+					a.Firmware = sealed.Data
+				case 'u':
+					err = haven.ErrUnavailable
 				case 'e':
 					err = haven.ErrNotFound
 				case 'h':

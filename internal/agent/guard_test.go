@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// The master is the only host with an agent. db runs on kvm-02, which exists only in the ledger.
+func TestMasterDecidesOnStarts(t *testing.T) {
+	const db haven.VMID = "00000000-0000-4000-8000-000000000001"
+	d := partsWith(t, 87, 1)
+	d.Config.Restart.Admission = config.GuardEnforce
+	a := run(t, d)
+	for limit := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		m := a.master.Reconciler.CurrentTerm()
+		if m != nil && a.ledger.Level() >= ledger.ClaimLevel && time.Since(m.ReadyAt) > time.Second { // It has waited for first reports.
+			break
+		}
+		if time.Now().After(limit) {
+			t.Fatal("the master does not accept claims")
+		}
+	}
+	commit := func(commands ...ledger.Command) {
+		t.Helper()
+		rejected, err := a.consensus.Commit(t.Context(), commands...)
+		if err := errors.Join(append(rejected, err)...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	def, err := new(ledger.Packer).Pack(world.XML(db, "db", 2500))
+	if err != nil {
+		t.Fatal(err)
+	}
+	host := ledger.RegisterHost{Host: "kvm-02", Role: haven.RoleHypervisor, Boot: "b1", State: "s", Incarnation: 1, Level: a.ledger.Level(), At: time.Now()}
+	protect := ledger.ProtectVM{VM: db, Name: "db", Host: host.Host, Boot: host.Boot, MemoryMiB: 2500, VCPUs: 1, Definition: def}
+	protect.Facts.Needs = haven.VMNeeds{Listed: true, FirmwareState: true}
+	commit(host, protect, ledger.SaveFirmware{VM: db, Host: host.Host, Copy: ledger.FirmwareCopy{Digest: "1", KeyID: "k", Data: []byte("sealed")}})
+
+	for override, firmware := range map[bool]string{false: "", true: "sealed"} {
+		q := peer.ClaimRequest{Claim: ledger.Claim{VM: db, Name: "db", Boot: d.Boot}, Override: override}
+		got, err := a.master.Server.ServeClaim(t.Context(), d.Host, q)
+		if err != nil || (got.Refusal == "") != override || string(got.Firmware) != firmware {
+			t.Errorf("override %t: %+v, %v", override, got, err)
+		}
+	}
+
+	// web will wait for its firmware state, and kvm-01 has room for only one of the two.
+	web := protect
+	web.VM, web.Name, web.MemoryMiB = "00000000-0000-4000-8000-000000000002", "web", 2000
+	commit(web)
+	incident := ledger.Entry{At: time.Now(), By: d.Host, What: "off"}
+	commit(
+		ledger.ObserveVM{VM: db, Epoch: 1, Host: host.Host, Boot: host.Boot, Desired: ledger.DesiredStopped},
+		ledger.OpenIncident{ID: "i1", Host: host.Host, Boot: host.Boot, Verdict: haven.VerdictFailed, Entry: incident},
+		ledger.ProveDead{ID: "i1", Proof: haven.Proof{Kind: haven.ProofOperator, Host: host.Host, Boot: host.Boot, By: "op", At: time.Now()}, Entry: incident},
+	)
+	err = a.master.Server.AdmitStart(t.Context(), db, "db", func() error { return errors.New("it was admitted") })
+	if want := "cannot start db: there would be no room for web, which is waiting to start"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("haven vm start: %v, want %s", err, want)
+	}
+}

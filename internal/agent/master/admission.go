@@ -1,0 +1,76 @@
+package master
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// admitWithin is how long a start waits for the planner. After that it is admitted.
+const admitWithin = 500 * time.Millisecond
+
+const makeRoom = "Stop another VM, add a host, or set restart.admission to warn. For details, run: haven capacity"
+
+// AdmitStart applies admission control to "haven vm start", and calls commit if the start passes.
+// No other start is decided meanwhile, so two cannot both take the last room.
+func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, commit func() error) error {
+	m := sv.reconciler.CurrentTerm()
+	if m == nil {
+		return haven.ErrNotMaster
+	}
+	if !acquire(ctx, sv.claiming) {
+		return ctx.Err()
+	}
+	defer func() { <-sv.claiming }()
+	shortage := sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
+		return recovery.AdmitStranded(s, in, cfg, id)
+	})
+	if shortage.Why != "" && sv.d.Config.Current().Restart.Admission == config.GuardEnforce {
+		return api.Refused("cannot start %s: %s. %s", name, shortage.Why, makeRoom)
+	}
+	if err := commit(); err != nil {
+		return err
+	}
+	sv.warnOfShortage(id, name, shortage)
+	return nil
+}
+
+// shortage runs an admission check. It finds no shortage if the planner takes too long.
+func (sv *Server) shortage(ctx context.Context, m *Term, prepare func(*ledger.State, recovery.Input, recovery.Config) recovery.Admission) recovery.Shortage {
+	ctx, cancel := context.WithTimeout(ctx, admitWithin)
+	defer cancel()
+	failures := sv.d.Config.Current().Restart.HostFailures
+	if failures == 0 || !sv.planning.TryLock() {
+		return recovery.Shortage{}
+	}
+	result := make(chan recovery.Shortage, 1)
+	sv.d.Tasks.Go(func() {
+		var a recovery.Admission
+		sv.view(m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { a = prepare(s, in, cfg) })
+		shortage := a.Shortage(failures)
+		sv.planning.Unlock()
+		result <- shortage
+	})
+	select {
+	case shortage := <-result:
+		return shortage
+	case <-ctx.Done():
+		return recovery.Shortage{}
+	}
+}
+
+func (sv *Server) warnOfShortage(id haven.VMID, name string, shortage recovery.Shortage) {
+	if shortage.Why != "" {
+		sv.d.Notices.Publish(recovery.Notice{
+			Kind: notify.KindAdmission, Alarm: true, Host: shortage.Host, About: string(id),
+			Text: fmt.Sprintf("%s is being started on %s although %s.", name, shortage.Host, shortage.Why),
+		})
+	}
+}
