@@ -30,6 +30,10 @@ func (s *hostView) evaluatePower() powerResult {
 	since := lastOn
 	if s.st.lastActive.ok {
 		since.advance(s.st.lastActive.at)
+		// A BMC that reported off before that sign may be wrong, and the host may have run until the next one was due.
+		if full := s.firstFullSeries(lastOn); full.ok && full.at < s.st.lastActive.at {
+			since.advance(s.st.lastActive.at + s.heartbeatMargin())
+		}
 	}
 	if s.h.ShutdownOverdue && s.st.lastCertain.ok { // A kernel that answers has power.
 		since.advance(s.st.lastCertain.at)
@@ -98,6 +102,18 @@ func (s *hostView) seriesFrom(start *PowerReading, since moment, known bool) off
 		r = next
 	}
 	return w
+}
+
+// firstFullSeries returns when the first full series after since was completed.
+func (s *hostView) firstFullSeries(since moment) (full moment) {
+	for i := range s.h.Power {
+		if r := &s.h.Power[i]; s.validOff(r, since) {
+			if w := s.seriesFrom(r, since, false); w.completed.ok && (!full.ok || w.completed.at < full.at) {
+				full = w.completed
+			}
+		}
+	}
+	return full
 }
 
 // lastOn returns the end of the last "on" reading. Even an untrusted one breaks a series.
@@ -199,14 +215,7 @@ func (s *hostView) contradicted(lastOn moment) (contradicted, sameBoot bool) {
 	if s.st.bootAt.ok {
 		lastOn.advance(s.st.bootAt.at)
 	}
-	var full moment
-	for i := range s.h.Power {
-		if r := &s.h.Power[i]; s.validOff(r, lastOn) {
-			if w := s.seriesFrom(r, lastOn, false); w.completed.ok && (!full.ok || w.completed.at < full.at) {
-				full = w.completed
-			}
-		}
-	}
+	full := s.firstFullSeries(lastOn)
 	if !full.ok || !s.st.lastCertain.ok {
 		return false, false
 	}

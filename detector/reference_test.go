@@ -837,31 +837,10 @@ func (d *reference) aliveVerdict(k int, h *Host, s situation) haven.Verdict {
 
 // proof looks for enough "off" readings, each OffGap after the previous one.
 func (d *reference) proof(k int, h *Host, noStore bool, life time.Duration, lived bool, due map[haven.HostID]bool) bool {
-	r := d.hist[k]
-	var chains [][]PowerReading
-	for _, p := range h.Power {
-		good := p.State == haven.PowerOff && p.Trusted && p.GUID != haven.No && p.Started <= p.Finished &&
-			p.Finished <= r.now && r.now-p.Started <= d.cfg.OffFresh && (!lived || p.Started > life)
-		for _, q := range h.Power {
-			good = good && (q.State != haven.PowerOn || q.Finished > r.now || q.Finished < p.Started)
-		}
-		if good {
-			chains = append(chains, []PowerReading{p})
-		}
+	if lived && slices.ContainsFunc(d.offChains(k, h, 0, false), func(c []PowerReading) bool { return c[len(c)-1].Finished < life }) {
+		life += d.margin(h)
 	}
-	singles := chains
-	for range d.cfg.OffReadings - 1 {
-		var longer [][]PowerReading
-		for _, c := range chains {
-			tail := c[len(c)-1]
-			for _, s := range singles {
-				if p := s[0]; p.Device == tail.Device && p.Session != tail.Session && p.Started-tail.Finished >= d.cfg.OffGap {
-					longer = append(longer, append(append([]PowerReading{}, c...), p))
-				}
-			}
-		}
-		chains = longer
-	}
+	chains := d.offChains(k, h, life, lived)
 	for _, c := range chains {
 		if d.chainProves(k, h, c, noStore, due) {
 			return true
@@ -892,13 +871,7 @@ func (d *reference) chainProves(k int, h *Host, chain []PowerReading, noStore bo
 		}
 		return true
 	}
-	interval := d.cfg.BeatInterval
-	for _, b := range h.Beats {
-		if !b.Absent {
-			interval = max(interval, b.Interval)
-		}
-	}
-	margin := time.Duration(d.cfg.OffBeatAge * float64(interval))
+	margin := d.margin(h)
 	for _, b := range h.Beats {
 		if b.Changed && !b.Absent && r.now-b.ChangedAt <= margin {
 			return false

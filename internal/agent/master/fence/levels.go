@@ -127,6 +127,9 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
 		s.lasts = max(s.lasts, fc.d.Detector.LivenessInterval())
 		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastAlive(act.Host), fc.ledgerDistrust(act.Host))
+		if err == nil && s.life.After(read) {
+			return fc.stillOff(ctx, act.Host, level)
+		}
 		if err == nil || errors.Is(err, errDistrusted) {
 			return err
 		}
@@ -138,6 +141,29 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 		case <-look.C:
 		}
 	}
+}
+
+// stillOff reads a level again, because the host showed life after its last readings began (P2).
+func (fc *Fencer) stillOff(ctx context.Context, host haven.HostID, level []power.Device) error {
+	began := time.Now()
+	for _, dev := range level {
+		if dev.Storage || dev.Completion > 0 {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, dev.SessionLimit())
+		r, err := fc.d.Power.FenceDriver(dev).Power(limited)
+		cancel()
+		if err != nil {
+			return fmt.Errorf("%s could not be read after the host's last sign of life: %w", dev.Name, err)
+		}
+		if fc.d.Power.Readings.Add(host, dev.Key, r); r.State != haven.PowerOff {
+			return fmt.Errorf("%s %w", dev.Name, power.ErrReportsOn)
+		}
+	}
+	if fc.d.Power.Readings.LastAlive(host).After(began) {
+		return errShowsLife
+	}
+	return nil
 }
 
 // proofOf returns what it proves if all devices of a level report off: that the host is powered off,

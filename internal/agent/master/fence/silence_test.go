@@ -248,3 +248,34 @@ func TestSilenceTwin(t *testing.T) {
 		}
 	})
 }
+
+// P2: the BMC's off was wrong, the host hangs after it, and only the fence reads the BMC.
+func TestOffIsReadAgainAfterLife(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bmc := sceneBMC()
+		bmc.Driver = &offUntil{supply{guid: sceneGUID, off: true}, time.Now().Add(3 * time.Second)}
+		d, _ := sceneWith(t, []power.Device{bmc}).fence(func(s *fenceScene, at time.Duration) {
+			if at <= time.Second {
+				s.a.power.Readings.Alive("a", s.a.power.DeviceKeys("a"), "a1", time.Now())
+			}
+			s.judge(true, detector.Judgement{Verdict: haven.VerdictSuspect})
+		})
+		if d.Proof != nil || !strings.Contains(d.Err.Error(), "has since reported on") {
+			t.Errorf("proof %v, %v", d.Proof, d.Err)
+		}
+	})
+}
+
+// offUntil is a supply that reports on after a time.
+type offUntil struct {
+	supply
+	end time.Time
+}
+
+func (b *offUntil) Power(ctx context.Context) (fencing.Reading, error) {
+	r, err := b.supply.Power(ctx)
+	if time.Now().After(b.end) {
+		r.State = haven.PowerOn
+	}
+	return r, err
+}
