@@ -2,7 +2,9 @@ package power
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
@@ -12,21 +14,55 @@ import (
 // maySend returns an error if a host must not send a command to the device. One that is cut off from
 // its storage cuts off no other: fence_scsi 4.13 and later first registers its caller's key, which
 // would let the caller's stale copies write again (P1).
-func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err error) {
+func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) error {
 	if !r.Dev.Storage || action != haven.ActionOff {
 		return nil
 	}
-	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if h := s.Hosts[sender]; h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.ProvedDead()) {
-			err = fmt.Errorf("%s is itself cut off from the storage, so another host must send the command", sender)
-		}
+	cut := slices.ContainsFunc(r.unverified(sender), func(dev Device) bool {
+		t, tested := r.Devices.tests.Get(dev.Key)
+		return tested && t.Reading.State == haven.PowerOff
 	})
-	return err
+	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		h := s.Hosts[sender]
+		cut = cut || h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.MayHaveForgottenCopies() || h.ProvedDead())
+	})
+	if cut {
+		return fmt.Errorf("%s is itself cut off from the storage, so another host must send the command", sender)
+	}
+	return nil
+}
+
+// unverified returns a host's storage devices that have not reported "on" since the ledger was restored.
+// The restore may have dropped the record of a cut through them.
+func (r Relayed) unverified(host haven.HostID) []Device {
+	restored := false
+	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { restored = s.Generation > 1 })
+	return slices.DeleteFunc(slices.Clone(r.Devices.Storage(host)), func(dev Device) bool {
+		return !restored || r.Devices.StorageTrusted(host, dev)
+	})
+}
+
+// readUnverified reads those devices, so that maySend knows their state.
+func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID) error {
+	for _, dev := range r.unverified(sender) {
+		switch reading, err := dev.Driver.Power(ctx); {
+		case err == nil:
+			r.Devices.NoteStorage(sender, dev, reading)
+		case !errors.Is(err, fencing.ErrNoState):
+			return fmt.Errorf("cannot tell whether %s, which would send the command, is itself cut off through %s: %w", sender, dev.Name, err)
+		}
+	}
+	return nil
 }
 
 // sentBy returns a permit that also checks the sender, right before the command leaves.
 func (r Relayed) sentBy(sender haven.HostID, action haven.FenceAction, permit fencing.Permit) fencing.Permit {
 	return func(ctx context.Context) error {
+		if r.Dev.Storage && action == haven.ActionOff {
+			if err := r.readUnverified(ctx, sender); err != nil {
+				return err
+			}
+		}
 		if permit != nil {
 			if err := permit(ctx); err != nil {
 				return err
