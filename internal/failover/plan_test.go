@@ -118,3 +118,18 @@ func TestUnplacedAgreesWithTheFullPlan(t *testing.T) {
 		t.Errorf("VMs of %d hosts are left, want 3", len(got))
 	}
 }
+
+func TestVMThatStartsFirstTakesTheLastRoom(t *testing.T) {
+	for first, second := range map[haven.VMID]haven.VMID{"b-0": "b-1", "b-1": "b-0"} {
+		c := threeHosts()
+		for _, id := range []haven.VMID{first, second} {
+			c.s.VMs[id].MemoryMiB, c.s.VMs[id].Facts.Policy.AllowedHosts = 4096, []haven.HostID{"a", "b"}
+		}
+		c.s.VMs[second].Facts.Policy.StartAfter = []haven.StartAfter{{VM: string(first)}}
+		for _, vm := range c.fail("b").Plan(recovery.Hung).VMs {
+			if vm.Recovers != haven.TriOf(vm.VM == first) {
+				t.Errorf("%s starts first: %+v", first, vm)
+			}
+		}
+	}
+}

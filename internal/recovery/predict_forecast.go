@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -30,9 +31,6 @@ const (
 // Forecast plans for the failure of these hosts at once. start is how long one start takes.
 func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
 	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
-	if len(stages) > 0 {
-		o.placeInStages(f.Placed, failed, stages)
-	}
 	waves := make([]vmrestart.WaveVM, 0, len(p.s.VMs))
 	for _, id := range p.s.VMIDs() {
 		vm := p.s.VMs[id]
@@ -46,20 +44,53 @@ func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.
 		}
 		waves = append(waves, w)
 	}
+	if rounds := startRounds(p.m.now, waves); len(stages)+len(rounds) > 0 {
+		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int { return int(stages[id])*maxRounds + rounds[id] })
+	}
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NotReleased })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
 }
 
-// placeInStages replaces the placements by those of one plan for each stage.
-func (o Outlook) placeInStages(placed []vmrestart.Placement, failed []haven.HostID, stages map[haven.VMID]Stage) {
+// maxRounds bounds the plans for one stage. The rest of a longer start order is planned at once.
+const maxRounds = 8
+
+// startRounds returns, for each VM that waits for others, the length of the chain that starts before it.
+// Such a VM is placed only when its wait ends, so the others take the room first.
+func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
+	if !slices.ContainsFunc(vms, func(w vmrestart.WaveVM) bool { return w.Phase == vmrestart.WaveQueued && len(w.After) > 0 }) {
+		return nil
+	}
+	vms = slices.Clone(vms)
+	down := map[haven.VMID]bool{}
+	for i, w := range vms {
+		vms[i].Queued, down[w.ID] = now, w.Phase == vmrestart.WaveQueued
+	}
+	rounds, turns := map[haven.VMID]int{}, vmrestart.Waves(now, vms)
+	for range maxRounds {
+		for _, turn := range turns {
+			for _, wait := range turn.Waits {
+				if down[wait.On] {
+					rounds[turn.VM] = min(maxRounds-1, max(rounds[turn.VM], rounds[wait.On]+1))
+				}
+			}
+		}
+	}
+	return rounds
+}
+
+// placeInTurns replaces the placements by those of one plan for each turn, lowest first.
+func (o Outlook) placeInTurns(placed []vmrestart.Placement, failed []haven.HostID, turnOf func(haven.VMID) int) {
 	hosts, answers := slices.Clone(o.Hosts), map[haven.VMID]vmrestart.Placement{}
 	running := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return slices.Contains(failed, vm.Last) })
-	for stage := range NotReleased + 1 {
-		down := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return !slices.Contains(failed, vm.Last) || stages[vm.ID] != stage })
-		if len(down) == 0 {
-			continue
+	turns := map[int][]vmrestart.PlanVM{}
+	for _, vm := range o.VMs {
+		if slices.Contains(failed, vm.Last) {
+			turns[turnOf(vm.ID)] = append(turns[turnOf(vm.ID)], vm)
 		}
+	}
+	for _, turn := range slices.Sorted(maps.Keys(turns)) {
+		down := turns[turn]
 		for _, at := range vmrestart.PlanFailure(hosts, slices.Concat(running, down), o.Limits, failed) {
 			answers[at.VM] = at
 		}
