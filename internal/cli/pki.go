@@ -171,7 +171,7 @@ func (a *app) hostsToIssue(args []string) ([]namedHost, error) {
 				h.addrs = append(h.addrs, ip)
 			}
 		case known:
-			h.addrs = []netip.Addr{conf.Address}
+			h.addrs = conf.Addresses()
 		default:
 			return nil, usagef("the address of %s is unknown; write %s=ADDRESS, or name the configuration with --config", id, id)
 		}

@@ -322,7 +322,7 @@ func (k *checker) members() {
 			"two hypervisors need a store in a directory or on a block device, or a third machine with role: witness", "hosts")
 	case n%2 == 0:
 		k.warn(
-			fmt.Sprintf("%d hosts can be cut into two equal halves, neither of which is a majority; then nothing is restarted", n),
+			fmt.Sprintf("%d hosts can be cut into two equal halves, of which only the one with most voters can restart VMs", n),
 			"add a witness", "hosts")
 	}
 }
