@@ -30,6 +30,8 @@ func (f *failure) doubt(hold string) (Obstacle, bool) {
 			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
 		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"
+		case f.f.VotingStore != "" && f.f.rejoins(id, f.m.in.Self, f.failed) && (needsReport || hold == haven.HoldObserver || hold == haven.HoldMassFailure):
+			o.Hold.Detail = "it writes heartbeats, but does not report to the master"
 		case needsReport && f.f.rejoins(id, f.m.in.Self, f.failed):
 			o.Hold.Detail = "other hosts reach it, but the master does not"
 		default:
@@ -48,7 +50,11 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 			v := f.f.Hosts[id]
 			return !f.survives(id) || !v.Flaps && (!v.Votes || v.Behind)
 		}
-		return 2*len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost)) > len(f.f.Voters) &&
+		votes := len(slices.DeleteFunc(slices.Clone(f.f.Voters), lost))
+		if f.f.VotingStore != "" && h.StoreVoteError == "" {
+			votes++
+		}
+		return 2*votes > len(f.f.Voters) &&
 			slices.ContainsFunc(f.flapping(), func(id haven.HostID) bool { return slices.Contains(f.f.Voters, id) })
 	case haven.HoldObserver:
 		return 2*(f.left().reached+len(f.flapping())) >= f.f.Living

@@ -46,7 +46,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
-			f.VotingStore != "" && (judged.Verdict == haven.VerdictPartitioned || judged.Verdict == haven.VerdictIsolated) // It could lead through the store.
+			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
 		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
 		h.Dormant = pl.dormantInventory(m, id)
@@ -64,6 +64,15 @@ func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.
 		}
 	}
 	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.Disowned) == 0 && view.SuspectedFor > standbyValidFor
+}
+
+// mayLeadThroughStore reports whether the other one of two hosts runs, although it does not keep up with this master.
+func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery.HostFacts, view recovery.HostView) bool {
+	if view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated {
+		return true
+	}
+	beat, advances := pl.d.Consensus.OtherHeartbeat(store)
+	return advances && beat.Host == id && beat.Left == haven.LeaveNone && (!view.Connected || !h.Reached)
 }
 
 func (pl *Planner) electionTime() time.Duration {

@@ -135,7 +135,7 @@ func (c *Cluster) pathChaos(until time.Duration) {
 }
 
 // pathsUnreliable reports whether faults of single paths make a connection come and go, or separate
-// two hosts that both reach a third.
+// two hosts that both reach a third voter.
 func (c *Cluster) pathsUnreliable() bool {
 	if c.s.SparePaths == 0 {
 		return false
@@ -143,7 +143,7 @@ func (c *Cluster) pathsUnreliable() bool {
 	talk := func(a, b *Host) bool { return c.net.Connects(a.Addr, b.Addr) }
 	for _, a := range c.hosts {
 		for _, b := range c.hosts {
-			if !talk(a, b) && slices.ContainsFunc(c.hosts, func(o *Host) bool { return talk(a, o) && talk(o, b) }) {
+			if !talk(a, b) && (len(c.hosts) == 2 || slices.ContainsFunc(c.hosts, func(o *Host) bool { return talk(a, o) && talk(o, b) })) {
 				return true
 			}
 		}

@@ -19,7 +19,7 @@ func (c *Cluster) latent(what string) { c.trace.add(Event{At: c.Now(), What: Lat
 func (c *Cluster) Unreliable() bool {
 	return c.pathsUnreliable() || slices.ContainsFunc(c.Since(c.repairedAt, Fault), func(e Event) bool {
 		return slices.Contains([]string{"kind: link flaps", "kind: loss", "kind: one way"}, e.Text) ||
-			len(c.hosts) == 2 && slices.Contains([]string{"kind: isolate", "kind: partition", "kind: deaf"}, e.Text) ||
+			len(c.hosts) == 2 && slices.Contains([]string{"kind: isolate", "kind: partition", "kind: deaf", "kind: switch"}, e.Text) ||
 			strings.HasSuffix(e.Text, string(StoreTears)) || strings.HasSuffix(e.Text, string(StoreSlow)) || strings.HasSuffix(e.Text, string(StoreLags))
 	})
 }
