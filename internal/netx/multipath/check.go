@@ -23,6 +23,9 @@ const (
 	silentAfter = 8
 )
 
+// lossyAfter is the number of late answers, each within HoldDown of the last, after which a path is avoided.
+const lossyAfter = 3
+
 // A probe is probeMagic, the target's nameSum, a nonce and the index of the address. The answer is its
 // last two fields. Neither is authenticated: they select a path, and are no evidence about a host.
 const (
@@ -46,6 +49,7 @@ type check struct {
 	Host
 	nonce    nonce
 	silent   []netip.Addr  // guarded by Stack.mu until done
+	late     []netip.Addr  // still silent in the round after the first answer
 	complete chan struct{} // closed when every path has answered
 	done     chan struct{}
 }
@@ -98,7 +102,9 @@ func (s *Stack) probe(c *check) {
 		silent := slices.Clone(c.silent)
 		s.mu.Unlock()
 		if len(silent) < len(c.Addresses) {
-			behind++
+			if behind++; behind == 1 {
+				c.late = silent
+			}
 		}
 		if behind == lostAfter {
 			return
@@ -142,14 +148,17 @@ func (s *Stack) finish(p *peer, c *check) {
 		}
 		return
 	}
+	now := time.Now()
+	clean := slices.ContainsFunc(c.Addresses, func(addr netip.Addr) bool {
+		return !slices.Contains(c.late, addr) && now.Sub(p.paths[addr].lateAt) >= HoldDown
+	})
 	for _, addr := range c.Addresses {
-		state := p.paths[addr]
-		if slices.Contains(c.silent, addr) {
-			state.failedAt = time.Now()
+		state, silent := p.paths[addr], slices.Contains(c.silent, addr)
+		if lossy := slices.Contains(c.late, addr) && state.countLate(now) >= lossyAfter; silent || lossy && clean {
+			state.failedAt = now
 			p.abandon(addr)
-		} else {
-			state.answered = true
 		}
+		state.answered = state.answered || !silent
 		p.paths[addr] = state
 	}
 }

@@ -207,3 +207,25 @@ func TestSilenceNeedsAllPaths(t *testing.T) {
 		}
 	})
 }
+
+func TestLossyPathIsLeftForACleanOne(t *testing.T) {
+	for _, spareIsClean := range []bool{true, false} {
+		pair(t, func(t *testing.T, wire *simnet.Net, a, _ node) {
+			loseOneProbe := func(network byte) {
+				wire.Cut(addr(network, 1), addr(network, 2), true)
+				time.AfterFunc(10*time.Millisecond, wire.Heal)
+				a.Check(t.Context(), addr(0, 2))
+			}
+			want := "10.1.0.2:7"
+			if !spareIsClean {
+				loseOneProbe(1)
+				want = "10.0.0.2:7"
+			}
+			for range lossyAfter {
+				dialVia(t, a, "10.0.0.2:7")
+				loseOneProbe(0)
+			}
+			dialVia(t, a, want)
+		})
+	}
+}

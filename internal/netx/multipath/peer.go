@@ -21,6 +21,17 @@ type peer struct {
 type path struct {
 	failedAt time.Time
 	answered bool // ever
+	lateAt   time.Time
+	late     int
+}
+
+// countLate records a late answer, and returns how many there have been lately.
+func (p *path) countLate(now time.Time) int {
+	if now.Sub(p.lateAt) >= HoldDown {
+		p.late = 0
+	}
+	p.lateAt, p.late = now, p.late+1
+	return p.late
 }
 
 // peer returns the state of the host with a first address. The caller holds s.mu.
