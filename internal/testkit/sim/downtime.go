@@ -35,6 +35,9 @@ type uptime struct {
 
 func (u *uptime) follow(e Event) {
 	kind := world.Kind(e.What)
+	if kind == world.VMLeaves {
+		kind = world.VMEnds
+	}
 	if kind != world.VMRuns && kind != world.VMEnds && kind != world.PowerOff {
 		return
 	}

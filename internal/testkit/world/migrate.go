@@ -196,6 +196,7 @@ func (h *Hypervisor) handOver(v *vm, to haven.HostID, failed error) error {
 
 // giveAway is the source's part of the switch-over. The world is locked.
 func (m *Machine) giveAway(v *vm) error {
+	m.tell(VMLeaves, v, "", "%s is handed over by %s", v.info.Name, m.id)
 	if m.strands {
 		v.info.State, v.info.Reason, v.stranded = haven.VMPaused, handedOver, true
 		m.tell(VMMoves, v, "", "%s is left paused on %s", v.info.Name, m.id)

@@ -46,6 +46,7 @@ const (
 	VMRuns    Kind = "vm-runs"   // it executes on the machine from now on
 	VMEnds    Kind = "vm-ends"   // it does not any more, though the machine goes on
 	VMMoves   Kind = "vm-moves"  // a migration begins, switches over or fails
+	VMLeaves  Kind = "vm-leaves" // the source has handed it over, and it is paused on the target
 	SetAside  Kind = "set-aside" // a definition was taken off the machine
 	Broken    Kind = "P1-broken" // a VM executes on two machines
 	Autostart Kind = "autostart" // a VM's flag was changed by its VM manager
