@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/ledger"
 )
+
+// senderCutFor is how long a reading of "off" keeps a host from sending. It outlasts the pause between two attempts.
+const senderCutFor = 2 * time.Minute
 
 // maySend returns an error if a host must not send a command to the device. One that is cut off from
 // its storage cuts off no other: fence_scsi 4.13 and later first registers its caller's key, which
@@ -20,7 +24,7 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) error {
 	}
 	cut := slices.ContainsFunc(r.unverified(sender), func(dev Device) bool {
 		t, tested := r.Devices.tests.Get(dev.Key)
-		return tested && t.Reading.State == haven.PowerOff
+		return tested && t.Reading.State == haven.PowerOff && time.Since(t.at) < senderCutFor
 	})
 	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[sender]
@@ -32,14 +36,16 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) error {
 	return nil
 }
 
-// unverified returns a host's storage devices that have not reported "on" since the ledger was restored.
-// The restore may have dropped the record of a cut through them.
+// unverified returns the devices through which a host may be cut off without a record, because the ledger
+// was restored: its counterpart of this device or, if no name matches, all of them.
 func (r Relayed) unverified(host haven.HostID) []Device {
-	restored := false
-	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { restored = s.Generation > 1 })
-	return slices.DeleteFunc(slices.Clone(r.Devices.Storage(host)), func(dev Device) bool {
-		return !restored || r.Devices.StorageTrusted(host, dev)
-	})
+	if r.Devices.d.Ledger.Generation() <= 1 {
+		return nil
+	}
+	if dev, err := r.Devices.StorageDevice(host, r.Dev.Name); err == nil {
+		return []Device{dev}
+	}
+	return r.Devices.Storage(host)
 }
 
 // readUnverified reads those devices, so that maySend knows their state.

@@ -36,7 +36,7 @@ func TestCutOffHostSendsNoCut(t *testing.T) {
 
 func cutOffMasterFences(t *testing.T, backup string) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Cuts: true, PoolApart: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Cuts: true, PoolApart: true, Unsettled: backup != "none", PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
 		h, next := notMaster(c, 3), c.At(2)
 		backups := map[string][]byte{"before the cut": backupOf(c, c.Master(), false)}
