@@ -122,3 +122,14 @@ func TestStepOutlook(t *testing.T) {
 		t.Errorf("failed on another host: %+v", o)
 	}
 }
+
+// P11: the host may have booted since, and hang.
+func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
+	b := newNFSBench(t)
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0), "start")
+	out := b.step(0, lockrelease.Result{Job: b.job, Output: `dropped client "h2"`})
+	b.apply(ledger.NoteIncident{ID: b.job.Incident, Entry: ledger.Entry{At: b.now, What: out.Reports[0].Text}})
+	b.m = lockrelease.New(builtIn)
+	b.expect(b.step(0))
+}

@@ -7,12 +7,15 @@
 // boot or in a later one.
 //
 // Progress is not replicated. A new master runs the steps of open incidents
-// again, under the same conditions.
+// again, under the same conditions, except a built-in release that succeeded.
 package lockrelease
 
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -108,6 +111,9 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		objection := Check(now, s, incident, in.Hosts[incident.Host])
 		for _, c := range m.settings.coverages(now, s, incident) {
 			due[c.Job] = true
+			if m.jobs[c.Job] == nil && releasedBefore(incident, c.Job) {
+				m.jobs[c.Job] = &progress{finished: true}
+			}
 			m.advance(now, c.Job, objection, &out)
 		}
 	}
@@ -127,6 +133,17 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		out.Tried[job] = p.finished || p.attempts > 0
 	}
 	return out
+}
+
+// succeeded begins the incident's line about a successful step.
+const succeeded = "lock release %s succeeded"
+
+// releasedBefore reports whether an incident records the success of a built-in release. A repeat could
+// only drop the locks of a later boot.
+func releasedBefore(in *ledger.Incident, job Job) bool {
+	return job.Owner != "" && slices.ContainsFunc(in.Timeline, func(e ledger.Entry) bool {
+		return strings.HasPrefix(e.What, fmt.Sprintf(succeeded, job.Step)) && strings.Contains(e.What, strconv.Quote(job.Owner))
+	})
 }
 
 func (m *Machine) advance(now time.Time, job Job, o Objection, out *Output) {
@@ -170,10 +187,10 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	switch {
 	case r.Err == nil && r.Output == "":
 		p.finished = true
-		out.report(r.Job, "", "lock release %s succeeded", r.Step)
+		out.report(r.Job, "", succeeded, r.Step)
 	case r.Err == nil:
 		p.finished = true
-		out.report(r.Job, "", "lock release %s succeeded: %s", r.Step, r.Output)
+		out.report(r.Job, "", succeeded+": %s", r.Step, r.Output)
 	case errors.Is(r.Err, ErrAlive):
 		p.finished = true
 		out.report(r.Job, "alive", "lock release %s was abandoned: %v", r.Step, r.Err)
