@@ -45,7 +45,7 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 		o.Boot, o.Noticed, o.Due = why.Boot, why.At, dueFor(why.By)
 	}
 	if o.WithHost() {
-		o.From = silentSince(s.Decisions, why, s.Incidents[incident])
+		o.From = s.silenceStart(s.Decisions, why, s.Incidents[incident])
 	}
 	if n := len(vm.Outages); n > 0 && o.From.Before(vm.Outages[n-1].Until) {
 		o.From = vm.Outages[n-1].Until
@@ -66,7 +66,7 @@ func (s *State) FailedAt(in *Incident, now time.Time) time.Time {
 			decisions = decisions[:len(decisions)-1]
 		}
 	}
-	if since := silentSince(decisions, Freed{Host: in.Host, Boot: in.Boot, At: now}, in); since.After(in.OpenedAt) {
+	if since := s.silenceStart(decisions, Freed{Host: in.Host, Boot: in.Boot, At: now}, in); since.After(in.OpenedAt) {
 		return since
 	}
 	return time.Time{}
@@ -80,12 +80,15 @@ func (s *State) SilentSince(o Outage, upTo time.Time) time.Time {
 		decisions = decisions[:len(decisions)-1]
 	}
 	why := Freed{Host: o.Host, Boot: o.Boot, At: o.Noticed}
-	return slices.MinFunc([]time.Time{silentSince(decisions, why, nil), silentSince(decisions, why, s.Incidents[o.Incident])}, time.Time.Compare)
+	return slices.MinFunc([]time.Time{s.silenceStart(decisions, why, nil), s.silenceStart(decisions, why, s.Incidents[o.Incident])}, time.Time.Compare)
 }
 
-// silentSince returns when a host whose VMs are being freed stopped showing activity. An
+// decisionLag is how much later than its incident the record of a suspicion may begin.
+const decisionLag = 5 * time.Second
+
+// silenceStart returns when a host whose VMs are being freed stopped showing activity. An
 // incident may be much older than that: VMs go on running on a host that only lost its agent.
-func silentSince(decisions []Decision, why Freed, in *Incident) time.Time {
+func (s *State) silenceStart(decisions []Decision, why Freed, in *Incident) time.Time {
 	since := why.At
 	if in != nil {
 		if since = in.OpenedAt; !in.SuspectedAt.IsZero() {
@@ -104,7 +107,8 @@ func silentSince(decisions []Decision, why Freed, in *Incident) time.Time {
 		if in == nil && d.To == haven.VerdictShutdown {
 			since = d.At
 		}
-		if slices.Contains(alive, d.To) && last.After(since) {
+		recovered := s.Level >= FailuresLevel && d.To == haven.VerdictHealthy && last.Sub(since) > decisionLag
+		if recovered || slices.Contains(alive, d.To) && last.After(since) {
 			since = last
 		}
 		if d.To == haven.VerdictHealthy || slices.Contains(alive, d.To) {

@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -104,7 +105,7 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 	}
 	id := ih.incidentID(s, h)
 	ih.propose(ledger.OpenIncident{
-		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: ih.now.Add(-view.SuspectedFor),
+		ID: id, Host: h.ID, Boot: h.Boot, Verdict: view.Verdict, SuspectedAt: ih.suspectedAt(s, view),
 		Entry: ih.entry(view.Evidence, "%s: %s", plain.Verdict(view.Verdict), view.Explanation),
 	})
 	ih.notice(Notice{Kind: "incident-opened", Alarm: true, Host: h.ID, Incident: id, Title: plain.HostIs(h.ID, view.Verdict, ""), Text: plain.HostIs(h.ID, view.Verdict, view.Explanation)})
@@ -309,4 +310,14 @@ func (ih *incidentHandler) pruneIncidents(s *ledger.State) {
 			delete(ih.watchdogRefreshed, id)
 		}
 	}
+}
+
+// suspectedAt returns when a host fell silent. If an earlier master went on deciding after that, and opened
+// no incident, it was this agent that was cut off.
+func (ih *incidentHandler) suspectedAt(s *ledger.State, view HostView) time.Time {
+	at := ih.now.Add(-view.SuspectedFor)
+	if slices.ContainsFunc(s.Decisions, func(d ledger.Decision) bool { return d.Term != ih.in.Term && d.At.After(at) }) {
+		return later(at, ih.firstStep)
+	}
+	return at
 }
