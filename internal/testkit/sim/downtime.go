@@ -35,15 +35,11 @@ type uptime struct {
 
 func (u *uptime) follow(e Event) {
 	kind := world.Kind(e.What)
-	if kind == world.VMLeaves {
-		kind = world.VMEnds
-	}
-	if kind != world.VMRuns && kind != world.VMEnds && kind != world.PowerOff {
+	if kind != world.VMRuns && kind != world.VMEnds && kind != world.VMLeaves && kind != world.PowerOff {
 		return
 	}
 	for i, r := range u.runs {
-		here, same := r.host == e.Host, r.vm == e.VM
-		if r.until == 0 && (kind == world.PowerOff && here || kind == world.VMEnds && here && same || kind == world.VMRuns && same) {
+		if r.until == 0 && r.host == e.Host && (kind == world.PowerOff || r.vm == e.VM) {
 			u.runs[i].until = e.At
 		}
 	}

@@ -18,7 +18,14 @@ import (
 
 // TestTwoHostSeeds is TestSeeds with two hosts and no witness.
 func TestTwoHostSeeds(t *testing.T) {
-	for _, seed := range seedsAnd(1, 20) {
+	failedBefore := []uint64{
+		20,
+		205, // P11: a new master repeated a lock release.
+		241, // P2: a false off just before the host hung.
+		285, // P9: the later master was cut off itself.
+		417, // A stale copy resumes while the VM runs elsewhere.
+	}
+	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := guardedChaos(seed, nil)
@@ -28,7 +35,9 @@ func TestTwoHostSeeds(t *testing.T) {
 	}
 }
 
-func TestTwoHostPredictions(t *testing.T) { playPredictions(t, seedsAnd(2), nil, true) }
+func TestTwoHostPredictions(t *testing.T) {
+	playPredictions(t, seedsAnd(2, 167, 211), nil, true) // In those two, a host that does not report takes over.
+}
 
 // readinessSays waits until a host's status has a problem with a text, or with "" until it has no blocking one.
 func readinessSays(c *sim.Cluster, h *sim.Host, text string) {

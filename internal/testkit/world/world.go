@@ -46,7 +46,7 @@ const (
 	VMRuns    Kind = "vm-runs"   // it executes on the machine from now on
 	VMEnds    Kind = "vm-ends"   // it does not any more, though the machine goes on
 	VMMoves   Kind = "vm-moves"  // a migration begins, switches over or fails
-	VMLeaves  Kind = "vm-leaves" // the source has handed it over, and it is paused on the target
+	VMLeaves  Kind = "vm-leaves" // the source of a migration has handed it over
 	SetAside  Kind = "set-aside" // a definition was taken off the machine
 	Broken    Kind = "P1-broken" // a VM executes on two machines
 	Autostart Kind = "autostart" // a VM's flag was changed by its VM manager
@@ -470,6 +470,7 @@ func (w *World) switchOver(src, dst *vm, from, to *Machine) error {
 	case leaves && arrives && from.hung == nil && to.hung == nil && !from.down && !to.down:
 		src.info.State, src.info.Reason = haven.VMPaused, handedOver
 		dst.info.State, dst.info.Reason = haven.VMRunning, "migrated"
+		from.tell(VMLeaves, src, "", "%s is handed over by %s", src.info.Name, from.id)
 		to.tell(VMRuns, dst, ByMigration, "%s runs on %s, %s", dst.info.Name, to.id, ByMigration)
 		to.checkTwice(dst)
 		return nil
