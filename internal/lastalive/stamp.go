@@ -27,6 +27,17 @@ type Stamp struct {
 	Complete bool         `json:"complete,omitempty"`
 }
 
+// Running returns the VMs of an inventory that count as alive: not those that a migration has left paused.
+func Running(inv *haven.Inventory) (ids []haven.VMID) {
+	for _, vm := range inv.VMs {
+		waits := vm.State == haven.VMIncoming || vm.State == haven.VMPaused && vm.Standing() == haven.StandingMoving
+		if vm.State.Present() && !waits {
+			ids = append(ids, vm.ID)
+		}
+	}
+	return ids
+}
+
 // File is the path of a stamp.
 type File string
 

@@ -1,6 +1,7 @@
 package lastalive
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -34,9 +35,9 @@ const (
 type Period struct{ Seen, Gone time.Time }
 
 type list struct {
-	at      time.Time
-	vms     []haven.VMID
-	stopped map[haven.VMID]Period
+	since, at time.Time // of the first and the last one
+	vms       []haven.VMID
+	stopped   map[haven.VMID]Period
 }
 
 type boot struct {
@@ -100,7 +101,7 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		}
 		l.vms = slices.Clone(s.VMs)
 	}
-	l.at = s.At
+	l.since, l.at = cmp.Or(l.since, s.At), s.At
 }
 
 // AddStamp records the stamp that a host found after a reboot.
@@ -130,7 +131,8 @@ func (t *Tracker) Boot(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
 }
 
 // VM returns when a VM stopped in a boot, by the source that saw it last. Sources that were not heard
-// since a given time are ignored: they missed what happened later.
+// since a given time are ignored: they missed what happened later. Heartbeats also list VMs that are
+// only starting, or paused in a migration, so reports that have long lacked the VM overrule them.
 func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,6 +147,11 @@ func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since ti
 		}
 		if !l.at.Before(since) && p.Seen.After(last.Seen) {
 			last = p
+		}
+	}
+	if r := b.lists[Report]; !r.at.IsZero() && last.Seen.Sub(r.at) < Interval && !slices.Contains(r.vms, vm) {
+		if p := r.stopped[vm]; last.Seen.Sub(cmp.Or(p.Gone, r.since)) > Interval {
+			return p
 		}
 	}
 	return last

@@ -57,7 +57,7 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 	}
 	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
 	switch {
-	case !o.WithHost() && p.Seen.After(o.Noticed): // It has been started there again.
+	case p.Seen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
 	case stamp.Complete && stamp.At.After(p.Seen) && slices.Contains(stamp.VMs, vm):
 		return stamp.At, true
 	case !p.Seen.IsZero() && (p.Gone.IsZero() || p.Gone.Sub(p.Seen) <= maxGap):

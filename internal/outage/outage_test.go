@@ -33,6 +33,7 @@ func TestDate(t *testing.T) {
 		"an observer that lost track":  {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
 		"its heartbeats stopped first": {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
 		"a reboot without the agent":   {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
+		"an old list after a hang":     {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"a blackout":                   {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
 		"stopped before the blackout":  {cause: reboot, stamp: listing("1", 100), from: 105},
 		"the agent died long before":   {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
@@ -90,5 +91,18 @@ func TestStorageOutageCoversItsIncidents(t *testing.T) {
 		if in.Hold.Reason = hold; len(Messages(s, at(10))) != 0 || len(Messages(s, at(100))) != want {
 			t.Errorf("with hold %q: %+v, want %d", hold, Messages(s, at(100)), want)
 		}
+	}
+}
+
+func TestPausedCopyOfAMigrationIsNoSignOfLife(t *testing.T) {
+	var tracker lastalive.Tracker
+	inv := haven.Inventory{VMs: []haven.VMInfo{{ID: "v", State: haven.VMRunning}}}
+	for second := 100; second < 200; second++ {
+		tracker.Observe("a", lastalive.Report, listing("1", second, lastalive.Running(&inv)...))
+		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", second, "v"))
+		inv.VMs[0].State, inv.VMs[0].Reason = haven.VMPaused, "migration"
+	}
+	if p := tracker.VM("a", "1", "v", at(195)); !p.Seen.Equal(at(100)) {
+		t.Errorf("last seen at %s, want %s", p.Seen, at(100))
 	}
 }

@@ -42,7 +42,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
 	}
 	if r.Inventory != nil {
-		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, runningVMs(r.Inventory)
+		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, lastalive.Running(r.Inventory)
 	}
 	e.LastAlive.Observe(r.Host, lastalive.Report, lastalive.Stamp{Boot: r.Boot, At: at, VMs: h.running, Complete: h.LastInventory.Complete})
 	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
@@ -130,13 +130,4 @@ func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) 
 		e.protected[host] = ProtectedList{vms, Fingerprint(vms)}
 	}
 	return e.protected[host].SHA
-}
-
-func runningVMs(inv *haven.Inventory) (ids []haven.VMID) {
-	for _, vm := range inv.VMs {
-		if vm.State.Present() {
-			ids = append(ids, vm.ID)
-		}
-	}
-	return ids
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/inventory"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/peer"
@@ -51,8 +52,9 @@ func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
 		case rp.oldStamp.Load() != nil:
 			continue // The ledger still has that boot, so its stamp must survive another reboot.
 		}
-		s := lastalive.Stamp{Boot: rp.d.Boot, At: time.Now()}
-		if s.VMs, s.Complete = rp.d.Inventory.Running(); ctx.Err() != nil && rp.Leaving() != haven.LeaveShutdown {
+		inv, _, read, _ := rp.d.Inventory.Get()
+		s := lastalive.Stamp{Boot: rp.d.Boot, At: time.Now(), VMs: lastalive.Running(&inv), Complete: inv.Complete && time.Since(read) < inventory.MaxAge}
+		if ctx.Err() != nil && rp.Leaving() != haven.LeaveShutdown {
 			s = lastalive.Stamp{} // The host runs on without its agent.
 		}
 		if err := store.Save(s); err != nil { // Package datadisk raises the alarm.

@@ -271,6 +271,7 @@ func (w *World) MigrateStranded(id haven.VMID, from, to *Machine, transfer time.
 		return errors.New("the source has it no more")
 	}
 	src.info.State, src.info.Reason, src.stranded = haven.VMPaused, handedOver, true
+	from.tell(VMLeaves, src, "", "%s is handed over by %s", src.info.Name, from.id)
 	from.tell(VMMoves, src, "", "%s is left paused on %s", src.info.Name, from.id)
 	from.hint()
 	return nil
