@@ -66,7 +66,9 @@ type Devices struct {
 	set          atomic.Pointer[deviceSet]
 	tests        deviceTests
 	storageTrust storageTrust
-	Reloaded     chan struct{} // signals that passwords may have changed
+	// barredSenders has, by the key of a storage device, the time until which its host sends no cut.
+	barredSenders sync.Map
+	Reloaded      chan struct{} // signals that passwords may have changed
 
 	announcedBad sync.Map // the keys of the devices whose failure people were sent
 }

@@ -159,8 +159,10 @@ func (r Relayed) Set(ctx context.Context, action haven.FenceAction, permit fenci
 		guid = r.Devices.Readings.expected(r.Dev.Key)
 	}
 	return r.doFrom(ctx, func(sender haven.HostID) bool { return r.maySend(sender, action) == nil }, func(ctx context.Context) error {
+		r.readUnverified(ctx, r.Devices.d.Host, action)
 		return r.Dev.Driver.Set(fencing.ExpectDevice(ctx, guid), action, r.sentBy(r.Devices.d.Host, action, permit))
 	}, func(ctx context.Context, delegate haven.HostID) error {
+		r.readUnverified(ctx, delegate, action)
 		q := peer.PowerRequest{Action: action}
 		r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 			if s.Level >= ledger.ImpostorLevel {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -12,28 +11,28 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// senderCutFor is how long a reading of "off" keeps a host from sending. It outlasts the pause between two attempts.
-const senderCutFor = 2 * time.Minute
+// barSenderFor is how long other senders are chosen over one that may be cut off. It outlasts the pause between two attempts.
+const barSenderFor = 2 * time.Minute
 
 // maySend returns an error if a host must not send a command to the device. One that is cut off from
 // its storage cuts off no other: fence_scsi 4.13 and later first registers its caller's key, which
 // would let the caller's stale copies write again (P1).
-func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) error {
+func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err error) {
 	if !r.Dev.Storage || action != haven.ActionOff {
 		return nil
 	}
-	cut := slices.ContainsFunc(r.unverified(sender), func(dev Device) bool {
-		t, tested := r.Devices.tests.Get(dev.Key)
-		return tested && t.Reading.State == haven.PowerOff && time.Since(t.at) < senderCutFor
-	})
-	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		h := s.Hosts[sender]
-		cut = cut || h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.MayHaveForgottenCopies() || h.ProvedDead())
-	})
-	if cut {
-		return fmt.Errorf("%s is itself cut off from the storage, so another host must send the command", sender)
+	for _, dev := range r.unverified(sender) {
+		stored, _ := r.Devices.barredSenders.Load(dev.Key)
+		if until, barred := stored.(time.Time); barred && time.Now().Before(until) {
+			return fmt.Errorf("%s does not report that %s itself has access to the storage, so another host must send the command", dev.Name, sender)
+		}
 	}
-	return nil
+	r.Devices.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[sender]; h != nil && (h.Cut.InForce(h.Boot) || len(h.StaleCopies) > 0 || h.MayHaveForgottenCopies() || h.ProvedDead()) {
+			err = fmt.Errorf("%s is itself cut off from the storage, so another host must send the command", sender)
+		}
+	})
+	return err
 }
 
 // unverified returns the devices through which a host may be cut off without a record, because the ledger
@@ -48,27 +47,24 @@ func (r Relayed) unverified(host haven.HostID) []Device {
 	return r.Devices.Storage(host)
 }
 
-// readUnverified reads those devices, so that maySend knows their state.
-func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID) error {
+// readUnverified reads those devices before a cut, so that maySend knows their state. The permit cannot
+// do that, because a delegate discards a slow answer.
+func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action haven.FenceAction) {
+	if !r.Dev.Storage || action != haven.ActionOff {
+		return
+	}
 	for _, dev := range r.unverified(sender) {
-		switch reading, err := dev.Driver.Power(ctx); {
-		case err == nil:
-			r.Devices.NoteStorage(sender, dev, reading)
-		case !errors.Is(err, fencing.ErrNoState):
-			return fmt.Errorf("cannot tell whether %s, which would send the command, is itself cut off through %s: %w", sender, dev.Name, err)
+		if reading, err := dev.Driver.Power(ctx); reading.State == haven.PowerOn || errors.Is(err, fencing.ErrNoState) {
+			r.Devices.barredSenders.Delete(dev.Key)
+		} else {
+			r.Devices.barredSenders.Store(dev.Key, time.Now().Add(barSenderFor))
 		}
 	}
-	return nil
 }
 
 // sentBy returns a permit that also checks the sender, right before the command leaves.
 func (r Relayed) sentBy(sender haven.HostID, action haven.FenceAction, permit fencing.Permit) fencing.Permit {
 	return func(ctx context.Context) error {
-		if r.Dev.Storage && action == haven.ActionOff {
-			if err := r.readUnverified(ctx, sender); err != nil {
-				return err
-			}
-		}
 		if permit != nil {
 			if err := permit(ctx); err != nil {
 				return err
