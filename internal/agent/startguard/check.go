@@ -2,6 +2,7 @@ package startguard
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -123,12 +124,19 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimReq
 	if len(sealed) == 0 || g.d.Hook.PlaceFirmware == nil {
 		return nil
 	}
+	sum := sha256.Sum256(sealed)
+	if last, _ := g.overridden.Load(s.VM); s.Override && last == sum {
+		return nil // The guest may have changed it since.
+	}
 	state, err := g.d.Orders.FirmwareKeys().Open(s.VM, sealed)
 	if err == nil {
 		err = g.d.Hook.PlaceFirmware(ctx, s.XML, state)
 	}
 	if err != nil {
 		return fmt.Errorf("its UEFI variables and TPM state cannot be restored here: %w. Correct that, or start it on its last host", err)
+	}
+	if g.overridden.Delete(s.VM); s.Override {
+		g.overridden.Store(s.VM, sum)
 	}
 	q.Claim.Firmware = true
 	// Without this confirmation the ledger pins its copy, as after an unchecked start.

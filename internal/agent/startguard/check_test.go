@@ -119,3 +119,16 @@ func TestEnforcedIsReportedOnlyIfTrue(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondOverrideKeepsFirmwareState(t *testing.T) {
+	g, sealed, restores := newGuard(config.GuardEnforce), sealedFirmware(t), 0
+	g.d.Hook.PlaceFirmware = func(context.Context, []byte, firmware.State) error { restores++; return nil }
+	g.d.Peers.Claim.Serve = func(context.Context, haven.HostID, peer.ClaimRequest) (peer.ClaimAnswer, error) {
+		return peer.ClaimAnswer{Firmware: sealed.Data}, nil
+	}
+	for range 2 {
+		if err := g.Check(t.Context(), hook.Start{VM: "db", Override: true}); err != nil || restores != 1 {
+			t.Errorf("restored %d times, want once: %v", restores, err)
+		}
+	}
+}

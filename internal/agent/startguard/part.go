@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync"
 	"sync/atomic"
 
 	"github.com/haven-ha/haven"
@@ -67,6 +68,8 @@ type Guard struct {
 	saved atomic.Pointer[hook.Saved] // the newest, even if it could not be written
 	sum   atomic.Value               // of the master's list, a string
 	wake  chan struct{}
+	// overridden has, for each VM, the checksum of the firmware state that an override has restored.
+	overridden sync.Map
 }
 
 // New returns the part without starting it. It does no I/O.
