@@ -13,8 +13,10 @@ func TestVoteRank(t *testing.T) {
 	}}}}
 	c.Heartbeat.DurableStores = []string{"durable"}
 	for want, s := range []config.Store{
-		{Name: "durable", Path: "/other"}, {Name: "durable", Path: "/vms/.haven"},
-		{Name: "unchecked", Path: "/other"}, {Name: "unchecked", Path: "/vms/.haven"},
+		{Name: "durable", Path: "/other"},
+		{Name: "durable", Path: "/vms/.haven"},
+		{Name: "unchecked", Path: "/other"},
+		{Name: "unchecked", Path: "/vms/.haven"},
 	} {
 		if got := c.VoteRank(s); got != want {
 			t.Errorf("%s in %s has rank %d, want %d", s.Name, s.Path, got, want)

@@ -50,7 +50,7 @@ func (r Relayed) unverified(host haven.HostID) []Device {
 // readUnverified reads those devices before a cut, so that maySend knows their state. The permit cannot
 // do that, because a delegate discards a slow answer.
 func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action haven.FenceAction) {
-	if !r.Dev.Storage || action != haven.ActionOff {
+	if action != haven.ActionOff || !r.Dev.Storage {
 		return
 	}
 	for _, dev := range r.unverified(sender) {

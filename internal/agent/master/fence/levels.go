@@ -154,7 +154,7 @@ func (fc *Fencer) stillOff(ctx context.Context, host haven.HostID, level []power
 		r, err := fc.d.Power.FenceDriver(dev).Power(limited)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%s could not be read after the host's last sign of life: %w", dev.Name, err)
+			return fmt.Errorf("%s could not be read after the host was last active: %w", dev.Name, err)
 		}
 		if fc.d.Power.Readings.Add(host, dev.Key, r); r.State != haven.PowerOff {
 			return fmt.Errorf("%s %w", dev.Name, power.ErrReportsOn)
