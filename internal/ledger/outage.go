@@ -28,6 +28,8 @@ type Outage struct {
 	// Dated is set if From is the VM's last sign of life. Otherwise it may have been down for longer.
 	Dated bool `json:"dated,omitempty" level:"4"`
 	Due   Due  `json:"due,omitempty" level:"4"`
+	// Migrating is set if the VM was being migrated. It may have been paused long before it was last listed.
+	Migrating bool `json:"migrating,omitempty" level:"4"`
 }
 
 // WithHost reports whether the VM went down because its host did.
@@ -42,7 +44,7 @@ func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}
 	if s.Level >= FailuresLevel {
-		o.Boot, o.Noticed, o.Due = why.Boot, why.At, dueFor(why.By)
+		o.Boot, o.Noticed, o.Due, o.Migrating = why.Boot, why.At, dueFor(why.By), vm.OnTheMove()
 	}
 	if o.WithHost() {
 		o.From = s.silenceStart(s.Decisions, why, s.Incidents[incident])

@@ -31,6 +31,7 @@ func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledge
 		for _, o := range vm.Outages {
 			if open(o) {
 				from, dated := start(s, seen, vm.ID, o)
+				dated = dated && !o.Migrating
 				if from = later(earliest, earlier(from, o.Noticed)); dated || o.From.Sub(from) > time.Second {
 					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: earlier(from, o.Until), Dated: dated, Due: o.Due})
 				}

@@ -26,6 +26,7 @@ func TestDate(t *testing.T) {
 		decisions []ledger.Decision
 		from      int // it is noticed at 600
 		dated     bool
+		migrating bool
 	}{
 		"nothing is known":             {cause: reboot, from: 600},
 		"a crash that is noticed late": {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
@@ -33,6 +34,7 @@ func TestDate(t *testing.T) {
 		"an observer that lost track":  {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
 		"its heartbeats stopped first": {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
 		"a reboot without the agent":   {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
+		"during a migration":           {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
 		"an old list after a hang":     {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
 		"a blackout":                   {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
 		"stopped before the blackout":  {cause: reboot, stamp: listing("1", 100), from: 105},
@@ -40,7 +42,7 @@ func TestDate(t *testing.T) {
 	} {
 		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
 		s.Level, s.Decisions = ledger.FailuresLevel, tt.decisions
-		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(600), Noticed: at(600), Cause: tt.cause, Host: "a", Boot: "1"}}}
+		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating, Host: "a", Boot: "1"}}}
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
 		}
