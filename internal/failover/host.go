@@ -37,7 +37,12 @@ func hostFindings(h Host) (all []finding) {
 			all = append(all, finding{cause: client.CauseLockRelease, level: client.LevelWarning, host: h.ID, detail: w.Sentence, fix: strings.TrimSuffix(w.Advice, ".")})
 		}
 	}
-	all = append(all, overdueFindings(h)...)
+	for _, x := range overdueFindings(h) {
+		if len(h.Hang.OpenTarget) > 0 { // The host that cannot be asked may well start them.
+			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
+		}
+		all = append(all, x)
+	}
 	if h.Unchecked > len(h.Health.Overdue) {
 		// Each newly started VM is in this state for some seconds, which must not fail a check.
 		all = append(all, finding{

@@ -133,3 +133,15 @@ func TestVMThatStartsFirstTakesTheLastRoom(t *testing.T) {
 		}
 	}
 }
+
+func TestUncoveredVMHoldsItsAffinityGroup(t *testing.T) {
+	c := threeHosts(storageCut, uncovered)
+	for _, id := range []haven.VMID{"b-0", "b-1"} {
+		c.s.VMs[id].Facts.Policy.Groups = []haven.Group{{Name: "g", Rule: haven.KeepTogether, Strength: haven.GroupStrict}}
+	}
+	for _, vm := range c.fail("b").Plan(recovery.MainsLost).VMs {
+		if vm.Recovers != haven.No {
+			t.Errorf("%+v", vm)
+		}
+	}
+}

@@ -26,7 +26,7 @@ func (f *failure) doubt(hold string) (Obstacle, bool) {
 		switch h := f.f.Hosts[id]; {
 		case !f.survives(id):
 			continue
-		case h.StoreFlaps && hold == haven.HoldStorageOutage:
+		case h.StoreFlaps && (hold == haven.HoldStorageOutage || hold == haven.HoldNoQuorum && f.f.isPair() && h.Votes):
 			o.Hold.Detail = "its connection to a heartbeat store keeps dropping out"
 		case h.Flaps && f.couldEnd(hold, h):
 			o.Hold.Detail = "its heartbeats keep dropping out"

@@ -47,9 +47,28 @@ func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.
 	if rounds := startRounds(p.m.now, waves); len(stages)+len(rounds) > 0 {
 		o.placeInTurns(f.Placed, failed, func(id haven.VMID) int { return int(stages[id])*maxRounds + rounds[id] })
 	}
+	p.holdSplitGroups(f.Placed, stages)
 	started := slices.DeleteFunc(slices.Clone(f.Placed), func(at vmrestart.Placement) bool { return stages[at.VM] == NotReleased })
 	f.Runs = vmrestart.StartTimes(waves, started, vmrestart.StartPace{PerHost: o.Limits.StartsPerHost, Total: o.StartsTotal, Took: start})
 	return f
+}
+
+// holdSplitGroups takes the host from each VM that must stay together with one that is not released.
+func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[haven.VMID]Stage) {
+	stays := map[vmrestart.PlanGroup]bool{}
+	for id, stage := range stages {
+		if vm := p.s.VMs[id]; vm != nil && stage == NotReleased {
+			for _, g := range keptTogether(p.s, vm) {
+				stays[g] = true
+			}
+		}
+	}
+	for i, at := range placed {
+		if vm := p.s.VMs[at.VM]; vm != nil && len(stays) > 0 && stages[at.VM] != NotReleased &&
+			slices.ContainsFunc(keptTogether(p.s, vm), func(g vmrestart.PlanGroup) bool { return stays[g] }) {
+			placed[i] = vmrestart.Placement{VM: at.VM, Hold: haven.HoldNoHost, Why: "another VM of its affinity group would stay on the failed host"}
+		}
+	}
 }
 
 // maxRounds bounds the plans for one stage. The rest of a longer start order is planned at once.

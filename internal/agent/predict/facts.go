@@ -49,6 +49,9 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
 		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
+		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
+			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
+		}
 		h.Dormant = pl.dormantInventory(m, id)
 		f.Hosts[id] = h
 	}
