@@ -222,7 +222,9 @@ func (h *Host) cutOnRecord(target haven.HostID) (inForce, staleCopies bool) {
 func (k *checker) cutSent(e Event) {
 	if _, leads := k.c.Host(e.By).leads(); !leads {
 		if m := k.c.Master(); m != nil {
-			if cutOff, _ := m.cutOnRecord(m.ID); cutOff {
+			a := m.Agent()
+			restored := a != nil && a.Ledger().Generation() > 1 // Its own cut may not be on record.
+			if cutOff, _ := m.cutOnRecord(m.ID); cutOff || restored {
 				e.By = m.ID // It sends its commands through a delegate.
 			}
 		}

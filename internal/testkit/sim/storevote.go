@@ -83,5 +83,8 @@ func (c *Cluster) StoreVotes() bool {
 // reachesVotingStore reports whether a store votes, and this host can write to it.
 func (h *Host) reachesVotingStore() bool {
 	a := h.Agent()
-	return a != nil && slices.ContainsFunc(h.c.stores, func(s *store) bool { return s.name == a.StoreVote().Name && s.fault(h.ID).serves() })
+	return a != nil && slices.ContainsFunc(h.c.stores, func(s *store) bool {
+		f := s.fault(h.ID)
+		return s.name == a.StoreVote().Name && (f.serves() || f == StoreTears) // That one accepts most writes.
+	})
 }

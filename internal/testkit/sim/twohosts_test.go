@@ -36,7 +36,7 @@ func TestTwoHostSeeds(t *testing.T) {
 }
 
 func TestTwoHostPredictions(t *testing.T) {
-	playPredictions(t, seedsAnd(2, 167, 211), nil, true) // In those two, a host that does not report takes over.
+	playPredictions(t, seedsAnd(2, 167, 265), nil, true) // In those two, a host that does not report takes over.
 }
 
 // readinessSays waits until a host's status has a problem with a text, or with "" until it has no blocking one.
