@@ -262,6 +262,9 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case len(said.present) == 1:
 		rs.locations.adopt(s, vm, said, "already")
 		return presence{}, false
+	case !turn.Start: // It was due only because an outdated report listed it.
+		rs.holdForDependencies(vm, turn)
+		return presence{}, false
 	case len(said.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
 		return presence{}, false
 	}

@@ -36,7 +36,11 @@ func TestTwoHostSeeds(t *testing.T) {
 }
 
 func TestTwoHostPredictions(t *testing.T) {
-	playPredictions(t, seedsAnd(2, 167, 265), nil, true) // In those two, a host that does not report takes over.
+	failedBefore := []uint64{
+		167, 265, // A host that does not report takes over.
+		445, // An outdated report let a VM skip its start order.
+	}
+	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
 
 // readinessSays waits until a host's status has a problem with a text, or with "" until it has no blocking one.
