@@ -199,6 +199,9 @@ func (c HoldVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not at epoch %d", c.VM, c.Epoch)
 	}
 	vm.Hold = c.Hold
+	if s.Level >= FailuresLevel && vm.Phase == PhaseOrdered && c.Hold.Reason == haven.HoldRunsTwice {
+		vm.endOutage(vm.Owner, c.Hold.Since) // Its start is recorded only when the other copy is gone.
+	}
 	return nil
 }
 
