@@ -422,8 +422,8 @@ func (c *cluster) settle(level int) {
 	c.awaitOneLedger(level)
 }
 
-// settleUnready is settle for a cluster that would not survive a failure, such as two hosts with one voter.
-func (c *cluster) settleUnready(level int) {
+// settleUnready waits until all hosts and VMs are up. Of two hosts without the store vote, only one has a ledger.
+func (c *cluster) settleUnready() {
 	c.t.Helper()
 	c.until("all hosts and VMs are up", func() error {
 		st, err := c.status()
@@ -432,7 +432,6 @@ func (c *cluster) settleUnready(level int) {
 		}
 		return err
 	})
-	c.awaitOneLedger(level)
 }
 
 // awaitStoreVote waits until every host can use the store's vote.

@@ -79,7 +79,7 @@ func TestRollingUpgrade(t *testing.T) {
 // TestUpgradeOfTwoHosts upgrades two hosts without a witness, in both orders. The store must then vote,
 // so that the cluster survives the loss of its master.
 func TestUpgradeOfTwoHosts(t *testing.T) {
-	old, now, oldLevel, newLevel := buildBoth(t)
+	old, now, _, newLevel := buildBoth(t)
 	for name, masterFirst := range map[string]bool{"master first": true, "master last": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -88,13 +88,13 @@ func TestUpgradeOfTwoHosts(t *testing.T) {
 				m.start(old)
 				c.runVM(i+1, m)
 			}
-			c.settleUnready(oldLevel)
+			c.settleUnready()
 			first, last := c.machines[0], c.machines[1]
 			if (first == c.master()) != masterFirst {
 				first, last = last, first
 			}
 			first.restart(now)
-			c.settleUnready(oldLevel)
+			c.settleUnready()
 			last.restart(now)
 			c.awaitStoreVote()
 			c.settle(newLevel)
