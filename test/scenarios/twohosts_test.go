@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,10 +141,8 @@ func TestStaleHostWaits(t *testing.T) {
 	s.ok(master.CutPower(t.Context()))
 	s.ok(stale.PowerOn(t.Context()))
 
-	ask(s, 2*time.Minute, "/v1/status", "the stale host to say why it waits", func(st client.Status) bool {
-		return st.Readiness != nil && slices.ContainsFunc(st.Readiness.Problems, func(p client.ReadinessProblem) bool {
-			return p.Cause == client.CauseNoQuorum && strings.Contains(p.Detail, "neither this host nor store nfs1")
-		})
+	ask(s, 2*time.Minute, client.PathRaft, "the stale host to open the vote", func(r client.Raft) bool {
+		return r.Store != nil && r.Store.Store != ""
 	}, master)
 	begun := time.Now()
 	ask(s, watched+time.Minute, client.PathRaft, "the stale host to keep answering", func(r client.Raft) bool {
@@ -154,6 +151,11 @@ func TestStaleHostWaits(t *testing.T) {
 		}
 		return time.Since(begun) > watched
 	}, master)
+	// It has applied no entry since its boot, so it has no status to show.
+	err := s.api.Get(t.Context(), haven.HostID(stale.Name), "/v1/status", new(client.Status))
+	if err == nil || !strings.Contains(err.Error(), "neither this host nor store nfs1") {
+		t.Errorf("the stale host does not say why it waits: %v", err)
+	}
 	if commands := s.powerCommands()[master]; len(commands) > 0 {
 		t.Errorf("the BMC of %s got %v", master.Name, commands)
 	}
