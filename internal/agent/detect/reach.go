@@ -80,7 +80,9 @@ func (sc *SelfCheck) majority() haven.Tri {
 	if 2*reached.count != hosts {
 		return haven.TriOf(2*reached.count > hosts)
 	}
-	if store := sc.d.Consensus.Election.Store(); hosts == 2 && store.Usable && !store.OtherLeads {
+	// A leader's lease shows that the store still votes, even if its latest operation failed.
+	store := sc.d.Consensus.Election.Store()
+	if votes := store.Usable || store.ID != "" && sc.d.Consensus.Election.IsLeader(); hosts == 2 && votes && !store.OtherLeads {
 		return haven.Yes
 	}
 	voters := sc.d.Consensus.KnownVoters()
