@@ -187,7 +187,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		vl.wake(time.Second)
 		return
 	}
-	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); info.State != haven.VMRunning && info.Standing() == haven.StandingMoving {
+	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); leftByMigration(s, vm, to, info) {
 		// Libvirt ends most of them by itself, when it notices.
 		if vl.pausedSince[vm.ID].IsZero() {
 			vl.pausedSince[vm.ID] = vl.now
@@ -203,6 +203,15 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 	delete(vl.pausedSince, vm.ID)
 	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)})
 	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s is %s running on %s", vm.Name, since, to) + ledger.ExplainDark(said.dark)})
+}
+
+// leftByMigration reports whether a host has only the paused copy of an unfinished migration. Haven's own
+// migrations arrive as if a user had paused them, so only the ledger identifies one that a restore ended.
+func leftByMigration(s *ledger.State, vm *ledger.VM, host haven.HostID, info haven.VMInfo) bool {
+	if m := vm.Migration; m != nil && info.Standing() == haven.StandingPaused {
+		return m.Result == ledger.MoveLost && m.From == vm.Owner && m.To == host && s.Boots(host, m.ToBoot)
+	}
+	return info.State != haven.VMRunning && info.Standing() == haven.StandingMoving
 }
 
 // followManualStart looks for a VM that Haven is not starting but that somebody started by hand.

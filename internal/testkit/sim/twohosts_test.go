@@ -24,6 +24,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		241, // P2: a false off just before the host hung.
 		285, // P9: the later master was cut off itself.
 		417, // A stale copy resumes while the VM runs elsewhere.
+		950, // P9: a restore left a migrated VM paused, and it counted as running.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -39,6 +40,7 @@ func TestTwoHostPredictions(t *testing.T) {
 	failedBefore := []uint64{
 		167, 265, // A host that does not report takes over.
 		445, // An outdated report let a VM skip its start order.
+		598, // Each failed write of the vote restarted the detection.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
