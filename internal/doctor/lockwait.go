@@ -39,8 +39,8 @@ type LockPlace struct {
 
 // ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
 type ReleaseOutlook struct {
-	Verified, Failed, Shared bool
-	Why, Advice              string
+	Verified, Failed, Shared, MayWork bool
+	Why, Advice                       string
 }
 
 func (o ReleaseOutlook) why() string {
@@ -65,7 +65,7 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	case p.Release != "" && !p.BuiltIn.Shared:
 		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.why())
 		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed
-		if end == client.LockEndNever && !problem {
+		if end == client.LockEndNever && (!problem || p.Step.MayWork) {
 			end, problem = client.LockEndUnknown, true // The step may well work, but everything depends on it.
 		}
 	case isNFS(p.Mount) && !isNFS3(p.Mount):

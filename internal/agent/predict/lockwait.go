@@ -100,11 +100,12 @@ func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
 // AddOutlooks adds to a host's places whether their releases can be counted on.
 func (pl *Planner) AddOutlooks(host haven.HostID, places []doctor.LockPlace) {
 	settings := lockrelease.SettingsOf(pl.d.Config.Current())
+	master, _ := pl.d.Consensus.Master()
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for i, p := range places {
 			places[i].BuiltIn = doctor.ReleaseOutlook(settings.NFSOutlook(s, host, p.Mount.Point))
 			if p.Release != "" {
-				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, p.Release))
+				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, master, p.Release))
 			}
 		}
 	})

@@ -11,10 +11,12 @@ import (
 
 // Outlook says whether a release can be counted on.
 type Outlook struct {
-	// Verified is set if it can, and Failed if it is known not to work.
+	// Verified is set if it can, and Failed if a test has failed.
 	Verified, Failed bool
 	// Shared is set if the cause is a client identity that two hosts have.
 	Shared bool
+	// MayWork is set if a step failed its test somewhere, but not on the master, which would run it.
+	MayWork bool
 	// Why and Advice are for a release that is not verified. Advice may be empty.
 	Why, Advice string
 }
@@ -56,18 +58,19 @@ func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) O
 
 // StepOutlook says whether a lock_release step would end a host's locks. A failed test on any host in service
 // counts, because that host may be the master by then.
-func (c Settings) StepOutlook(s *ledger.State, host haven.HostID, step string) Outlook {
-	passed := false
+func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step string) Outlook {
+	passedOn := func(id haven.HostID) bool {
+		return slices.ContainsFunc(s.Hosts[id].CurrentLockTests().Steps, func(t ledger.StepTest) bool { return t.Name == step && t.Passed })
+	}
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
 		for _, t := range h.CurrentLockTests().Steps {
 			if t.Name == step && t.Problem != "" && !h.Over() && h.Maintenance == nil && h.Incident == "" {
 				return Outlook{
-					Failed: true, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
+					Failed: true, MayWork: master != host && passedOn(master), Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/nfs-server.md). Haven repeats the test within a minute.",
 				}
 			}
-			passed = passed || id == host && t.Name == step && t.Passed
 		}
 	}
 	switch {
@@ -75,7 +78,7 @@ func (c Settings) StepOutlook(s *ledger.State, host haven.HostID, step string) O
 		return untested(s)
 	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
 		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/nfs-server.md)."}
-	case !passed:
+	case !passedOn(host):
 		return untested(s)
 	}
 	return Outlook{Verified: true}
