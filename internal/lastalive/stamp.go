@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -28,10 +29,11 @@ type Stamp struct {
 }
 
 // Running returns the VMs of an inventory that count as alive: not those that a migration has left paused.
+// A VM with a QEMU process counts even if libvirt has lost track of it.
 func Running(inv *haven.Inventory) (ids []haven.VMID) {
 	for _, vm := range inv.VMs {
 		waits := vm.State == haven.VMIncoming || vm.State == haven.VMPaused && vm.Standing() == haven.StandingMoving
-		if vm.State.Present() && !waits {
+		if !waits && (vm.State.Present() || slices.Contains(inv.Processes, vm.ID)) {
 			ids = append(ids, vm.ID)
 		}
 	}

@@ -28,3 +28,18 @@ func TestFile(t *testing.T) {
 		t.Errorf("from a damaged file: %+v, %v", got, err)
 	}
 }
+
+func TestRunning(t *testing.T) {
+	got := Running(&haven.Inventory{
+		VMs: []haven.VMInfo{
+			{ID: "runs", State: haven.VMRunning},
+			{ID: "off", State: haven.VMShutOff},
+			{ID: "untracked", State: haven.VMShutOff},
+			{ID: "incoming", State: haven.VMIncoming},
+		},
+		Processes: []haven.VMID{"runs", "untracked", "incoming"},
+	})
+	if want := []haven.VMID{"runs", "untracked"}; !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
