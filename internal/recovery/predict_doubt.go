@@ -62,7 +62,8 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 		troubled := slices.DeleteFunc(slices.Concat(f.failed, f.flapping()), func(id haven.HostID) bool { return !f.f.Hosts[id].Troubled })
 		return f.f.FailuresLeft+len(troubled) >= len(f.failed)
 	case haven.HoldStorageOutage:
-		return !h.readsNoStore() || len(f.flapping()) > 1
+		// A power loss can be confirmed while the failed host's last reading of the store still counts.
+		return !h.readsNoStore() || len(f.flapping()) > 1 || f.cause == PowerLost
 	}
 	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }

@@ -109,7 +109,12 @@ func TestPredictionSeeds(t *testing.T) {
 	if !testing.Short() {
 		failedBefore = append(failedBefore, failedInFullRuns...)
 	}
-	playPredictions(t, seedsAnd(2, failedBefore...), slices.Concat(failedBefore, failedInFullRuns), false)
+	onePath := slices.Concat(failedBefore, failedInFullRuns)
+	failedBefore = append(failedBefore,
+		67,  // A lock_release step works only on the master.
+		253, // A power loss, while the only survivor's store times out.
+	)
+	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
 
 // playPredictions plays seeds. Those in onePath found bugs without spare paths, and stay so.
