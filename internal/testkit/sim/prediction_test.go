@@ -117,11 +117,28 @@ func (tr trial) status() []promise {
 		said = host.PowerLoss
 	}
 	p.recovers, p.why = said.Recovers, fmt.Sprint(said.Causes)
+	if p.recovers == haven.No {
+		p.vms = append(p.vms, tr.migratedUnconfirmed()...)
+	}
 	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
 	if st.Healthy && host.Hang.Recovers == haven.No {
 		tr.c.Broken("the check passes, although it says of %+v", host)
 	}
 	return []promise{p}
+}
+
+// migratedUnconfirmed returns the VMs that have left the victim, but that Haven must still count there.
+// The status is about a whole host, so its "no" may be about one of them.
+func (tr trial) migratedUnconfirmed() (vms []haven.VMID) {
+	present := tr.victim.Machine.Present()
+	tr.c.Ledger(func(s *ledger.State) {
+		for _, id := range s.VMIDs() {
+			if vm := s.VMs[id]; vm.Owner == tr.victim.ID && vm.Hold.Reason == haven.HoldMigrating && !slices.Contains(present, id) {
+				vms = append(vms, id)
+			}
+		}
+	})
+	return vms
 }
 
 // definite repeats a question until no part of the answer is unknown, for unknownFor at most.
