@@ -170,7 +170,7 @@ func (m *Machine) evaluate(v *clusterView, h *Host, j *Judgement) {
 	s.decide(j)
 	s.latchFailed(j, newActivity)
 	s.requestEvidence(j)
-	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() {
+	if j.Verdict != haven.VerdictHealthy || j.Verdict != st.verdict || j.Hold.Held() || st.suspected && s.disk == haven.Yes {
 		j.Evidence = s.evidence()
 	}
 }

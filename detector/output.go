@@ -61,7 +61,7 @@ type Judgement struct {
 
 	// Why is the verdict's reason in one line.
 	Why string `json:"why,omitzero"`
-	// Evidence led to it. It is left out while a host stays healthy.
+	// Evidence led to it. It is left out while a host stays healthy, unless its disks are being watched.
 	Evidence []haven.Evidence `json:"evidence,omitzero"`
 	// Missing lists what is still needed for the verdict failed or dead.
 	Missing []string `json:"missing,omitzero"`

@@ -113,6 +113,7 @@ func TestPredictionSeeds(t *testing.T) {
 	failedBefore = append(failedBefore,
 		67,  // A lock_release step works only on the master.
 		253, // A power loss, while the only survivor's store times out.
+		727, // The master watches the disks of a host that only its neighbours reach.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
