@@ -121,6 +121,7 @@ func TestStepOutlook(t *testing.T) {
 	if o := settings.StepOutlook(b.s, "h2", "h1", "nfs1"); !o.Failed || !strings.Contains(o.Why, "on h1: no key") {
 		t.Errorf("failed on another host: %+v", o)
 	}
+	b.s.Hosts["h3"] = new(*b.s.Hosts["h2"])
 	for master, want := range map[haven.HostID]bool{"": false, "h1": false, "h2": false, "h3": true} {
 		if o := settings.StepOutlook(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want {
 			t.Errorf("with the master %q: %+v", master, o)
