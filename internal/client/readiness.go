@@ -148,6 +148,7 @@ const (
 	CauseNoCapacity      Cause = "no-capacity"
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"
+	CauseInterrupted     Cause = "migration-interrupted"
 	CauseVMsUnchecked    Cause = "vms-unchecked"
 	CauseLockRelease     Cause = "lock-release"
 	CausePowerLoss       Cause = "power-loss-needs-operator"

@@ -257,6 +257,7 @@ var table = map[string]Row{
 		Title:  "the VM is paused unexpectedly",
 		Ends:   "'virsh resume', or 'virsh destroy' and 'virsh start'",
 		Advice: Advice{details, showVM},
+		Before: Before{"migration-interrupted", "{detail} is paused by an interrupted migration and may run outside the cluster, so it would not be restarted", "If it ran nowhere else, resume it with virsh on {host}; otherwise destroy it there"},
 		Manual: Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Inspect it. Run `virsh resume`, or `virsh destroy` and `virsh start`."},
 	},
 	haven.HoldIdentity: {

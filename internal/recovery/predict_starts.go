@@ -83,18 +83,29 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	return append(all, f.ofSurvivors(f.silent)...)
 }
 
-// askAboutEachVM adds the hosts that only some VMs would wait for.
+// askAboutEachVM adds what only some VMs would wait for.
 func (f *failure) askAboutEachVM(p *Prediction) {
-	if len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) == 0 {
+	vms, someUnknown := f.vms[f.h.ID], len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) > 0
+	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) {
 		return
 	}
 	p.awaited = map[haven.VMID]Obstacles{}
-	vms := f.vms[f.h.ID]
 	slices.SortFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
 	for _, vm := range vms {
-		if all, _ := f.awaitedBy(vm); len(all) > 0 && f.s.PolicyOf(vm).Priority != haven.PriorityOff {
+		switch {
+		case f.s.PolicyOf(vm).Priority == haven.PriorityOff:
+		case migrationInterrupted(vm):
+			p.awaited[vm.ID] = Obstacles{obstacle(f.h.ID, haven.HoldPaused, vm.Name)}
+		case someUnknown:
+			all, _ := f.awaitedBy(vm)
 			p.awaited[vm.ID] = f.ofSurvivors(all)
-			p.Obstacles = append(p.Obstacles, p.awaited[vm.ID]...)
 		}
+		p.Obstacles = append(p.Obstacles, p.awaited[vm.ID]...)
 	}
+}
+
+// migrationInterrupted reports whether a migration by hand has left a VM paused. If its host fails, it is
+// not restarted; see mayBeOutside.
+func migrationInterrupted(vm *ledger.VM) bool {
+	return vm.Hold.Reason == haven.HoldPaused && vm.MigratesByHand() && vm.Forgiven < vm.Epoch
 }

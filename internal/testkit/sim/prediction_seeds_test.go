@@ -114,6 +114,7 @@ func TestPredictionSeeds(t *testing.T) {
 		67,  // A lock_release step works only on the master.
 		253, // A power loss, while the only survivor's store times out.
 		727, // The master watches the disks of a host that only its neighbours reach.
+		995, // A migration by hand left a VM paused.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
