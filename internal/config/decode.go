@@ -38,10 +38,6 @@ func (d *decoder) bad(n *yaml.Node, key, message, advice string) {
 // section reads a mapping whose keys are the given fields. They are read in
 // the order of the fields, so that a default is complete before what builds upon it.
 func (d *decoder) section(path string, n *yaml.Node, fields []field) {
-	if n.Kind == yaml.ScalarNode && !empty(n) && slices.ContainsFunc(fields, func(f field) bool { return f.name == "action" }) {
-		d.bad(n, path, "must be a section", "to choose the action, set "+join(path, "action"))
-		return
-	}
 	values := map[string]*yaml.Node{}
 	ok := d.mapping(path, n, foldKey, func(k, v *yaml.Node) {
 		if !slices.ContainsFunc(fields, func(f field) bool { return f.name == k.Value }) {
@@ -79,7 +75,11 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 	if empty(n) {
 		return true
 	}
-	if !d.isKind(path, n, yaml.MappingNode, "a section", "write keys and values, such as {key: value} or indented lines") {
+	advice := "write keys and values, such as {key: value} or indented lines"
+	if parts := splitKey(path); len(parts) == 2 && parts[0] == "response" {
+		advice = "to choose the response, set " + path + ".action"
+	}
+	if !d.isKind(path, n, yaml.MappingNode, "a section", advice) {
 		return false
 	}
 	first := map[string]int{}
