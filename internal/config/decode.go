@@ -76,7 +76,7 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 		return true
 	}
 	advice := "write keys and values, such as {key: value} or indented lines"
-	if parts := splitKey(path); len(parts) == 2 && parts[0] == "response" {
+	if parts := splitKey(path); len(parts) == 2 && parts[0] == "response" && parts[1] != "guest_hung" {
 		advice = "to choose the response, set " + path + ".action"
 	}
 	if !d.isKind(path, n, yaml.MappingNode, "a section", advice) {

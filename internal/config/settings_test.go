@@ -144,6 +144,7 @@ func TestSetRefuses(t *testing.T) {
 		{"fencing.action.now", "off", "is one value"},
 		{"fencing", "off", "must be a section"},
 		{"response.network_lost", "migrate", "set response.network_lost.action"},
+		{"response.guest_hung", "reset", "write keys and values"},
 		{"detection.silence", "8", "has no unit"},
 		{"detection.silence", "", "has no value"},
 		{"fencing.levels", "[[bmc]", "not a well-formed list"},
