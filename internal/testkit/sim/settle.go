@@ -108,6 +108,7 @@ func (c *Cluster) operator1() {
 	c.lookOutside()
 	c.repairDefinitions()
 	c.resumeStranded()
+	c.destroyLeftCopies()
 	for _, id := range worked {
 		_ = c.Operate("/v1/hosts/"+string(id)+"/maintenance/end", client.Act{By: "sim"})
 	}
@@ -158,6 +159,24 @@ func (c *Cluster) resumeStranded() {
 			err = c.Host(m.From).Machine.Hypervisor().Resume(ctx, id)
 		}
 		c.trace.add(Event{At: c.Now(), What: User, Host: m.From, VM: id, Text: fmt.Sprintf("an operator lets %s go on: %v", shortVM(id), err)})
+	}
+}
+
+// destroyLeftCopies follows the advice for a VM that a restore of the ledger left paused on its migration's target.
+func (c *Cluster) destroyLeftCopies() {
+	targets := map[haven.VMID]haven.HostID{}
+	c.Ledger(func(s *ledger.State) {
+		for id, vm := range s.VMs {
+			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && strings.Contains(vm.Hold.Detail, "left a paused copy on "+string(m.To)) {
+				targets[id] = m.To
+			}
+		}
+	})
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	for id, host := range targets {
+		err := c.Host(host).Machine.Hypervisor().Discard(ctx, id)
+		c.trace.add(Event{At: c.Now(), What: User, Host: host, VM: id, Text: fmt.Sprintf("an operator destroys the paused copy of %s: %v", shortVM(id), err)})
 	}
 }
 
