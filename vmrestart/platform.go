@@ -117,7 +117,10 @@ type Progress struct {
 	// BeforeRestart is a call that must precede [StepRestart]. It may be sent only if the host is
 	// healthy again and does not have the guest.
 	BeforeRestart Step
-	Stopped       bool
+	// ResumeDelay is how long after the failed host's return [StepRestart] must wait, because the
+	// manager's own HA may still stop the guest.
+	ResumeDelay time.Duration
+	Stopped     bool
 	// OwnerStopped is set if the guest was listed as running, and a user has since asked to stop it.
 	OwnerStopped bool
 	// Stalled is set in PhaseWorking while no host is starting the guest. If it lasts, a part of the manager is down.

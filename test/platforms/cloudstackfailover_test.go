@@ -2,6 +2,7 @@ package platforms
 
 import (
 	"fmt"
+	"slices"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -264,6 +265,18 @@ func TestCloudStackQuickReboot(t *testing.T) {
 		m.until("the start", func() bool { return m.sent["start vm0"] != nil })
 		m.register("c1")
 		m.takeOver("1 resumed")
+	})
+	virtual(t, "the host returns while the HA worker investigates", func(t *testing.T) {
+		vms := numbered(4, false)
+		m := newMaster(t, 1, vms...)
+		m.Pace = 2 * time.Second
+		m.fail(151 * time.Second) // CloudStack has just found it Down.
+		m.until("the listing", func() bool { return m.state.Hosts["c1"].Takeover() != nil })
+		m.reboot()
+		m.until("the VMs to run", func() bool {
+			return !slices.ContainsFunc(vms, func(v fake.VM) bool { return m.runsOn(v.Name) == "" })
+		})
+		m.restartedOnce(vms...)
 	})
 	virtual(t, "its owner has started it, and the host reports that late", func(t *testing.T) {
 		m := newMaster(t, 1, numbered(1, true)...)

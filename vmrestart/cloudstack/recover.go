@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/internal/rest"
@@ -19,6 +20,10 @@ const (
 	stepStart          vmrestart.Step = "start"
 	stepMarkStopped    vmrestart.Step = "mark-stopped" // an ordinary stop of a VM that its host no longer has
 )
+
+// investigationTime is how long the HA worker is given to investigate a VM of a host that was Down.
+// It then stops the VM by force, even if it has been started since. The API does not show this work.
+const investigationTime = 30 * time.Second
 
 // Progress reads the jobs and then the VM, so that the VM's state is not older than the
 // end of a job.
@@ -59,7 +64,7 @@ func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, known st
 	case p.Stopped && g.Stopped, v.State == "Running" && !stranded:
 		p.Phase = vmrestart.PhaseDone
 	case p.Stopped:
-		p.Phase, p.Next = vmrestart.PhaseStranded, stepStart
+		p.Phase, p.Next, p.ResumeDelay = vmrestart.PhaseStranded, stepStart, investigationTime
 		p.Automatic, err = c.restartsItself(ctx, h, g, v)
 	case v.State == "Error":
 		p.Phase, p.Detail = vmrestart.PhaseFailed, "it is in state Error"

@@ -132,7 +132,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case g.tr.answer.Progress.BeforeRestart != "":
 		call := vmrestart.Call{Step: g.tr.answer.Progress.BeforeRestart, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}
 		m.send(g.tr, g.host, Send{Key: g.key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeRestart, VM: g.VM}, Call: call})
-	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking:
+	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, !m.reached(g.tr.since.Add(g.tr.answer.Progress.ResumeDelay)):
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.Next == "": // It failed on another host.
 		m.abandon(g, "it cannot be started on its own host"+suffix(clip(g.tr.answer.Progress.Detail)))
