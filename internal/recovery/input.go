@@ -39,6 +39,8 @@ type HostView struct {
 	Evidence     []haven.Evidence
 	SuspectedFor time.Duration
 	Hold         haven.Hold // the detector's, about this host alone
+	// Pair is set in a cluster of two hosts whose store votes. Only the master can probe this one (P3).
+	Pair bool
 	// NoFence says why the detector would not have this host powered off now,
 	// whatever its verdict; empty when it would.
 	NoFence string

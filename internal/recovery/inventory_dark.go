@@ -157,7 +157,9 @@ func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 			return false
 		}
 	}
-	return slices.ContainsFunc(agent, func(o haven.HostID) bool { return o != master && o != host && slices.Contains(tcp, o) })
+	return slices.ContainsFunc(agent, func(o haven.HostID) bool {
+		return (o != master || view.Pair) && o != host && slices.Contains(tcp, o)
+	})
 }
 
 // darkResult is examineDark's result for one host in one step.

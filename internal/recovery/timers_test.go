@@ -54,3 +54,17 @@ func TestWatchdogProofAtStartNeedsSilence(t *testing.T) {
 		}
 	}
 }
+
+func TestMastersProbesSufficeOnlyWithTwoHosts(t *testing.T) {
+	for _, pair := range []bool{false, true} {
+		m := New(Config{DarkAfter: time.Second})
+		m.in.Starting = true
+		view := HostView{Pair: pair, Verdict: haven.VerdictUnknown, Stored: StoredBeats{Stopped: true}}
+		for _, kind := range []haven.EvidenceKind{haven.EvidenceGossip, haven.EvidenceProbeAgent, haven.EvidenceProbeTCP} {
+			view.Evidence = append(view.Evidence, haven.Evidence{Kind: kind, Observer: "master", Value: haven.No})
+		}
+		if got := m.incidents.silentEverywhere(&ledger.Host{ID: "a"}, &view); got != pair {
+			t.Errorf("two hosts: %t; counts as silent: %t", pair, got)
+		}
+	}
+}

@@ -82,6 +82,14 @@ func TestTwoHosts(t *testing.T) {
 		h.PowerOff(false)
 		c.Recovered(15*time.Second, h.N())
 	}
+	unplugged := func(c *sim.Cluster, dark, survivor *sim.Host) {
+		dark.PowerOff(true)
+		c.Calm(30 * time.Second)
+		c.Crash(survivor.N())
+		c.Recovered(5*time.Second, survivor.N())
+		startedWithout(c, survivor.N(), dark)
+		c.Calm(time.Minute) // The dark host's own VM waits for a proof.
+	}
 	for name, script := range map[string]func(c *sim.Cluster, master, other *sim.Host){
 		"each dies in turn": func(c *sim.Cluster, master, other *sim.Host) {
 			readinessSays(c, master, "")
@@ -92,6 +100,8 @@ func TestTwoHosts(t *testing.T) {
 			dies(c, other)
 		},
 		"the follower dies": func(c *sim.Cluster, _, other *sim.Host) { dies(c, other) },
+		"a VM crashes while the old master is unplugged": unplugged,
+		"a VM crashes while the follower is unplugged":   func(c *sim.Cluster, master, other *sim.Host) { unplugged(c, other, master) },
 		"the master hangs": func(c *sim.Cluster, master, _ *sim.Host) {
 			master.Freeze(true)
 			c.Recovered(time.Minute, master.N())
