@@ -2,8 +2,8 @@ package platforms
 
 import (
 	"fmt"
-	"slices"
 	"net/http"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
