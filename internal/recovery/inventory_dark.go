@@ -119,7 +119,7 @@ func outdated(r StoredBeat, all []StoredBeat, margin time.Duration, byAgent bool
 
 // isSilent reports whether a host has shown no activity for a while, and another host has just
 // probed its agent and its TCP port in vain. It does not need the verdict "failed", which the start-up
-// grace delays. A BMC that reports "on" is no activity.
+// grace delays. A BMC that reports "on" is no activity. The master's probes count only in a pair.
 func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 	if view.Connected || view.Outdated || len(view.Disowned) > 0 {
 		return false
