@@ -102,6 +102,15 @@ func TestTwoHosts(t *testing.T) {
 		"the follower dies": func(c *sim.Cluster, _, other *sim.Host) { dies(c, other) },
 		"a VM crashes while the old master is unplugged": unplugged,
 		"a VM crashes while the follower is unplugged":   func(c *sim.Cluster, master, other *sim.Host) { unplugged(c, other, master) },
+		"a running host that looks unplugged keeps its VM": func(c *sim.Cluster, master, other *sim.Host) {
+			other.BMC.SetPassword("unknown")
+			c.Isolate(other, true)
+			c.Store(other, sim.StoreHangs)
+			c.Calm(3 * time.Minute)
+			if len(protectedOn(c, master)) != 1 {
+				c.Broken("%s has the VMs %v", master.ID, protectedOn(c, master))
+			}
+		},
 		"the master hangs": func(c *sim.Cluster, master, _ *sim.Host) {
 			master.Freeze(true)
 			c.Recovered(time.Minute, master.N())
