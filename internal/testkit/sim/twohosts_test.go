@@ -20,11 +20,12 @@ import (
 func TestTwoHostSeeds(t *testing.T) {
 	failedBefore := []uint64{
 		20,
-		205, // P11: a new master repeated a lock release.
-		241, // P2: a false off just before the host hung.
-		285, // P9: the later master was cut off itself.
-		417, // A stale copy resumes while the VM runs elsewhere.
-		950, // P9: a restore left a migrated VM paused, and it counted as running.
+		205,      // P11: a new master repeated a lock release.
+		241,      // P2: a false off just before the host hung.
+		285,      // P9: the later master was cut off itself.
+		417,      // A stale copy resumes while the VM runs elsewhere.
+		950,      // P9: a restore left a migrated VM paused, and it counted as running.
+		20817029, // P7: the copy that keeps a host cut off after a restore is paused.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -43,7 +43,7 @@ func (m *Machine) UserDestroyStale() {
 	m.userDestroy(func(v *vm) bool { return v.overtaken })
 }
 
-// UserDestroy is a user who destroys this machine's copy of a VM, if it runs.
+// UserDestroy is a user who destroys this machine's copy of a VM, running or paused.
 func (m *Machine) UserDestroy(id haven.VMID) {
 	m.userDestroy(func(v *vm) bool { return v.info.ID == id })
 }
@@ -52,7 +52,7 @@ func (m *Machine) userDestroy(match func(*vm) bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	for _, v := range m.vms {
-		if m.on && m.hung == nil && !m.down && match(v) && executes(v.info) {
+		if m.on && m.hung == nil && !m.down && match(v) && v.info.State.Present() {
 			m.end(v, "destroyed")
 		}
 	}
