@@ -57,6 +57,8 @@ type Result struct {
 	Timers   []recovery.Timer
 	Starting bool
 	Overdue  []haven.HostID
+	// Pair is [detector.Self.Pair] at the time. Master only.
+	Pair bool
 	// Index is a log index that the ledger had applied at the time.
 	Index uint64
 	// troubled lists the hosts that are suspected or not healthy. Watch holds those whose heartbeats

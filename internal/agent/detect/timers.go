@@ -38,7 +38,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 	add := func(kind recovery.TimerKind, host haven.HostID, end time.Duration) {
 		j.Timers = append(j.Timers, recovery.Timer{Kind: kind, Host: host, Until: lp.d.Clock.TimeOf(end)})
 	}
-	j.Starting = !in.Self.Running || bootWait > 0
+	j.Starting, j.Pair = !in.Self.Running || bootWait > 0, in.Self.Pair
 	if !in.Self.Running {
 		add(recovery.TimerGrace, "", in.Self.Started+cfg.StartUpGrace)
 	}

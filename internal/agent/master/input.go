@@ -38,7 +38,6 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	in := recovery.Input{Now: time.Now(), Self: rn.d.Host, Term: m.Term, Hosts: map[haven.HostID]recovery.HostView{}}
 	j := rn.d.Detector.Latest()
 	reports := map[haven.HostID]*evidence.HostReport{}
-	pair := rn.d.Consensus.IsPair()
 	for _, h := range j.Output.Holds {
 		in.Brakes = append(in.Brakes, rn.d.Detector.HoldOf(h))
 	}
@@ -49,7 +48,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
 		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
-		v.Overdue, v.Pair = slices.Contains(j.Overdue, h.Host), pair
+		v.Overdue, v.Pair = slices.Contains(j.Overdue, h.Host), j.Pair
 		if j.Leadership == m.Leadership {
 			rn.addWatchdog(&v, h.Host, in.Now, j.Watchdogs[h.Host])
 		}
