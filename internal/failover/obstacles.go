@@ -37,6 +37,9 @@ func describe(o recovery.Obstacle) finding {
 	case recovery.FaultLevel:
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
 			"Upgrade all hosts, and remove those that are gone")
+	case recovery.FaultLoneReader:
+		x = blocking(client.CauseNoStore, o.Host, "its failure would leave one host on the heartbeat store, which is too few to confirm the failure",
+			"Bring back the other hosts, or their access to the store. To see which they are: haven hosts")
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))

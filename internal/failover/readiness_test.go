@@ -95,6 +95,13 @@ func TestBlockingCauses(t *testing.T) {
 	}
 }
 
+func TestWorkingStoreIsNotCalledDown(t *testing.T) {
+	text := fmt.Sprint(assess(storeLost("b")).Problems)
+	if strings.Contains(text, "storage is down") || !strings.Contains(text, "would leave one host on the heartbeat store") {
+		t.Errorf("the store works for a and c, but the problems are %s", text)
+	}
+}
+
 func TestLesserProblems(t *testing.T) {
 	outlet := works("psu")
 	broken := recovery.Device{Name: "psu-2", Tested: true, Failure: fencing.FailureUnreachable}

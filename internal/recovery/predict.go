@@ -35,6 +35,7 @@ const (
 	FaultLevel               // the ledger's level does not allow a storage cut
 	FaultWatchdogStore       // no survivor reads a store that keeps the host's watchdog from firing
 	FaultUnreliable          // a survivor's connection leaves the outcome open
+	FaultLoneReader          // a store works for one survivor, which would see no other heartbeat there
 )
 
 func obstacle(host haven.HostID, reason, detail string) Obstacle {

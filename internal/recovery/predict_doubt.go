@@ -74,7 +74,7 @@ func (f *failure) doubted(all Obstacles) Obstacles {
 		hold := o.Hold.Reason
 		if o.Fault == FaultWatchdogStore {
 			hold = haven.HoldStorageOutage
-		} else if o.Fault != FaultUsual || hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps {
+		} else if o.Fault != FaultUsual && o.Fault != FaultLoneReader || hold == haven.HoldMaybeElsewhere && !f.f.Hosts[o.Host].Flaps {
 			continue
 		}
 		if d, found := f.doubt(hold); found {

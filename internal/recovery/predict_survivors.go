@@ -182,6 +182,9 @@ func (f *failure) detectByStorage(left survivors) {
 	case d.Stores > 0 && works != haven.Yes:
 		o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
 		o.Pending, f.storesDown = works == haven.Unknown, true
+		if !o.Pending && slices.Contains(slices.Collect(maps.Values(left.working)), 1) {
+			o.Fault = FaultLoneReader
+		}
 		if left.readers < 2 && !f.m.inventories.isWitness(f.s) { // A lone reader distrusts itself.
 			f.unobserved = append(f.unobserved, o)
 		} else {
