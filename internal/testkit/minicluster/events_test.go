@@ -61,10 +61,10 @@ func TestEventsGoOnElsewhere(t *testing.T) {
 	}
 
 	act("/v1/disarm", "one")
-	last := listen(master.ID, client.EventQuery{Latest: 1000, Follow: true}, "disarmed", "alice as admin demo disarmed recovery, because: one")
+	last := listen(master.ID, client.EventQuery{Latest: 1000, Follow: true}, "disarmed", "alice as admin demo disarmed recovery (reason: one)")
 	act("/v1/arm", "two")
 	for _, h := range c.Hosts() { // the same from there on, wherever
-		if id := listen(h.ID, client.EventQuery{After: last, Follow: true}, "armed", "alice as admin demo armed recovery, because: two"); h == c.Hosts()[2] {
+		if id := listen(h.ID, client.EventQuery{After: last, Follow: true}, "armed", "alice as admin demo armed recovery (reason: two)"); h == c.Hosts()[2] {
 			last = id
 		}
 	}
@@ -74,7 +74,7 @@ func TestEventsGoOnElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	until(t, c, "/v1/status", "three hosts again", func(s client.Status) bool { return s.HostsUp == 3 })
-	listen(others[1].ID, client.EventQuery{After: last, Follow: true}, "disarmed", "alice as admin demo disarmed recovery, because: three")
+	listen(others[1].ID, client.EventQuery{After: last, Follow: true}, "disarmed", "alice as admin demo disarmed recovery (reason: three)")
 	if _, err := api.Events(ctx, master.ID, client.EventQuery{After: "yesterday"}, nil); err == nil {
 		t.Error("an id that is none was taken")
 	}

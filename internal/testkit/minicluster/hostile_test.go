@@ -398,7 +398,7 @@ func (h hostile) gossip(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- outsider.Run(ctx) }()
-	told := []string{"self=" + string(h.target.ID) + " ", "memberlist message", "decrypt"}
+	told := []string{"self=" + string(h.target.ID) + " ", "cannot decrypt a gossip message"}
 	soon(t, "a refusal of what cannot be decrypted", func() bool { return h.log.has(told...) })
 	if !outsider.Health().Alone {
 		t.Errorf("the outsider sees members: %+v", outsider.Health())

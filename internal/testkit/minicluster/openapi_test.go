@@ -122,6 +122,8 @@ var asked = map[string]string{
 	"POST /v1/roll/resume":                ``,
 	"POST /v1/roll/skip":                  ``,
 	"POST /v1/roll/cancel":                ``,
+	"POST /v1/rebalance":                  ``,
+	"POST /v1/rebalance/cancel":           ``,
 	"POST /v1/join/preview":               `{}`,
 	"POST /v1/join/redeem":                `{}`,
 	"POST /v1/join/withdraw":              `{}`,
