@@ -18,6 +18,8 @@ func gossipMessage(text string) (lineMessage, bool) {
 	switch {
 	case begins("Decrypt packet failed"), begins("failed to receive:") && strings.Contains(text, "could decrypt"):
 		return lineMessage{slog.LevelWarn, "cannot decrypt a gossip message; compare the hosts' keys with 'haven keys list'"}, true
+	case begins(`discarding stream with unacceptable label "":`): // Every agent sends a label.
+		return lineMessage{slog.LevelInfo, "ignored a connection to the gossip port that named no cluster, such as a port check"}, true
 	case begins("discarding packet with unacceptable label"), begins("discarding stream with unacceptable label"):
 		return lineMessage{slog.LevelWarn, "ignored a gossip message that is not for this cluster; check the sender's cluster name"}, true
 	case begins("Was able to connect to"):
