@@ -7,9 +7,13 @@ set -eu
 PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts}
 
 # The tests get their own namespaces, so that their mounts and interfaces end with them.
+isolated_test() {
+	CGO_ENABLED=0 unshare --mount --net "$GO" test -count=1 -tags lab -timeout 10m -v ./test/packages "$@" -root "$PACKAGE_ROOT"
+}
+
+# package_test also passes the builds that "packagehosts" prepares.
 package_test() {
-	CGO_ENABLED=0 unshare --mount --net "$GO" test -count=1 -tags lab -timeout 10m -v ./test/packages "$@" \
-		-args -root "$PACKAGE_ROOT" -newer "$PWD/build/newer" -again "$PWD/build/again"
+	isolated_test "$@" -newer "$PWD/build/newer" -again "$PWD/build/again"
 }
 
 prepare_root() {
@@ -44,7 +48,7 @@ releasetest) # Install from a release with apt and dnf.
 	prepare_root
 	.ci/install packaging/release-tools.txt
 	RELEASE_KEY='' packaging/release.sh
-	package_test -run TestRelease
+	isolated_test -run TestRelease
 	;;
 ansiblelint) cd packaging/ansible && LC_ALL=C.UTF-8 ansible-lint --strict haven.yml roles/haven ;;
 demotest) test/demo/install.sh ;;
