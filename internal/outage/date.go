@@ -32,8 +32,9 @@ func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledge
 			if open(o) {
 				from, dated := start(s, seen, vm.ID, o)
 				dated = dated && !o.Migrating
-				if from = later(earliest, earlier(from, o.Noticed)); dated || o.From.Sub(from) > time.Second {
-					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: earlier(from, o.Until), Dated: dated, Due: o.Due})
+				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
+				if dated || o.From.Sub(from).Abs() > time.Second {
+					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})
 				}
 			}
 			earliest = o.Until
@@ -63,6 +64,8 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		return stamp.At, true
 	case !p.Seen.IsZero() && (p.Gone.IsZero() || p.Gone.Sub(p.Seen) <= maxGap):
 		return p.Seen, true
+	case p.Seen.After(down): // It ran on after its host announced a shutdown.
+		down = p.Gone
 	case !p.Gone.IsZero():
 		down = earlier(down, p.Gone)
 	case stamp.Boot != "":

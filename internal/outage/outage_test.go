@@ -60,6 +60,36 @@ func TestDate(t *testing.T) {
 	}
 }
 
+// The ledger counts an outage from the announcement of a shutdown, but a host may then run its VMs for minutes.
+func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
+	for name, tt := range map[string]struct {
+		seen      []lastalive.Stamp
+		migrating bool
+		from      int
+	}{
+		"during a migration":  {[]lastalive.Stamp{listing("1", 100, "v"), listing("1", 160, "v")}, true, 160},
+		"while nobody looked": {[]lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, false, 160},
+		"never seen":          {nil, true, 100},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Level = ledger.FailuresLevel
+		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
+		outage := ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating, Host: "a", Boot: "1"}
+		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{outage}}
+		for _, l := range tt.seen {
+			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		}
+		for _, c := range Date(s, tracker, at(201)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(Date(s, tracker, at(202))) > 0 {
+			t.Errorf("%s: %+v, want a lower bound from %s, and no further change", name, o, at(tt.from))
+		}
+	}
+}
+
 func TestRecognise(t *testing.T) {
 	for name, tt := range map[string]struct {
 		rebooted, otherSeen int // the cluster starts at 100
