@@ -92,6 +92,8 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		case route.Obstacles.Clear() == haven.No:
 			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)
 			first, held = cmp.Or(first, o), held+1
+		case f.Unchecked(vm.ID) && len(open) > 0: // The check may never end on such a connection.
+			v.HeldBy, v.HeldWhy = haven.HoldNoHost, why(open.First(), vm.Last)
 		case f.Unchecked(vm.ID):
 		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
 			v.HeldBy, v.HeldWhy = v.Hold, why(open.First(), vm.Last)

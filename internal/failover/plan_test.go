@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,6 +60,17 @@ func TestHostsThatFailTogetherShareTheLimit(t *testing.T) {
 	p := newSite(1, "a", "b", "c", "d", "e", "f", "g").fail("e", "f", "g").Plan(recovery.Hung)
 	if !slices.Equal(p.Unproved, []haven.HostID{"g"}) || p.VMs[1].Recovers != haven.Yes || p.VMs[2].HeldBy != haven.HoldCap {
 		t.Errorf("got %+v", p)
+	}
+}
+
+func TestUncheckedVMNamesAnUnreliableSurvivor(t *testing.T) {
+	for _, flaps := range []bool{false, true} {
+		f := threeHosts(facts("c", func(h *recovery.HostFacts) { h.Flaps = flaps })).fail("b")
+		f.Unchecked = func(haven.VMID) bool { return true }
+		vm := f.Plan(recovery.Hung).VMs[0]
+		if named := strings.Contains(vm.HeldWhy, "c: its heartbeats keep dropping out"); vm.Recovers != haven.Unknown || named != flaps {
+			t.Errorf("host c flaps: %t; got %+v", flaps, vm)
+		}
 	}
 }
 
