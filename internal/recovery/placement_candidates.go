@@ -72,6 +72,13 @@ type tenancy struct {
 	groups   map[vmrestart.PlanGroup]int
 }
 
+// join counts a VM as a member of its groups on this host.
+func (t *tenancy) join(s *ledger.State, vm *ledger.VM) {
+	for _, g := range groupsOf(s, vm) {
+		t.groups[g]++
+	}
+}
+
 // tenancies adds up who has which VMs, or will have them.
 func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy {
 	all := map[haven.HostID]*tenancy{}
@@ -82,9 +89,17 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 		return all[id]
 	}
 	for id := range s.Claims {
-		if c := s.ClaimOn(id); c.Host != "" && !mayRun(s, s.VMs[id]) && in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
-			at(c.Host).promised += c.MemoryMiB + cfg.OverheadMiB
-			at(c.Host).vcpus += c.VCPUs
+		c, vm := s.ClaimOn(id), s.VMs[id]
+		if c.Host == "" || mayRun(s, vm) {
+			continue
+		}
+		t := at(c.Host)
+		if in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
+			t.promised += c.MemoryMiB + cfg.OverheadMiB
+			t.vcpus += c.VCPUs
+		}
+		if vm != nil {
+			t.join(s, vm)
 		}
 	}
 	for _, vm := range s.VMs {
@@ -94,9 +109,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 				t.promised += vm.MemoryMiB + cfg.OverheadMiB
 				t.vcpus += vm.VCPUs
 			}
-			for _, g := range groupsOf(s, vm) {
-				t.groups[g]++
-			}
+			t.join(s, vm)
 		}
 		if vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
 			continue
@@ -111,9 +124,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 			t.promised += vm.MemoryMiB + cfg.OverheadMiB
 			t.vcpus += vm.VCPUs
 		}
-		for _, g := range groupsOf(s, vm) {
-			t.groups[g]++
-		}
+		t.join(s, vm)
 	}
 	return all
 }
@@ -172,18 +183,30 @@ func unpromised(view HostView, percent uint64) uint64 {
 	return free
 }
 
-// asMoved counts the VMs that were found on other hosts in this very step where they
+// foundRunning returns the VM that a command records as running on a host, or nil.
+func foundRunning(s *ledger.State, cmd ledger.Command) (*ledger.VM, haven.HostID) {
+	switch c := cmd.(type) {
+	case ledger.MoveVM:
+		return s.VMs[c.VM], c.Host
+	case ledger.ObserveVM:
+		if c.Desired == ledger.DesiredRunning {
+			return s.VMs[c.VM], c.Host
+		}
+	}
+	return nil, ""
+}
+
+// asMoved counts the VMs that were found moved or started by hand in this very step where they
 // are. The ledger does not say so yet, and a rule that is strict would be broken.
 func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command) []vmrestart.PlanHost {
 	for _, c := range found {
-		move, ok := c.(ledger.MoveVM)
-		if !ok {
+		vm, host := foundRunning(s, c)
+		if vm == nil {
 			continue
 		}
-		vm := s.VMs[move.VM]
 		for i := range hosts {
 			by := 0
-			if hosts[i].ID == move.Host {
+			if hosts[i].ID == host && (mayRun(s, vm) || s.ClaimOn(vm.ID).Host != host) { // A claim has counted it already.
 				by++
 			}
 			if hosts[i].ID == vm.Owner && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning {

@@ -151,6 +151,15 @@ func TestRulesHoldForVMsJustFound(t *testing.T) {
 	if got := count(move); got != "a1 b0 c1 " {
 		t.Errorf("db was stopped, and started by hand on c: %s", got)
 	}
+	started := ledger.ObserveVM{VM: vmID("db"), Host: "b", Desired: ledger.DesiredRunning}
+	if got := count(started); got != "a1 b1 c0 " {
+		t.Errorf("db was stopped, and started by hand on its own host: %s", got)
+	}
+	w.state.Claims = map[haven.VMID]ledger.Claim{vmID("db"): {VM: vmID("db"), Host: "b", Boot: w.state.Hosts["b"].Boot}}
+	if before, after := count(), count(started); before != "a1 b1 c0 " || after != before {
+		t.Errorf("the start guard let b start db: %s, and once it runs: %s", before, after)
+	}
+	w.state.Claims = nil
 	w.state.VMs[vmID("db")].Desired = ledger.DesiredRunning
 	w.state.VMs[vmID("db")].Phase = ledger.PhaseFreed
 	if got := count(move); got != "a1 b0 c1 " {
