@@ -26,6 +26,8 @@ func TestTwoHostSeeds(t *testing.T) {
 		417,      // A stale copy resumes while the VM runs elsewhere.
 		950,      // P9: a restore left a migrated VM paused, and it counted as running.
 		20817029, // P7: the copy that keeps a host cut off after a restore is paused.
+		20817550, // P9: a migrating VM's outage counted from the announcement of a shutdown.
+		20817765, // A restart ignored the anti-affinity of a VM that a user had just started.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -40,8 +42,9 @@ func TestTwoHostSeeds(t *testing.T) {
 func TestTwoHostPredictions(t *testing.T) {
 	failedBefore := []uint64{
 		167, 265, // A host that does not report takes over.
-		445, // An outdated report let a VM skip its start order.
-		598, // Each failed write of the vote restarted the detection.
+		445,      // An outdated report let a VM skip its start order.
+		598,      // Each failed write of the vote restarted the detection.
+		20817703, // The plan for an unchecked VM did not name the unreliable connection.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
