@@ -39,24 +39,33 @@ func TestTakenOutsideAndReadLate(t *testing.T) {
 }
 
 // P1: while there is no master, a VM leaves the cluster and its host reboots. The new boot overwrites
-// the heartbeats that show the migration.
+// the heartbeats that show the migration. If the host has also lost the record on its disk, only the
+// other hosts' memory of those heartbeats is left.
 func TestTakenOutsideBeforeReboot(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 6, Script: func(c *sim.Cluster) {
-		h, master := c.Slave(), c.Master()
-		c.Isolate(h, true)
-		c.Isolate(master, true)
-		c.Sleep(10 * time.Second)
-		h.KillAgent() // It would save the migration.
-		c.TakeOutside(h, h.N(), false)
-		h.PowerOff(false)
-		h.StartAgent()
-		h.PowerOn()
-		c.Sleep(15 * time.Second)
-		c.Isolate(h, false)
-		c.Isolate(master, false)
-		c.Recovered(3*time.Minute, h.N()+3)
-	}})
+	for name, wiped := range map[string]bool{"data directory kept": false, "data directory lost": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, sim.Scenario{Seed: 1, VMs: 6, Script: func(c *sim.Cluster) {
+				h, master := c.Slave(), c.Master()
+				c.Isolate(h, true)
+				c.Isolate(master, true)
+				c.Sleep(10 * time.Second)
+				h.KillAgent() // It would report the migration.
+				c.TakeOutside(h, h.N(), false)
+				h.PowerOff(false)
+				if wiped {
+					h.LoseData()
+				}
+				h.StartAgent()
+				h.PowerOn()
+				c.Sleep(15 * time.Second)
+				c.Isolate(h, false)
+				c.Isolate(master, false)
+				c.Recovered(3*time.Minute, h.N()+3)
+			}})
+		})
+	}
 }
 
 // P1: a VM leaves the cluster unheard, and all hosts reboot. Only the source's disk shows the migration.
