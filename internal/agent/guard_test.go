@@ -53,6 +53,13 @@ func TestMasterDecidesOnStarts(t *testing.T) {
 		}
 	}
 
+	// The master cannot record a start from a boot that has not registered. It must still refuse a known
+	// conflict, because an error lets the start pass in the mode "warn" (P1).
+	early := peer.ClaimRequest{Claim: ledger.Claim{VM: db, Name: "db", Boot: "unregistered"}}
+	if got, err := a.master.Server.ServeClaim(t.Context(), d.Host, early); err != nil || !strings.Contains(got.Refusal, string(host.Host)) {
+		t.Errorf("a start from an unregistered boot: %+v, %v; want a refusal that names %s", got, err, host.Host)
+	}
+
 	// web will wait for its firmware state, and kvm-01 has room for only one of the two.
 	web := protect
 	web.VM, web.Name, web.MemoryMiB = "00000000-0000-4000-8000-000000000002", "web", 2000

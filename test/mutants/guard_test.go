@@ -34,7 +34,7 @@ func guardMutants() []mutant {
 		{
 			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
 			old: "case conflict != nil && !q.Override:", new: "case conflict != nil && !q.Override && !unheard:",
-			tests: "internal/testkit/sim", only: "TestKnownConflictIsRefusedByANewMaster",
+			tests: "internal/agent", only: "TestMasterDecidesOnStarts",
 		},
 		{
 			name: "a start passes without a claim when no master answers", promise: "P1", file: "internal/agent/startguard/check.go",
