@@ -65,7 +65,7 @@ clean: ## remove what was built
 
 # Targets that a script implements. Each script describes its own.
 
-UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants model
+UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations

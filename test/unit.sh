@@ -12,6 +12,11 @@ SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test
 # These start no goroutines, and the race detector makes them ten times slower.
 PURE=${PURE-. ./detector ./internal/recovery ./test/docs ./test/compat ./test/mutants}
 
+# plant_bugs FLAG... runs the tests against the bugs in test/mutants.
+plant_bugs() {
+	go_test -timeout 3h -v -run '^TestMutants$' ./test/mutants -args -plant -only "${ONLY:-}" "$@"
+}
+
 # except PATTERNS EXCLUDED prints the packages that match PATTERNS but not EXCLUDED.
 except() {
 	included=$("$GO" list $1) && excluded=$("$GO" list -e $2) || return
@@ -68,7 +73,10 @@ upgradetest) # Agents of the former version, built from git, beside those of thi
 	;;
 model) test/model/check.sh ;; # The store's vote in the model checker spin.
 mutants) # Plants bugs one at a time; a test must find each. ONLY=REGEXP selects some.
-	go_test -timeout 3h -v -run '^TestMutants$' ./test/mutants -args -plant -only "${ONLY:-}"
+	plant_bugs
+	;;
+simmutants) # The same for the bugs that only the simulator finds.
+	plant_bugs -sim
 	;;
 *) unknown_target "${1:-}" ;;
 esac

@@ -20,6 +20,7 @@ import (
 
 var (
 	plant = flag.Bool("plant", false, "run the tests against each mistake")
+	inSim = flag.Bool("sim", false, "plant the mistakes that only the simulator notices, instead of the others")
 	only  = flag.String("only", "", "a regular expression for the mistakes to plant")
 )
 
@@ -58,13 +59,15 @@ func TestMutantsFit(t *testing.T) {
 // TestMutants plants each mistake. It fails for those that no test notices.
 func TestMutants(t *testing.T) {
 	if !*plant {
-		t.Skip("it takes ten minutes: make mutants")
+		t.Skip("it recompiles the code for each mistake: make mutants simmutants")
 	}
 	chosen := regexp.MustCompile(*only)
+	planted := 0
 	for _, m := range mutants() {
-		if !chosen.MatchString(m.name) {
+		if !chosen.MatchString(m.name) || (m.tests == "internal/testkit/sim") != *inSim {
 			continue
 		}
+		planted++
 		t.Run(m.name, func(t *testing.T) {
 			begun := time.Now()
 			by, err := m.run(t)
@@ -73,6 +76,9 @@ func TestMutants(t *testing.T) {
 			}
 			t.Logf("%s: noticed by %s after %s", m.promise, by, time.Since(begun).Round(time.Second))
 		})
+	}
+	if planted == 0 {
+		t.Errorf("no mistake of this target matches %q; check the name, and try both make mutants and make simmutants", *only)
 	}
 }
 
@@ -117,14 +123,15 @@ func (m mutant) run(t *testing.T) (string, error) {
 }
 
 var (
-	failed = regexp.MustCompile(`(?m)^--- FAIL: (\w+)`)
-	stuck  = regexp.MustCompile(`(?m)^panic: test timed out`)
-	broken = regexp.MustCompile(`\[(build|setup) failed\]`)
+	failed  = regexp.MustCompile(`(?m)^--- FAIL: (\w+)`)
+	stuck   = regexp.MustCompile(`(?m)^panic: test timed out`)
+	crashed = regexp.MustCompile(`panic: .*`)
+	broken  = regexp.MustCompile(`\[(build|setup) failed\]`)
 )
 
 // noticed runs the tests of a package and returns which one failed first.
 func noticed(ctx context.Context, overlay, pkg, only string) (string, error) {
-	cmd := exec.CommandContext(ctx, "go", "test", "-short", "-failfast", "-count=1", "-timeout", patience.String(), "-run", only, "-overlay", overlay, "./"+pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-short", "-vet=off", "-failfast", "-count=1", "-timeout", patience.String(), "-run", only, "-overlay", overlay, "./"+pkg)
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
@@ -138,8 +145,8 @@ func noticed(ctx context.Context, overlay, pkg, only string) (string, error) {
 		return fmt.Sprintf("`%s.%s`", pkg, test[1]), nil
 	case stuck.Match(out):
 		return "", fmt.Errorf("the tests of %s did not end in %s", pkg, patience)
-	case strings.Contains(string(out), "panic: "):
-		return fmt.Sprintf("`%s`, which panics", pkg), nil
+	case crashed.Match(out):
+		return fmt.Sprintf("`%s` (%s)", pkg, crashed.Find(out)), nil
 	}
 	return "", fmt.Errorf("test %s: %w: %s", pkg, err, out)
 }
