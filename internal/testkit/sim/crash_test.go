@@ -108,7 +108,7 @@ func TestKdump(t *testing.T) {
 
 // TestKdumpSeeds adds crashes, stray stock messages and replayed tokens to random faults.
 func TestKdumpSeeds(t *testing.T) {
-	for _, seed := range seeds(2) {
+	for _, seed := range seedsAnd(2, 20818012) { // A host freezes while it boots, and the locks of its old boot are released.
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)

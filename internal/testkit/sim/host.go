@@ -192,9 +192,27 @@ func (h *Host) PowerOn() {
 	h.mu.Unlock()
 	h.c.After(h.c.s.BootTakes, func() {
 		if h.bootIs(boot) {
-			h.c.nfs.mount(h)
+			h.mountWhenRunning(boot)
 			h.startHelper(boot)
 			h.startAgent(boot)
+		}
+	})
+}
+
+// mountWhenRunning mounts the VMs' storage. A machine that froze during its boot does so once it goes on.
+func (h *Host) mountWhenRunning(boot haven.BootID) {
+	ice := h.ice.Load()
+	if ice == nil {
+		h.c.nfs.mount(h)
+		return
+	}
+	h.c.wg.Go(func() {
+		select {
+		case <-*ice:
+			if h.bootIs(boot) {
+				h.mountWhenRunning(boot)
+			}
+		case <-h.c.quit:
 		}
 	})
 }
