@@ -37,6 +37,7 @@ type Period struct{ Seen, Gone time.Time }
 type list struct {
 	since, at time.Time // of the first and the last one
 	vms       []haven.VMID
+	listed    map[haven.VMID]time.Time // since when each of vms has been listed
 	stopped   map[haven.VMID]Period
 }
 
@@ -96,10 +97,12 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		for _, id := range l.vms {
 			l.stopped[id] = Period{l.at, s.At}
 		}
+		listed := make(map[haven.VMID]time.Time, len(s.VMs))
 		for _, id := range s.VMs {
 			delete(l.stopped, id)
+			listed[id] = cmp.Or(l.listed[id], s.At)
 		}
-		l.vms = slices.Clone(s.VMs)
+		l.vms, l.listed = slices.Clone(s.VMs), listed
 	}
 	l.since, l.at = cmp.Or(l.since, s.At), s.At
 }
@@ -128,6 +131,16 @@ func (t *Tracker) Boot(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
 		}
 	}
 	return p, b.stamp
+}
+
+// RunningSince returns since when the reports of a boot have listed a VM, or zero if the last one does not.
+func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil {
+		return b.lists[Report].listed[vm]
+	}
+	return time.Time{}
 }
 
 // VM returns when a VM stopped in a boot, by the source that saw it last. Sources that were not heard

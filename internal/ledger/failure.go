@@ -61,6 +61,8 @@ type UpdateOutage struct {
 	// From and Dated replace those of an outage that is not dated yet, unless From is zero.
 	From  time.Time `json:"from,omitzero"`
 	Dated bool      `json:"dated,omitempty"`
+	// Until moves the end of an outage to an earlier time, unless it is zero.
+	Until time.Time `json:"until,omitzero"`
 	Due   Due       `json:"due"`
 }
 
@@ -96,6 +98,9 @@ func (c UpdateOutage) apply(s *State, _ Position) error {
 		}
 		if o.Due = min(o.Due, c.Due); !o.Dated && !c.From.IsZero() {
 			o.From, o.Dated = c.From, c.Dated
+		}
+		if c.Until.After(o.From) && c.Until.Before(o.Until) {
+			o.Until = c.Until
 		}
 	}
 	return nil

@@ -43,6 +43,23 @@ func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledge
 	return cmds
 }
 
+// DateEnds returns the commands that move the end of outages back to the first report of the restarted VM.
+// The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
+func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }
+	for _, vm := range vmsWith(s, recent) {
+		o, order := vm.Outages[len(vm.Outages)-1], vm.Order
+		if !recent(o) || order == nil || order.Status != haven.OrderStarted || !o.Until.Equal(order.ReportedAt) {
+			continue
+		}
+		since := seen.RunningSince(order.Target, order.TargetBoot, vm.ID)
+		if since.After(later(order.CommittedAt, o.From)) && o.Until.Sub(since) > time.Second {
+			cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, Until: since, Due: o.Due})
+		}
+	}
+	return cmds
+}
+
 // start returns the last sign of life before an outage or, if dated is false, a time when the VM was down.
 func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage) (from time.Time, dated bool) {
 	boot, _ := seen.Boot(o.Host, o.Boot)

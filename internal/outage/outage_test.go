@@ -60,6 +60,39 @@ func TestDate(t *testing.T) {
 	}
 }
 
+// The start was ordered at 110, but the master could record it only at 120.
+func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
+	type seen = []lastalive.Stamp
+	for name, tt := range map[string]struct {
+		seen  seen
+		until int
+	}{
+		"reported earlier":         {seen{listing("2", 110), listing("2", 112, "v"), listing("2", 115, "v", "w")}, 112},
+		"reported just then":       {seen{listing("2", 110), listing("2", 120, "v")}, 120},
+		"gone in between":          {seen{listing("2", 112, "v"), listing("2", 113), listing("2", 116, "v")}, 116},
+		"listed before its order":  {seen{listing("2", 105, "v"), listing("2", 112, "v")}, 120},
+		"listed in another boot":   {seen{listing("1", 112, "v")}, 120},
+		"a master that saw no one": {nil, 120},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Level = ledger.FailuresLevel
+		order := &ledger.OrderRecord{Status: haven.OrderStarted, CommittedAt: at(110), ReportedAt: at(120)}
+		order.Target, order.TargetBoot = "b", "2"
+		s.VMs["v"] = &ledger.VM{ID: "v", Order: order, Outages: []ledger.Outage{{From: at(100), Noticed: at(104), Until: at(120), Host: "a", Boot: "1", To: "b"}}}
+		for _, l := range tt.seen {
+			tracker.Observe("b", lastalive.Report, l)
+		}
+		for _, c := range DateEnds(s, tracker, at(121)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o := s.VMs["v"].Outages[0]; !o.Until.Equal(at(tt.until)) || !o.From.Equal(at(100)) || len(DateEnds(s, tracker, at(122))) > 0 {
+			t.Errorf("%s: %+v, want it until %s, and no further change", name, o, at(tt.until))
+		}
+	}
+}
+
 // The ledger counts an outage from the announcement of a shutdown, but a host may then run its VMs for minutes.
 func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 	for name, tt := range map[string]struct {

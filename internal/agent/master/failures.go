@@ -1,6 +1,7 @@
 package master
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
@@ -17,7 +18,7 @@ func (rn *Reconciler) recordFailures(m *Term) (cmds []ledger.Command) {
 	startup, _ := rn.d.Evidence.Startup.State(now)
 	var due []outage.Message
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		cmds = append(outage.Date(s, seen, now), outage.Close(s, seen, now)...)
+		cmds = slices.Concat(outage.Date(s, seen, now), outage.DateEnds(s, seen, now), outage.Close(s, seen, now))
 		if o, ok := outage.Recognise(s, seen, rn.d.Host, now.Add(-startup.Age.Duration()), now); ok {
 			cmds = append(cmds, ledger.RecordClusterOutage{Outage: o})
 		}

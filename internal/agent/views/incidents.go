@@ -102,11 +102,15 @@ func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	for _, vm := range freedBy(r.s, in) {
 		v := incidentVM(vm)
 		v.Crashes = r.crashesAfter(in, vm)
-		if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == in.ID && o.Boot != "" }); i >= 0 {
-			v.DownSince, v.AtLeast = vm.Outages[i].From, !vm.Outages[i].Dated
-		}
 		if o := vm.Order; o != nil && o.Incident == in.ID {
 			v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
+		}
+		if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == in.ID && o.Boot != "" }); i >= 0 {
+			o := vm.Outages[i]
+			v.DownSince, v.AtLeast = o.From, !o.Dated
+			if o.Until.After(v.OrderedAt) && o.Until.Before(v.ReportedAt) { // The start was recorded late.
+				v.ReportedAt = o.Until
+			}
 		}
 		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || v.Target == "" && !in.Open())
 		all = append(all, v)

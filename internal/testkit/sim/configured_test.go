@@ -38,9 +38,12 @@ func TestConfiguredSeeds(t *testing.T) {
 		t.Skip("scripts play these configurations under the race detector")
 	}
 	failedBefore := map[string][]uint64{
-		"storage lost":             {20814545}, // A second cut in one incident.
-		"reboot":                   {20814443}, // A host is fenced while two others are shut down.
-		"no store, with the guard": {20814205}, // A restore ends a migration whose target then goes dark.
+		"storage lost": {20814545}, // A second cut in one incident.
+		"reboot":       {20814443}, // A host is fenced while two others are shut down.
+		"no store, with the guard": {
+			20814205, // A restore ends a migration whose target then goes dark.
+			20818055, // The master cannot commit for 7 s while a VM starts.
+		},
 		"no store": {
 			20814304, // Another BMC takes over the address during a power reading.
 			20814339, // The survivor of a quorum recovery hangs.
