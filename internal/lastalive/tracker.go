@@ -37,7 +37,6 @@ type Period struct{ Seen, Gone time.Time }
 type list struct {
 	since, at time.Time // of the first and the last one
 	vms       []haven.VMID
-	listed    map[haven.VMID]time.Time // since when each of vms has been listed
 	stopped   map[haven.VMID]Period
 }
 
@@ -46,6 +45,7 @@ type boot struct {
 	first, last time.Time
 	lists       [sources]list
 	stamp       Stamp
+	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
 }
 
 // Tracker remembers when this agent last saw each boot and VM. All times are by its clock. The zero value is
@@ -97,14 +97,29 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 		for _, id := range l.vms {
 			l.stopped[id] = Period{l.at, s.At}
 		}
-		listed := make(map[haven.VMID]time.Time, len(s.VMs))
 		for _, id := range s.VMs {
 			delete(l.stopped, id)
-			listed[id] = cmp.Or(l.listed[id], s.At)
 		}
-		l.vms, l.listed = slices.Clone(s.VMs), listed
+		l.vms = slices.Clone(s.VMs)
 	}
 	l.since, l.at = cmp.Or(l.since, s.At), s.At
+}
+
+// ObserveStarts records which VMs of a reported inventory have finished their start. A sign of life says
+// less: libvirt lists a VM, paused and with a QEMU process, from the moment that it begins to start it.
+func (t *Tracker) ObserveStarts(host haven.HostID, id haven.BootID, inv *haven.Inventory, at time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !inv.Complete {
+		return
+	}
+	b, running := t.add(host, id, at), map[haven.VMID]time.Time{}
+	for _, vm := range inv.VMs {
+		if vm.State == haven.VMRunning {
+			running[vm.ID] = cmp.Or(b.running[vm.ID], at)
+		}
+	}
+	b.running = running
 }
 
 // AddStamp records the stamp that a host found after a reboot.
@@ -133,12 +148,12 @@ func (t *Tracker) Boot(host haven.HostID, id haven.BootID) (p Period, s Stamp) {
 	return p, b.stamp
 }
 
-// RunningSince returns since when the reports of a boot have listed a VM, or zero if the last one does not.
+// RunningSince returns since when the reports of a boot have shown a VM as running, or zero if the last one does not.
 func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID) time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if b := t.find(host, id); b != nil {
-		return b.lists[Report].listed[vm]
+		return b.running[vm]
 	}
 	return time.Time{}
 }

@@ -43,7 +43,7 @@ func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledge
 	return cmds
 }
 
-// DateEnds returns the commands that move the end of outages back to the first report of the restarted VM.
+// DateEnds returns the commands that move the end of outages back to the first report that the VM runs again.
 // The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
 func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
 	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }

@@ -62,16 +62,24 @@ func TestDate(t *testing.T) {
 
 // The start was ordered at 110, but the master could record it only at 120.
 func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
-	type seen = []lastalive.Stamp
+	type report struct {
+		boot   haven.BootID
+		second int
+		state  haven.VMState
+	}
+	type seen = []report
+	const off, starting, running = haven.VMShutOff, haven.VMPaused, haven.VMRunning
 	for name, tt := range map[string]struct {
 		seen  seen
 		until int
 	}{
-		"reported earlier":         {seen{listing("2", 110), listing("2", 112, "v"), listing("2", 115, "v", "w")}, 112},
-		"reported just then":       {seen{listing("2", 110), listing("2", 120, "v")}, 120},
-		"gone in between":          {seen{listing("2", 112, "v"), listing("2", 113), listing("2", 116, "v")}, 116},
-		"listed before its order":  {seen{listing("2", 105, "v"), listing("2", 112, "v")}, 120},
-		"listed in another boot":   {seen{listing("1", 112, "v")}, 120},
+		"reported earlier":         {seen{{"2", 110, off}, {"2", 112, running}, {"2", 115, running}}, 112},
+		"reported just then":       {seen{{"2", 110, off}, {"2", 120, running}}, 120},
+		"a slow start":             {seen{{"2", 111, starting}, {"2", 120, running}}, 120},
+		"a slow start, then late":  {seen{{"2", 111, starting}, {"2", 114, running}}, 114},
+		"gone in between":          {seen{{"2", 112, running}, {"2", 113, off}, {"2", 116, running}}, 116},
+		"listed before its order":  {seen{{"2", 105, running}, {"2", 112, running}}, 120},
+		"listed in another boot":   {seen{{"1", 112, running}}, 120},
 		"a master that saw no one": {nil, 120},
 	} {
 		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
@@ -79,8 +87,10 @@ func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
 		order := &ledger.OrderRecord{Status: haven.OrderStarted, CommittedAt: at(110), ReportedAt: at(120)}
 		order.Target, order.TargetBoot = "b", "2"
 		s.VMs["v"] = &ledger.VM{ID: "v", Order: order, Outages: []ledger.Outage{{From: at(100), Noticed: at(104), Until: at(120), Host: "a", Boot: "1", To: "b"}}}
-		for _, l := range tt.seen {
-			tracker.Observe("b", lastalive.Report, l)
+		for _, r := range tt.seen {
+			inv := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "v", State: r.state}}}
+			tracker.Observe("b", lastalive.Report, listing(r.boot, r.second, lastalive.Running(&inv)...))
+			tracker.ObserveStarts("b", r.boot, &inv, at(r.second))
 		}
 		for _, c := range DateEnds(s, tracker, at(121)) {
 			if err := s.Apply(c, ledger.Position{}); err != nil {

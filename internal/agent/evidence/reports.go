@@ -43,6 +43,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	}
 	if r.Inventory != nil {
 		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, lastalive.Running(r.Inventory)
+		e.LastAlive.ObserveStarts(r.Host, r.Boot, r.Inventory, at)
 	}
 	e.LastAlive.Observe(r.Host, lastalive.Report, lastalive.Stamp{Boot: r.Boot, At: at, VMs: h.running, Complete: h.LastInventory.Complete})
 	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
