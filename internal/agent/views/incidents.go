@@ -100,18 +100,8 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
 	for _, vm := range freedBy(r.s, in) {
-		v := incidentVM(vm)
+		v := freedVM(vm, in.ID)
 		v.Crashes = r.crashesAfter(in, vm)
-		if o := vm.Order; o != nil && o.Incident == in.ID {
-			v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
-		}
-		if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == in.ID && o.Boot != "" }); i >= 0 {
-			o := vm.Outages[i]
-			v.DownSince, v.AtLeast = o.From, !o.Dated
-			if o.Until.After(v.OrderedAt) && o.Until.Before(v.ReportedAt) { // The start was recorded late.
-				v.ReportedAt = o.Until
-			}
-		}
 		v.Superseded = vm.Incident != in.ID && (vm.Phase != ledger.PhaseOwned || v.Target == "" && !in.Open())
 		all = append(all, v)
 	}
@@ -122,6 +112,22 @@ func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	}
 	slices.SortFunc(all, byName)
 	return all
+}
+
+// freedVM returns a VM that an incident has freed, with the times of its outage and its restart.
+func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
+	v := incidentVM(vm)
+	if o := vm.Order; o != nil && o.Incident == id {
+		v.OrderedAt, v.Status, v.ReportedAt, v.Explanation, v.Target = o.CommittedAt, o.Status, o.ReportedAt, o.Detail, o.Target
+	}
+	if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == id && o.Boot != "" }); i >= 0 {
+		o := vm.Outages[i]
+		v.DownSince, v.AtLeast = o.From, !o.Dated
+		if o.Until.After(v.OrderedAt) && o.Until.Before(v.ReportedAt) { // The start was recorded late.
+			v.ReportedAt = o.Until
+		}
+	}
+	return v
 }
 
 // freedBy returns the VMs that an incident's proofs have freed, and those that its response has stopped.
