@@ -23,7 +23,7 @@ detection() {
 }
 
 phases() {
-	export HAVEN_LAB_ROWS="${ROWS:-}"
+	export HAVEN_LAB_RUNS="${HAVEN_LAB_RUNS:-5}" HAVEN_LAB_ROWS="${ROWS:-}"
 	go_test -tags lab -timeout 90m -v -run '^TestPhaseTable$' ./test/scenarios
 }
 
