@@ -1,6 +1,8 @@
 package peer
 
 import (
+	"slices"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -34,10 +36,29 @@ type ClaimAnswer struct {
 type GuardReport struct {
 	Guard ledger.Guard `json:"guard"`
 	Sum   string       `json:"sum"`
+	// TakesPartial means that the caller understands GuardList.Partial.
+	TakesPartial bool `json:"takes_partial,omitempty"`
 }
 
 // GuardList has all protected VMs, unless the caller's checksum is current.
 type GuardList struct {
 	Sum string       `json:"sum"`
 	VMs []haven.VMID `json:"vms,omitempty"`
+	// Partial means that VMs has only those to add to the caller's list, and Removed those to take from it.
+	Partial bool         `json:"partial,omitempty"`
+	Removed []haven.VMID `json:"removed,omitempty"`
+}
+
+// Update returns the list that replaces the caller's old one, which it leaves unchanged.
+func (l GuardList) Update(old []haven.VMID) []haven.VMID {
+	if !l.Partial {
+		return l.VMs
+	}
+	removed := make(map[haven.VMID]bool, len(l.Removed))
+	for _, id := range l.Removed {
+		removed[id] = true
+	}
+	all := slices.DeleteFunc(slices.Concat(old, l.VMs), func(id haven.VMID) bool { return removed[id] })
+	slices.Sort(all)
+	return slices.Compact(all)
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"slices"
 	"time"
 
@@ -145,41 +144,4 @@ func (sv *Server) firmwareFor(ctx context.Context, m *Term, c ledger.Claim) ([]b
 		err = sv.reconciler.actions.collectFirmware(ctx, m, &vm, xml)
 	}
 	return read().Firmware.Data, err
-}
-
-// ServeGuard records the state of a host's start guard, and updates its list of protected VMs.
-func (sv *Server) ServeGuard(ctx context.Context, from haven.HostID, q peer.GuardReport) (list peer.GuardList, err error) {
-	m := sv.d.Consensus.Leading()
-	if m == nil {
-		return list, haven.ErrNotMaster
-	}
-	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
-		return list, err
-	}
-	changed := false
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		changed = s.Level >= ledger.ClaimLevel && (s.Hosts[from] == nil || s.Hosts[from].Guard != q.Guard)
-		if list.Sum = guardSum(s); list.Sum != q.Sum {
-			list.VMs = slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return s.VMs[id].Passenger })
-		}
-	})
-	if changed {
-		err = sv.commit(ctx, ledger.ReportGuard{Host: from, Guard: q.Guard})
-	}
-	return list, err
-}
-
-// guardSum changes whenever hosts should call ServeGuard again.
-func guardSum(s *ledger.State) string {
-	sum, h := uint64(0), fnv.New64a()
-	var buf []byte
-	for id, vm := range s.VMs {
-		if !vm.Passenger {
-			buf = append(buf[:0], id...)
-			h.Reset()
-			_, _ = h.Write(buf)
-			sum += h.Sum64() * h.Sum64() // The plain sums of consecutive UUIDs collide.
-		}
-	}
-	return fmt.Sprintf("%d.%d.%x", s.Generation, s.Level, sum)
 }

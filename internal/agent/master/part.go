@@ -97,9 +97,10 @@ type Server struct {
 	d          *Deps
 	reconciler *Reconciler
 
-	checksums checksums
-	claiming  chan struct{} // held while a claim or an operator's start is decided
-	planning  sync.Mutex    // held while its admission check runs, which may take longer
+	checksums  checksums
+	guardLists guardLists
+	claiming   chan struct{} // held while a claim or an operator's start is decided
+	planning   sync.Mutex    // held while its admission check runs, which may take longer
 }
 
 // Surveyor asks hosts whether they meet the needs of VMs.

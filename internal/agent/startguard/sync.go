@@ -18,7 +18,7 @@ import (
 const (
 	checkEvery  = 10 * time.Second
 	testTimeout = 5 * time.Second
-	// pausePerVM limits the traffic when the list of a large cluster keeps changing.
+	// pausePerVM limits how often the file is rewritten when the list of a large cluster keeps changing.
 	pausePerVM = 500 * time.Microsecond
 )
 
@@ -58,14 +58,14 @@ func (g *Guard) runMode(ctx context.Context, mode config.GuardMode) {
 		state.Enforced = mode == config.GuardEnforce && state.Problem == "" && saved.Sum != ""
 		wake, pause := g.wake, tick.C
 		if sum := g.sum.Load(); sum != nil && (state != reported || sum != saved.Sum) {
-			list, err := g.report(ctx, peer.GuardReport{Guard: state, Sum: saved.Sum})
+			list, err := g.report(ctx, peer.GuardReport{Guard: state, Sum: saved.Sum, TakesPartial: true})
 			if reported = state; err != nil {
 				reported, pause = ledger.Guard{}, time.After(time.Second)
 			} else if list.Sum != saved.Sum {
-				saved.Protected, saved.Sum = list.VMs, list.Sum
+				saved.Protected, saved.Sum = list.Update(saved.Protected), list.Sum
 				g.saved.Store(new(saved))
 				unsaved = g.d.Hook.Save(saved)
-				wake, pause = nil, time.After(time.Duration(len(list.VMs))*pausePerVM)
+				wake, pause = nil, time.After(time.Duration(len(saved.Protected))*pausePerVM)
 			}
 		}
 		select {

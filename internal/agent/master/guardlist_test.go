@@ -1,0 +1,58 @@
+package master
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+)
+
+func TestGuardListFollowsTheLedger(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		s, at, master := ledger.New("lab"), ledger.Position{}, new(guardLists)
+		var hosts [3]peer.GuardList // Host 0 takes no partial lists.
+		vm := rapid.SampledFrom([]haven.VMID{"a", "b", "c", "d"})
+		t.Repeat(map[string]func(*rapid.T){
+			"protect": func(t *rapid.T) {
+				s.VMs[vm.Draw(t, "vm")] = &ledger.VM{Passenger: rapid.Bool().Draw(t, "unprotected")}
+				at.Index++
+			},
+			"forget":     func(t *rapid.T) { delete(s.VMs, vm.Draw(t, "vm")); at.Index++ },
+			"new master": func(*rapid.T) { master = new(guardLists) },
+			"fetch": func(t *rapid.T) {
+				n := rapid.IntRange(0, len(hosts)-1).Draw(t, "host")
+				h := &hosts[n]
+				list := master.answer(s, at, peer.GuardReport{Sum: h.Sum, TakesPartial: n > 0})
+				if list.Sum != h.Sum {
+					h.VMs, h.Sum = list.Update(h.VMs), list.Sum
+				}
+				want := slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return s.VMs[id].Passenger })
+				if !slices.Equal(h.VMs, want) || n == 0 && list.Partial {
+					t.Fatalf("host %d has %v after %+v, want %v", n, h.VMs, list, want)
+				}
+			},
+		})
+	})
+}
+
+func TestGuardListHasOnlyWhatChanged(t *testing.T) {
+	s, master := ledger.New("lab"), new(guardLists)
+	var sums []string
+	ask := func(sum string) peer.GuardList {
+		return master.answer(s, ledger.Position{Index: uint64(len(s.VMs))}, peer.GuardReport{Sum: sum, TakesPartial: true})
+	}
+	for i := range maxGuardChanges + 2 {
+		s.VMs[haven.VMID(fmt.Sprint(i))] = &ledger.VM{}
+		sums = append(sums, ask("").Sum)
+	}
+	for missed, want := range map[int]int{0: 0, 1: 1, maxGuardChanges: maxGuardChanges, maxGuardChanges + 1: len(s.VMs)} {
+		if got := len(ask(sums[len(sums)-1-missed]).VMs); got != want {
+			t.Errorf("a host that missed %d changes gets %d VMs, want %d", missed, got, want)
+		}
+	}
+}
