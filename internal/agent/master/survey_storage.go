@@ -88,7 +88,12 @@ func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.Storage
 	}
 	ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 	defer cancel()
-	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)], Term: m.Term})
+	// The list is long and seldom changes, so it is sent only to a host that does not have it.
+	disks := q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)]
+	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Repeat: peer.DisksSHA(disks), Term: m.Term})
+	if err == nil && !answer.Repeated {
+		answer, err = sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: disks, Term: m.Term})
+	}
 	if err != nil && !errors.Is(err, haven.ErrNotFound) { // For an older agent, the checks of its disks decide.
 		sv.d.Log.Debug("host did not test its storage", "host", q.Host, "error", err)
 		return peer.StorageAnswer{}, err

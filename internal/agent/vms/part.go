@@ -86,6 +86,7 @@ type Orders struct {
 	definitions *Definitions
 
 	calling sync.Map // VM IDs; see CallsLibvirtFor
+	tested  atomic.Pointer[testedDisks]
 }
 
 // Definitions keeps libvirt's definitions and autostart flags in line with the ledger.

@@ -7,9 +7,16 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/peer"
 )
+
+// testedDisks are those of the last storage test, which the master need not send again.
+type testedDisks struct {
+	list []storagewatch.Disk
+	sha  string
+}
 
 // ServeStorage tests the storage of VMs' disks. Only the master may ask, because the answer reveals
 // which files exist here.
@@ -29,6 +36,22 @@ func (od *Orders) ServeStorage(ctx context.Context, from haven.HostID, q peer.St
 			return peer.StorageAnswer{}, api.BadRequest(fmt.Errorf("disk %q: want an absolute path", disk.Path))
 		}
 	}
-	results, err := od.d.Storage.Check(ctx, q.Disks)
-	return peer.StorageAnswer{Results: results}, err
+	disks, known := od.disksOf(q)
+	if !known {
+		return peer.StorageAnswer{}, nil
+	}
+	results, err := od.d.Storage.Check(ctx, disks)
+	return peer.StorageAnswer{Results: results, Repeated: q.Repeat != ""}, err
+}
+
+// disksOf returns the disks that a request lists or repeats. Known is false if it repeats others than the last ones.
+func (od *Orders) disksOf(q peer.StorageRequest) (_ []storagewatch.Disk, known bool) {
+	if q.Repeat == "" {
+		od.tested.Store(&testedDisks{q.Disks, peer.DisksSHA(q.Disks)})
+		return q.Disks, true
+	}
+	if last := od.tested.Load(); last != nil && last.sha == q.Repeat {
+		return last.list, true
+	}
+	return nil, false
 }

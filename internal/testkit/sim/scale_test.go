@@ -201,6 +201,10 @@ func TestCostPerHost(t *testing.T) {
 		if few.gossip+few.api == 0 || many.gossip+many.api > 2*(few.gossip+few.api) {
 			t.Errorf("each of 4 hosts sends %.0f octets a second, each of 16 %.0f", few.gossip+few.api, many.gossip+many.api)
 		}
+		// With four times the VMs, the master sends each host little more than before.
+		if few, many := few.master/3, many.master/15; many > 1.5*few {
+			t.Errorf("the master sends each of 4 hosts %.0f bytes a second, each of 16 %.0f", few, many)
+		}
 		// Its own two, those of five voters, and of the next three by name.
 		if most := 2 * 9.0 * 1.2; many.records == 0 || many.records > most {
 			t.Errorf("each of 16 hosts without a vote reads %.0f beats a second, want at most %.0f", many.records, most)
@@ -212,7 +216,8 @@ func TestCostPerHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k := measure(t, hosts, 10*time.Second, hosts >= 5*hostsLost)
+		// The master plans in bursts with long pauses, which a shorter time would not average out.
+		k := measure(t, hosts, time.Minute, hosts >= 5*hostsLost)
 		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %.1f %% | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
 			k.records, k.gossip/1024, k.api/1024, k.master/1024, 100*k.masterCPU, float64(k.masterHeap)/(1<<20), seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
 	}
