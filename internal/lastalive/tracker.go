@@ -45,6 +45,7 @@ type boot struct {
 	first, last time.Time
 	lists       [sources]list
 	stamp       Stamp
+	wrote       time.Time                // when a disk of its VMs was last found changed
 	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
 }
 
@@ -120,6 +121,25 @@ func (t *Tracker) ObserveStarts(host haven.HostID, id haven.BootID, inv *haven.I
 		}
 	}
 	b.running = running
+}
+
+// ObserveWrite records that a disk of a boot's VMs was found changed.
+func (t *Tracker) ObserveWrite(host haven.HostID, id haven.BootID, at time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil && at.After(b.wrote) {
+		b.wrote = at
+	}
+}
+
+// LastWrite returns the latest time that ObserveWrite has recorded for a boot, or zero.
+func (t *Tracker) LastWrite(host haven.HostID, id haven.BootID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil {
+		return b.wrote
+	}
+	return time.Time{}
 }
 
 // AddStamp records the stamp that a host found after a reboot.

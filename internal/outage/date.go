@@ -72,6 +72,7 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		}
 		stamp = finalStamp(s, seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot})
 		failed = earlier(earlier(s.SilentSince(o, upTo), boot.Gone), stamp.At)
+		failed = earlier(failed, idleSince(s, seen, o))
 		failed = later(failed, earlier(boot.Seen, o.Noticed))
 	}
 	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
@@ -89,6 +90,22 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		down = earlier(down, stamp.At.Add(lastalive.Interval))
 	}
 	return down, false
+}
+
+// idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.
+// That verdict may rest on a host's last writes before it died, and lasts until its disks count as idle.
+func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
+	wrote := seen.LastWrite(o.Host, o.Boot)
+	for _, d := range slices.Backward(s.Decisions) {
+		if d.Host != o.Host || d.Boot != o.Boot || d.At.After(o.Noticed) || d.To.Actionable() || d.To == haven.VerdictSuspect {
+			continue
+		}
+		if d.To == haven.VerdictUnreachable && !wrote.IsZero() && !wrote.After(d.At) {
+			return d.At
+		}
+		break
+	}
+	return time.Time{}
 }
 
 // finalStamp returns the stamp of a boot, unless the host is known to have run on for longer.

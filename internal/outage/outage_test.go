@@ -19,6 +19,7 @@ func TestDate(t *testing.T) {
 	type seen = []lastalive.Stamp
 	const gone, reboot = ledger.FreedByGone, ledger.FreedByReboot
 	agentDown := []ledger.Decision{{At: at(110), Host: "a", Boot: "1", To: haven.VerdictAgentDown}}
+	unreachable := []ledger.Decision{{At: at(584), Host: "a", Boot: "1", To: haven.VerdictUnreachable}, {At: at(600), Host: "a", Boot: "1", To: haven.VerdictDead}}
 	for name, tt := range map[string]struct {
 		cause     ledger.FreedBy
 		seen      seen
@@ -27,24 +28,31 @@ func TestDate(t *testing.T) {
 		from      int // it is noticed at 600
 		dated     bool
 		migrating bool
+		wrote     int
 	}{
-		"nothing is known":             {cause: reboot, from: 600},
-		"a crash that is noticed late": {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
-		"a crash while nobody looked":  {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
-		"an observer that lost track":  {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
-		"its heartbeats stopped first": {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
-		"a reboot without the agent":   {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
-		"during a migration":           {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
-		"an old list after a hang":     {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
-		"a blackout":                   {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
-		"stopped before the blackout":  {cause: reboot, stamp: listing("1", 100), from: 105},
-		"the agent died long before":   {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
+		"nothing is known":               {cause: reboot, from: 600},
+		"a crash that is noticed late":   {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
+		"a crash while nobody looked":    {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
+		"an observer that lost track":    {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
+		"its heartbeats stopped first":   {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
+		"a reboot without the agent":     {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
+		"during a migration":             {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
+		"an old list after a hang":       {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
+		"a blackout":                     {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
+		"stopped before the blackout":    {cause: reboot, stamp: listing("1", 100), from: 105},
+		"the agent died long before":     {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
+		"its last writes were seen late": {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 581, from: 580, dated: true},
+		"it wrote without heartbeats":    {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 595, from: 600},
+		"another master saw its writes":  {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, from: 600},
 	} {
 		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
 		s.Level, s.Decisions = ledger.FailuresLevel, tt.decisions
 		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating, Host: "a", Boot: "1"}}}
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
+		}
+		if tt.wrote > 0 {
+			tracker.ObserveWrite("a", "1", at(tt.wrote))
 		}
 		if tt.stamp.Boot != "" {
 			tracker.AddStamp("a", tt.stamp)

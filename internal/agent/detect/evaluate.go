@@ -284,7 +284,13 @@ func (lp *Loop) detectorBeat(s *storagebeat.Snapshot, w detector.Writer, v *stor
 // the heartbeats of hosts that are not healthy.
 func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storagebeat.Snapshot) {
 	for i := range in.Hosts {
-		in.Hosts[i].Disks = lp.diskProbe.evidence.view(in.Hosts[i].ID)
+		h := &in.Hosts[i]
+		h.Disks = lp.diskProbe.evidence.view(h.ID)
+		for _, d := range h.Disks {
+			if d.Active == haven.Yes {
+				lp.d.Evidence.LastAlive.ObserveWrite(h.ID, h.Boot, now.Add(d.At-d.Quiet-lp.d.Clock.At(now)))
+			}
+		}
 	}
 	last := lp.Latest()
 	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
