@@ -59,10 +59,12 @@ machine() {
 	start memcached memcached -u root -l 127.0.0.1
 }
 
+# OpenStack does not repeat a transaction that snapshot isolation rejects, which is on by default
+# in MariaDB 11.8. With it, one of two simultaneous first logins of a user fails with HTTP 500.
 database() {
 	start mariadb mariadbd --no-defaults --user=root --datadir=$S/db --socket=/run/db.sock --bind-address=127.0.0.1 \
 		--skip-grant-tables --innodb-flush-log-at-trx-commit=0 --innodb-flush-method=nosync --innodb-use-native-aio=0 \
-		--innodb-log-file-size=8M --innodb-file-per-table=0 --debug-no-sync
+		--innodb-log-file-size=8M --innodb-file-per-table=0 --debug-no-sync --innodb-snapshot-isolation=0
 	mariadb=$!
 	await 3306
 }
