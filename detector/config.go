@@ -38,6 +38,9 @@ type Config struct {
 	// PowerEvery is the time between two BMC readings of a suspect; an "off" is repeated sooner. It grows
 	// to 5 s after 30 s of suspicion, and to 30 s after 5 minutes.
 	PowerEvery time.Duration `json:"power_every"`
+	// ReadAfterSilence starts that growth anew when a suspect that still showed life falls silent. Every
+	// profile sets it; recordings from versions without it replay with their own rule.
+	ReadAfterSilence bool `json:"read_after_silence,omitzero"`
 	// ProbeCount is how many neighbours are asked at a time.
 	ProbeCount int `json:"probe_count"`
 	// ProbeFresh is how long an answered agent probe shows that the network path is up.
@@ -84,7 +87,7 @@ func Normal() Config {
 		SuspectAfter: time.Second, Silence: 8 * time.Second, Rounds: 3, Round: time.Second,
 		BeatInterval: time.Second, StaleAfter: 4 * time.Second,
 		OffReadings: 2, OffGap: 300 * time.Millisecond, OffBeatAge: 1.25, OffFresh: 10 * time.Second,
-		PowerEvery: 2 * time.Second, ProbeCount: 3, ProbeFresh: 2 * time.Second,
+		PowerEvery: 2 * time.Second, ReadAfterSilence: true, ProbeCount: 3, ProbeFresh: 2 * time.Second,
 		GossipLag: 15 * time.Second, WaitForGossip: true, Stores: 1,
 		StartupGrace: 2 * time.Minute, ProveInGrace: true, MassFailureShare: 0.5, MassFailureCalm: 10 * time.Second,
 		FlapCount: 3, FlapWindow: 10 * time.Minute, FlapCalm: 10 * time.Minute, HoldAlarm: time.Minute,

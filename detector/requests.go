@@ -71,11 +71,14 @@ func (s *hostView) watchAfterLeave() bool {
 }
 
 // powerEvery returns the time between BMC readings. A series of "off" readings waits only for OffGap;
-// otherwise the interval grows with the age of the suspicion.
+// otherwise the interval grows with the age of the suspicion, or of a later silence.
 func (s *hostView) powerEvery() time.Duration {
 	since := s.st.suspectedSince
 	if !s.st.suspected {
 		since = s.st.leftAt
+	}
+	if last := s.st.lastActive; s.cfg.ReadAfterSilence && last.ok && !last.within(s.now, s.cfg.StaleAfter) {
+		since = max(since, last.at)
 	}
 	switch age := s.now - since; {
 	case s.power.count > 0 && !s.power.complete:

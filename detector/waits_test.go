@@ -36,3 +36,33 @@ func TestOverdueHostThatAnswersIsNotOff(t *testing.T) {
 		}
 	}
 }
+
+// The BMC of a host that has long been in trouble is seldom read. That must not delay the proof of its death.
+func TestPowerCutAfterLongTrouble(t *testing.T) {
+	for name, trouble := range map[string]func(*worldHost){
+		"agent down": func(h *worldHost) { h.agent = false },
+		"agent stopped": func(h *worldHost) {
+			h.left, h.gossip = haven.LeaveStopped, Gossip{State: GossipLeft, Left: haven.LeaveStopped}
+		},
+		"agent and helper down":      func(h *worldHost) { h.agent, h.helper = false, false },
+		"partitioned":                func(h *worldHost) { h.group = 7 },
+		"partitioned without helper": func(h *worldHost) { h.group, h.helper = 7, false },
+		"only its disks change":      func(h *worldHost) { h.group, h.agent, h.helper = 7, false, false },
+	} {
+		for _, prompt := range []bool{true, false} { // Recordings of earlier versions lack ReadAfterSilence.
+			w := testWorld(t, func(w *world) { w.cfg.ReadAfterSilence = prompt })
+			w.forgets = true
+			trouble(w.host("c"))
+			w.pass(6 * time.Minute)
+			for reads := w.reads; w.reads == reads; {
+				w.step()
+			}
+			w.pass(time.Second)
+			w.host("c").power = false
+			w.pass(w.cfg.StaleAfter + 2*time.Second)
+			if j := w.judgement("c"); j.Proved() != prompt {
+				t.Errorf("%s, ReadAfterSilence %t: %s: %s", name, prompt, j.Verdict, j.Why)
+			}
+		}
+	}
+}

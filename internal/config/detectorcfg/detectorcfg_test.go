@@ -58,7 +58,7 @@ func TestKeys(t *testing.T) {
 		}
 		places[at] = key
 	}
-	keyless := []string{"OffBeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "ProveInGrace", "Stores"}
+	keyless := []string{"OffBeatAge", "OffFresh", "PowerEvery", "ProbeFresh", "GossipLag", "WaitForGossip", "ProveInGrace", "ReadAfterSilence", "Stores"}
 	v := reflect.ValueOf(&d).Elem()
 	for f, at := range v.Fields() {
 		if places[at.Addr().Interface()] == "" != slices.Contains(keyless, f.Name) {

@@ -129,7 +129,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 				c.Sleep(10 * time.Minute)
 				h.PowerOff(false)
 			},
-			want: `HOST lost power or was switched off (\d+ s|1 min[^;]*) ago; .* restarted on kvm-\d within \d+ s\.`, vm: `VM was restarted on kvm-\d after \d+ s\.`,
+			want: `HOST lost power or was switched off (\d+ s|1 min[^;]*) ago; .* restarted on kvm-\d within \d s\.`, vm: `VM was restarted on kvm-\d after \d s\.`,
 		},
 		"kernel hang": {
 			fail: func(_ *sim.Cluster, h *sim.Host) { h.Freeze(true) },
