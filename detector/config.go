@@ -38,8 +38,8 @@ type Config struct {
 	// PowerEvery is the time between two BMC readings of a suspect; an "off" is repeated sooner. It grows
 	// to 5 s after 30 s of suspicion, and to 30 s after 5 minutes.
 	PowerEvery time.Duration `json:"power_every"`
-	// ReadAfterSilence starts that growth anew when a suspect that still showed life falls silent. Every
-	// profile sets it; recordings from versions without it replay with their own rule.
+	// ReadAfterSilence resets that interval when a suspect's last activity is older than StaleAfter.
+	// Every profile sets it; recordings from versions without it replay with their own rule.
 	ReadAfterSilence bool `json:"read_after_silence,omitzero"`
 	// ProbeCount is how many neighbours are asked at a time.
 	ProbeCount int `json:"probe_count"`

@@ -71,7 +71,7 @@ func (s *hostView) watchAfterLeave() bool {
 }
 
 // powerEvery returns the time between BMC readings. A series of "off" readings waits only for OffGap;
-// otherwise the interval grows with the age of the suspicion, or of a later silence.
+// otherwise the interval grows with the age of the suspicion, and is reset when all activity stops.
 func (s *hostView) powerEvery() time.Duration {
 	since := s.st.suspectedSince
 	if !s.st.suspected {
