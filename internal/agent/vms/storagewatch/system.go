@@ -14,22 +14,19 @@ const (
 	// probeTimeout is when a blocked child is killed. Its probe is repeated once it is gone.
 	probeTimeout = time.Minute
 	retryPause   = time.Second
-	// shareWithin is how long a probe waits for the resident child before it starts its own.
-	shareWithin = 100 * time.Millisecond
 )
 
-// System is the Host of a real machine. It probes in child processes, and keeps one between probes.
+// System is the Host of a real machine. It probes in child processes.
 type System struct {
-	config   storagebeat.ChildConfig
-	idle     chan *storagebeat.Child
+	children *children
 	locating chan struct{} // holds a token during Locate
 }
 
 // NewSystem returns a System whose children run command; see storagebeat.ChildMain.
 func NewSystem(command []string) *System {
 	return &System{
-		config: storagebeat.ChildConfig{Command: command, Timeout: probeTimeout},
-		idle:   make(chan *storagebeat.Child, 1), locating: make(chan struct{}, 1),
+		children: newChildren(storagebeat.ChildConfig{Command: command, Timeout: probeTimeout}),
+		locating: make(chan struct{}, 1),
 	}
 }
 
@@ -69,43 +66,21 @@ func locate(mounts fileid.Mounts, disks []Disk) []Location {
 }
 
 // Probe tests a disk's storage with one child process, however long that hangs.
-func (s *System) Probe(ctx context.Context, disk Disk) (err error) {
-	var child *storagebeat.Child
-	select {
-	case child = <-s.idle:
-	case <-time.After(shareWithin):
-		if child, err = storagebeat.NewChild(s.config); err != nil {
-			return err
+func (s *System) Probe(ctx context.Context, disk Disk) error {
+	return s.children.use(func(child *storagebeat.Child) error {
+		for {
+			err := child.ReachStorage(ctx, disk.Path, disk.Write)
+			if !errors.Is(err, storagebeat.ErrTimeout) && !errors.Is(err, storagebeat.ErrStuck) {
+				return err
+			}
+			select {
+			case <-ctx.Done():
+				return err
+			case <-time.After(retryPause):
+			}
 		}
-	}
-	defer s.release(child)
-	for {
-		err = child.ReachStorage(ctx, disk.Path, disk.Write)
-		if !errors.Is(err, storagebeat.ErrTimeout) && !errors.Is(err, storagebeat.ErrStuck) {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-time.After(retryPause):
-		}
-	}
+	})
 }
 
-func (s *System) release(child *storagebeat.Child) {
-	select {
-	case s.idle <- child:
-	default:
-		_ = child.Close() // One that is blocked ends when its storage answers.
-	}
-}
-
-// Close ends the resident child. No probe may be running.
-func (s *System) Close() error {
-	select {
-	case child := <-s.idle:
-		return child.Close()
-	default:
-		return nil
-	}
-}
+// Close ends the child processes. No probe may be running.
+func (s *System) Close() error { return s.children.close() }
