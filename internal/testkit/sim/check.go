@@ -231,6 +231,8 @@ func (k *checker) commit(e Event) {
 			k.broken("P2", "boot %s of %s was registered while it runs in %s", cmd.Boot, cmd.Host, now)
 		}
 		k.joined[cmd.Host] = cmd.Boot
+	case ledger.RemoveHost:
+		delete(k.joined, cmd.Host)
 	case ledger.CommitOrder:
 		if old, ok := k.ordered[cmd.Order.VM]; ok && old.Epoch >= cmd.Order.Epoch && old != cmd.Order {
 			k.broken("P1", "order %s came after order %s", cmd.Order.ID, old.ID)

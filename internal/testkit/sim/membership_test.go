@@ -309,7 +309,7 @@ func TestMembershipChangesDuringFaults(t *testing.T) {
 		"store of all", "board", "boards cut", "raft disk", "libvirt hangs", "starts refused", "all power", "kill at a step",
 	}
 	var changes atomic.Int64
-	all := seeds(1)
+	all := seedsAnd(1, 20818164) // One of two hosts hangs while a third has joined but cannot register.
 	t.Cleanup(func() {
 		if changes.Load() == 0 && *flagSeed < 0 {
 			t.Error("no host was added or removed")

@@ -78,7 +78,7 @@ func (k *checker) sample() {
 	if !lossy {
 		k.uptime.sample(k.c.hosts, all, now)
 	}
-	anyStore := false
+	anyStore, newcomer := false, k.newcomer()
 	for i, h := range k.c.hosts {
 		s := &all[i]
 		talking := k.sampleLinks(i, all, lossy, now)
@@ -88,11 +88,13 @@ func (k *checker) sample() {
 		if s.backed {
 			k.backed[h.ID] = now
 		}
-		reached := 0
-		if s.agent {
-			reached = talking
+		reached, counted := talking, len(k.boots)
+		if newcomer != nil {
+			if counted--; s.talks[newcomer.n] {
+				reached--
+			}
 		}
-		if 2*reached > len(k.boots) || 2*reached == len(k.boots) && s.backed {
+		if s.agent && (2*reached > counted || 2*reached == counted && s.backed) {
 			k.quorate[h.ID] = now
 		}
 		lands := false
@@ -110,6 +112,21 @@ func (k *checker) sample() {
 	case k.allStore < 0:
 		k.allStore = now
 	}
+}
+
+// newcomer returns the host that has power and is not registered, if there is exactly one.
+// It counts in no majority: see docs/dev/decisions/0038-host-list-changes.md.
+func (k *checker) newcomer() (found *Host) {
+	for _, h := range k.c.hosts {
+		if k.boots[h.ID] == "" || k.joined[h.ID] != "" {
+			continue
+		}
+		if found != nil {
+			return nil
+		}
+		found = h
+	}
+	return found
 }
 
 // sampleLinks notes the ways of one host to all, and counts those to which it talks.
