@@ -66,7 +66,7 @@ clean: ## remove what was built
 # Targets that a script implements. Each script describes its own.
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
-SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps pairs steps configs minimise days
+SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
@@ -79,7 +79,7 @@ $(LAB_TARGETS):     ; @test/lab.sh $@
 $(MEASURE_TARGETS): ; @test/measure.sh $@
 $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 
-race clusters sweeps: compiler
+race clusters simrace: compiler
 simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios startraces: packages build
 libvirttest chaos cephlab scsi openstack footprint phases outages migrations: packages
@@ -93,6 +93,7 @@ packagetest installtest ansibletest: packagehosts
 more:
 	@$(MAKE) --no-print-directory clusters
 	@$(MAKE) --no-print-directory sweeps
+	@$(MAKE) --no-print-directory simrace
 
 lab:
 	@$(MAKE) --no-print-directory adapters

@@ -4,7 +4,7 @@ set -eu
 . test/common.sh
 
 sim=./internal/testkit/sim
-binary=$PWD/build/sim.test
+binary=${SIM_BINARY:-$PWD/build/sim.test}
 
 # number NAME VALUE MINIMUM prints the value without leading zeros, or fails.
 number() {
@@ -121,9 +121,15 @@ twohosts) # SEEDS clusters of two hosts with random faults, and as many predicti
 	build
 	seeds "$SEEDS" TestTwoHostSeeds TestTwoHostPredictions | run_jobs
 	;;
-sweeps) # Every variant of the scripts with Go's own scheduling, and a sample with the race detector.
+sweeps) # Every variant of the scripts with Go's own scheduling.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
-	race_test -timeout 60m "$sim"
+	;;
+simrace) # A sample of each test with the race detector. ONLY=REGEXP selects tests.
+	# Under the detector a process uses one core (see race.Bubbles), so each test is a job of its own.
+	export SIM_BINARY="$PWD/build/simrace.test"
+	CGO_ENABLED=1 "$GO" test -vet=off -race -c -o "$SIM_BINARY" "$sim"
+	tests=$("$SIM_BINARY" -test.list "${ONLY:-.}" | grep '^Test') || fail "no test of the simulator matches ONLY=${ONLY:-}"
+	echo "$tests" | sed 's/$/ -test.short/' | run_jobs
 	;;
 pairs) # Every kind of fault, alone and with every other kind.
 	build
