@@ -64,6 +64,7 @@ const builtInStep = "lock release 10.79.0.5:2049 "
 func (c *cluster) testBuiltInFailover(t *testing.T) time.Duration {
 	f := c.newFailover(t, withBuiltIn, fileName(t))
 	f.awaitPlan(t, client.LockEndRelease)
+	f.pollEvery = 20 * time.Millisecond
 	f.powerOff(t)
 	took := f.awaitLockEnd(t, "v4")
 	f.awaitLockEnd(t, "v41")

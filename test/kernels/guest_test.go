@@ -133,14 +133,14 @@ func (l lock) held(t *testing.T) bool {
 }
 
 // watch returns a function that waits until the server no longer has the lock,
-// and returns when that happened, within 0.02 s.
-func (l lock) watch(t *testing.T) func() time.Time {
+// and returns when that happened, within one interval. Frequent polls take much of a core.
+func (l lock) watch(t *testing.T, interval time.Duration) func() time.Time {
 	var at time.Time
 	ended := make(chan error, 1)
 	go func() {
 		var err error
 		// read times out with a status above 128, and fails with 1 when the test hangs up.
-		_, at, err = l.server.exec(t.Context(), fmt.Sprintf("while %s; do read -rt 0.02 || [ $? -gt 128 ]; done; echo free", l.heldTest()))
+		_, at, err = l.server.exec(t.Context(), fmt.Sprintf("while %s; do read -rt %g || [ $? -gt 128 ]; done; echo free", l.heldTest(), interval.Seconds()))
 		ended <- err
 	}()
 	return func() time.Time {

@@ -3,6 +3,7 @@
 package kernels
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -37,7 +38,8 @@ type failover struct {
 	guests     map[string]*guest
 	locks      map[string]lock
 	survivors  []lock
-	justBefore func() // runs right before the power loss, if set
+	justBefore func()        // runs right before the power loss, if set
+	pollEvery  time.Duration // how exactly the end of the locks is timed, if set
 
 	lockEnds map[string]func() time.Time
 	incident client.Incident
@@ -67,7 +69,7 @@ func (f *failover) powerOff(t *testing.T) {
 		leads[h.name] = h.clockLead(t)
 	}
 	for v, l := range f.locks {
-		f.lockEnds[v] = l.watch(t)
+		f.lockEnds[v] = l.watch(t, cmp.Or(f.pollEvery, time.Second/2))
 	}
 	if f.justBefore != nil {
 		f.justBefore()

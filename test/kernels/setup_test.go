@@ -18,10 +18,8 @@ import (
 )
 
 const baseConfig = `cluster: lab
-gossip: {key_file: /etc/haven/gossip.key}
 api: {ca_file: /etc/haven/ca.pem, cert_file: /etc/haven/host.pem, key_file: /etc/haven/host.key}
 helper: {cert_file: /etc/haven/host.pem, key_file: /etc/haven/host.key, username: haven, password_file: /etc/haven/helper.password}
-detection: {profile: calm, start_up_grace: 10s}
 fencing:
   action: "off"
   levels: [[bmc]]
@@ -29,13 +27,24 @@ fencing:
 hosts:
 `
 
-const (
-	builtInConfig = "heartbeat: {stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]}\n"
-	leaseConfig   = `heartbeat:
+const builtInConfig = `gossip: {key_file: /etc/haven/gossip.key}
+detection: {profile: calm, start_up_grace: 10s}
+heartbeat: {stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]}
+`
+
+// leaseConfig has longer timers than any profile. With two stores and the profile calm, the emulated
+// machines can fill two cores. Calls then time out, and the probes and TLS handshakes that follow
+// add to the load.
+const leaseConfig = `gossip: {key_file: /etc/haven/gossip.key, probe_interval: 5s, probe_timeout: 2500ms, gossip_interval: 1s, suspicion_multiplier: 4}
+raft: {heartbeat_timeout: 10s, election_timeout: 10s, lease_timeout: 10s, commit_timeout: 2s}
+detection: {profile: calm, start_up_grace: 10s, report_interval: 3s, suspect_after: 10s, silence: 40s, round_interval: 5s, probe_timeout: 5s}
+heartbeat:
+  interval: 5s
+  io_timeout: 12s
+  stale_after: 25s
   stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
 restart: {release_nfs_locks: false}
 `
-)
 
 // The release step is set up as docs/nfs-server.md describes.
 const (
