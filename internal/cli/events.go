@@ -19,7 +19,7 @@ const comeBack = time.Second
 func (a *app) events() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show recent events, or follow new ones", Args: cobra.NoArgs,
-		Long: `Show recent events from the agent's copy of the ledger, oldest first, in UTC.
+		Long: `Show the ledger's recent events, oldest first, in UTC.
 --follow keeps printing until interrupted, also across a restart of the agent.
 With -o json, each event is one line.`,
 		Example: "  haven events\n  haven events --follow\n  haven events --since 1.2048.1 -o json",
@@ -71,7 +71,7 @@ func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each 
 		case lost:
 			a.warnf("lost the connection to the agent; reconnecting: %s", s.explain(err))
 		}
-		q.After, q.Latest = last, 0
+		q.After = last
 		select {
 		case <-ctx.Done():
 			return nil

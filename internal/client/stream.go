@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -44,46 +45,72 @@ func (q EventQuery) path() string {
 // Events calls each with every event that an agent streams, until the stream ends, which
 // is no error, or each returns one. Last is from where on to ask again, at any agent.
 func (c *Client) Events(ctx context.Context, host haven.HostID, q EventQuery, each func(Event) error) (last string, err error) {
+	last = q.After
+	err = c.eventLines(ctx, host, q, Behalf{}, func(line string) error {
+		field, value, _ := strings.Cut(line, ": ")
+		switch field {
+		case "id":
+			last = cmp.Or(value, last)
+		case "data": // an agent puts an event on one line
+			var e Event
+			if err := json.Unmarshal([]byte(value), &e); err != nil {
+				return fmt.Errorf("decode event of %s: %w", host, err)
+			}
+			return each(e)
+		}
+		return nil
+	})
+	return last, err
+}
+
+// RelayEvents reads an agent's stream in an operator's name, and passes it to send unchanged.
+// Each piece is a whole event or a comment, so a stream that breaks leaves no half event behind.
+func (c *Client) RelayEvents(ctx context.Context, host haven.HostID, q EventQuery, who Behalf, send func([]byte) error) error {
+	var piece []byte
+	return c.eventLines(ctx, host, q, who, func(line string) error {
+		piece = append(append(piece, line...), '\n')
+		if len(piece) > 2*MaxSmallBytes {
+			return fmt.Errorf("an event of %s is longer than %d bytes", host, 2*MaxSmallBytes)
+		}
+		if line != "" && line[0] != ':' {
+			return nil
+		}
+		whole := piece
+		piece = nil
+		return send(whole)
+	})
+}
+
+// eventLines calls each with every line of an agent's stream of events.
+func (c *Client) eventLines(ctx context.Context, host haven.HostID, q EventQuery, who Behalf, each func(string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	silence := time.AfterFunc(eventSilence, func() { cancel(ErrSilent) })
 	defer silence.Stop()
-	last = q.After
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base(host)+q.path(), http.NoBody)
 	if err != nil {
-		return last, fmt.Errorf("make request %s: %w", PathEvents, err)
+		return fmt.Errorf("make request %s: %w", PathEvents, err)
 	}
+	who.set(req.Header)
 	resp, err := c.http.Do(req)
 	if err != nil {
-		return last, fmt.Errorf("listen to events at %s: %w", host, errors.Join(context.Cause(ctx), unwrapURL(err)))
+		return fmt.Errorf("listen to events at %s: %w", host, errors.Join(context.Cause(ctx), unwrapURL(err)))
 	}
 	defer func() { _ = resp.Body.Close() }() // the stream has ended, or nobody wants more of it
 	if resp.StatusCode != http.StatusOK {
 		data, _ := io.ReadAll(io.LimitReader(resp.Body, MaxSmallBytes)) // the status says enough
-		return last, fmt.Errorf("listen to events at %s: %w", host, errorOf(resp, data))
+		return fmt.Errorf("listen to events at %s: %w", host, errorOf(resp, data))
 	}
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, MaxSmallBytes)
 	for lines.Scan() {
 		silence.Reset(eventSilence)
-		field, value, _ := strings.Cut(lines.Text(), ": ")
-		switch field {
-		case "id":
-			if value != "" {
-				last = value
-			}
-		case "data": // an agent puts an event on one line
-			var e Event
-			if err := json.Unmarshal([]byte(value), &e); err != nil {
-				return last, fmt.Errorf("decode event of %s: %w", host, err)
-			}
-			if err := each(e); err != nil {
-				return last, err
-			}
+		if err := each(lines.Text()); err != nil {
+			return err
 		}
 	}
 	if err := lines.Err(); err != nil {
-		return last, fmt.Errorf("listen to events at %s: %w", host, errors.Join(context.Cause(ctx), err))
+		return fmt.Errorf("listen to events at %s: %w", host, errors.Join(context.Cause(ctx), err))
 	}
-	return last, nil
+	return nil
 }

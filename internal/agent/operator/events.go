@@ -7,16 +7,20 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
+	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger/events"
+	"github.com/haven-ha/haven/internal/peer"
 )
 
 func (ap *API) eventRoutes() []api.Route {
 	return []api.Route{{
 		Pattern: "GET " + client.PathEvents, Need: api.NeedViewer, Stream: ap.streamEvents, Answer: client.Event{},
-		Summary: "Streams events from this agent's copy of the ledger, as server-sent events.",
+		Summary: "Streams the ledger's events, as server-sent events.",
 		Query: []api.Param{
 			{
 				Name: "after", About: "Resume after the event with this ID. The Last-Event-ID header takes precedence.",
@@ -28,28 +32,107 @@ func (ap *API) eventRoutes() []api.Route {
 	}}
 }
 
-// streamEvents streams the events derived from changes of the ledger. It needs no master.
+const (
+	// sourceGrace is how long a stream outlasts a change of its source, so that an election does
+	// not end the streams of the voters.
+	sourceGrace = 5 * time.Second
+	// retryMaster is how long a listener follows the local copy if the master did not answer.
+	retryMaster = 30 * time.Second
+)
+
+// streamEvents streams the events derived from changes of the ledger. An agent that does not
+// replicate the ledger relays the master's stream, and falls back to its own copy.
 func (ap *API) streamEvents(ctx context.Context, c *api.Call, send func([]byte) error) error {
-	var from events.From
-	if last := cmp.Or(c.LastEvent(), c.Query("after")); last != "" {
-		id, err := events.ParseID(last)
-		if err != nil {
-			return api.BadRequest(err)
-		}
-		from.After = &id
-	}
-	latest, err := strconv.Atoi(cmp.Or(c.Query("latest"), "0"))
-	if err != nil || latest < 0 {
-		return api.BadRequest(fmt.Errorf("latest %.30q: want a number of events", c.Query("latest")))
-	}
-	from.Latest = latest
-	follow, err := strconv.ParseBool(cmp.Or(c.Query("follow"), "true"))
+	q, from, err := eventQuery(c)
 	if err != nil {
-		return api.BadRequest(fmt.Errorf("follow %.30q: want true or false", c.Query("follow")))
+		return api.BadRequest(err)
 	}
-	err = ap.d.Consensus.Events.Stream(ctx, c.By, from, !follow, send)
+	source := ap.eventSource()
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	if q.Follow {
+		watcher.Go(func() {
+			defer cancel() // The listener reconnects, and misses nothing.
+			ap.awaitOtherSource(ctx, source)
+		})
+	}
+	if source != "" && c.From == "" {
+		if answered, err := ap.relayEvents(ctx, source, q, c, send); answered {
+			return err
+		}
+		defer time.AfterFunc(retryMaster, cancel).Stop()
+	}
+	if !q.Follow && ap.d.Ledger.Generation() == 0 {
+		return ap.audit.noLedger()
+	}
+	err = ap.d.Consensus.Events.Stream(ctx, c.By, from, !q.Follow, send)
 	if errors.Is(err, events.ErrTooMany) {
 		return &client.Error{Problem: client.Problem{Title: "too many listeners", Status: http.StatusServiceUnavailable, Detail: err.Error()}}
 	}
 	return err
+}
+
+// eventQuery returns what a call asks for, in the forms for the master and for the local log.
+func eventQuery(c *api.Call) (q client.EventQuery, from events.From, err error) {
+	if q.After = cmp.Or(c.LastEvent(), c.Query("after")); q.After != "" {
+		id, err := events.ParseID(q.After)
+		if err != nil {
+			return q, from, err
+		}
+		from.After = &id
+	}
+	if q.Latest, err = strconv.Atoi(cmp.Or(c.Query("latest"), "0")); err != nil || q.Latest < 0 {
+		return q, from, fmt.Errorf("latest %.30q: want a number of events", c.Query("latest"))
+	}
+	from.Latest = q.Latest
+	if q.Follow, err = strconv.ParseBool(cmp.Or(c.Query("follow"), "true")); err != nil {
+		return q, from, fmt.Errorf("follow %.30q: want true or false", c.Query("follow"))
+	}
+	return q, from, nil
+}
+
+// eventSource returns the master if this agent knows it only from gossip, and so gets no log entries
+// from it. Otherwise it returns "": the local copy is the best there is.
+func (ap *API) eventSource() haven.HostID {
+	master, _ := ap.d.Consensus.Master()
+	if master == ap.d.Host || ap.d.Consensus.Election.Leader().Host != "" {
+		return ""
+	}
+	return master
+}
+
+// awaitOtherSource returns when eventSource has differed from source for sourceGrace, or ctx ends.
+func (ap *API) awaitOtherSource(ctx context.Context, source haven.HostID) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for same := time.Now(); time.Since(same) < sourceGrace; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if ap.eventSource() == source {
+			same = time.Now()
+		}
+	}
+}
+
+// relayEvents passes the master's stream on. It reports whether the master answered, if only with a refusal.
+func (ap *API) relayEvents(ctx context.Context, master haven.HostID, q client.EventQuery, c *api.Call, send func([]byte) error) (answered bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	unanswered := time.AfterFunc(peer.OperatorTimeout, cancel)
+	defer unanswered.Stop()
+	err = ap.d.Client.RelayEvents(ctx, master, q, behalf(c), func(piece []byte) error {
+		answered = true
+		unanswered.Stop()
+		return send(piece)
+	})
+	if _, refused := errors.AsType[*client.Error](err); refused || answered {
+		return true, err
+	}
+	ap.d.Log.Debug("cannot relay the master's events", "master", master, "error", err)
+	return false, nil
 }

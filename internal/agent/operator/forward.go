@@ -40,19 +40,24 @@ func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (a
 			au.d.Log.Debug("cannot forward a request to the master", "master", master, "error", err)
 		}
 		if au.d.Ledger.Generation() == 0 {
-			own := ""
-			if h, ok := au.d.SelfCheck.SelfHold(); ok {
-				own = "; " + h.Detail
-			} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
-				own = "; " + strings.TrimSuffix(said, ".")
-			}
-			for _, p := range au.d.Planner.MasterProblems() {
-				own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
-			}
-			return nil, fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
+			return nil, au.noLedger()
 		}
 		return serve(true)
 	}
+}
+
+// noLedger returns the error for a read that neither a master nor a local copy can answer.
+func (au *Audit) noLedger() error {
+	own := ""
+	if h, ok := au.d.SelfCheck.SelfHold(); ok {
+		own = "; " + h.Detail
+	} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
+		own = "; " + strings.TrimSuffix(said, ".")
+	}
+	for _, p := range au.d.Planner.MasterProblems() {
+		own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
+	}
+	return fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
 }
 
 // Length limits of an operator's name and reason, which are stored in the ledger.

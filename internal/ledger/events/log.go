@@ -1,5 +1,5 @@
 // Package events keeps the latest events of one agent's copy of the ledger and
-// sends them to whoever listens. Every agent has the same events with the same ids,
+// sends them to whoever listens. Every voter has the same events with the same IDs,
 // so that a listener who loses one agent goes on at any other.
 package events
 

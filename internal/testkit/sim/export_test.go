@@ -13,11 +13,16 @@ func (c *Cluster) StartBesideTarget(n int) {
 
 // Events returns the events of the ledger that a host's agent keeps.
 func (c *Cluster) Events(h *Host) (all []client.Event, err error) {
-	_, err = c.api.Events(c.t.Context(), h.ID, client.EventQuery{Latest: 4096}, func(e client.Event) error {
+	_, err = c.Listen(h, client.EventQuery{Latest: 4096}, func(e client.Event) error {
 		all = append(all, e)
 		return nil
 	})
 	return all, err
+}
+
+// Listen passes on the events that a host's agent streams, and returns the ID of the last.
+func (c *Cluster) Listen(h *Host, q client.EventQuery, each func(client.Event) error) (last string, err error) {
+	return c.api.Events(c.t.Context(), h.ID, q, each)
 }
 
 // LoseLog deletes the Raft log of a host whose agent is down.
