@@ -174,16 +174,21 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 			s.Title, s.Happened = "The cluster has two masters", p.Text()+"."
 			return advise(client.SeverityCritical, "%s", plain.Sentence(p.Fix)).into(s)
 		case p.Cause == client.CauseNoQuorum && len(p.Hosts) > 0:
-			return f.withoutQuorum(s, st, p.Hosts)
+			return f.withoutQuorum(s, st, p)
 		}
 	}
 	return a.into(s)
 }
 
-func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.HostID) client.Summary {
+func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.ReadinessProblem) client.Summary {
+	lost := p.Hosts
 	hosts := some(lost, len(lost))
 	s.Title = "Quorum is lost"
 	s.Happened = fmt.Sprintf("%s cannot reach %s, which leaves too few voters here to elect a master.", st.Self, hosts)
+	pair := len(lost) == 1 && st.Local.Reached == 1
+	if pair { // The problem says whether the store votes, and for whom.
+		s.Happened = fmt.Sprintf("%s is %s.", hosts, p.Detail)
+	}
 	var names []string
 	for _, id := range lost {
 		on, _ := f.vmsOn(id)
@@ -199,6 +204,9 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, lost []haven.Ho
 	}
 	if st.Local.Reached == 1 {
 		s.Title = fmt.Sprintf("%s reaches no other host", st.Self)
+		if pair {
+			return advise(client.SeverityCritical, "%s", plain.Sentence(p.Fix)).into(s)
+		}
 		s.Happened = fmt.Sprintf("%s cannot reach %s: either its own network is down, or they are and the quorum is lost.", st.Self, hosts)
 		return advise(client.SeverityCritical, "Run 'haven status' on another host. If there is a master, leave %s on and repair its network. "+
 			"Otherwise check the power, the network and havend of %s.", st.Self, hosts).into(s)

@@ -217,3 +217,42 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 		})
 	}
 }
+
+// TestStatusOfALoneHost checks that one of two hosts says why it is not the master.
+func TestStatusOfALoneHost(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		fail func(c *sim.Cluster, master, other *sim.Host)
+		want string
+	}{
+		"cut cable": {
+			func(c *sim.Cluster, master, other *sim.Host) {
+				c.CutOneWay(master, other, true)
+				c.CutOneWay(other, master, true)
+			},
+			`Happened kvm-\d is unreachable from here, but it is the master .* Next step Repair the network between the two hosts\. Do not recover`,
+		},
+		"store fails, and the master hangs": {
+			func(c *sim.Cluster, master, _ *sim.Host) {
+				c.AllStores(sim.StoreHangs)
+				master.Freeze(true)
+			},
+			`Happened kvm-\d is unreachable, and store store1 cannot vote .* Next step Repair the store \('haven store check store1'`,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var seen answers
+			run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Unsettled: true, Script: func(c *sim.Cluster) {
+				c.Sleep(2 * time.Minute)
+				master, other := c.Master(), c.Slave()
+				tt.fail(c, master, other)
+				c.Sleep(time.Minute)
+				seen = capture(c, other, master)
+			}})
+			if out := seen.haven(t, "status"); !regexp.MustCompile(tt.want).MatchString(out) {
+				t.Errorf("haven status does not match %s:\n%s", tt.want, out)
+			}
+		})
+	}
+}
