@@ -266,5 +266,9 @@ func (s *hostView) listMissingNetwork(j *Judgement) {
 }
 
 func (s *hostView) silentWhy() string {
-	return "no answer from its agent for " + plain.Duration(s.now-s.silentSince(s.st.lastNetwork))
+	silent := s.now - s.silentSince(s.st.lastNetwork)
+	if silent <= 0 { // The observer has only just begun to count.
+		return "no answer from its agent"
+	}
+	return "no answer from its agent for " + plain.Duration(silent)
 }
