@@ -56,7 +56,7 @@ func manyHosts(t *testing.T, n int) {
 	c.await("founding", c.whole)
 	founded := up()
 	c.populate()
-	all, master, heap := c.idle(5 * time.Second)
+	all, master, heap := c.idle(time.Minute) // The master plans in bursts, which a shorter time would not average out.
 	found, recovered := c.lose(c.withoutVote()[:hostsLost]...)
 	replaced, _ := c.lose(c.master())
 	if off := slices.DeleteFunc(slices.Clone(c.Hosts()), (*minicluster.Host).AgentRuns); len(off) != hostsLost+1 {
