@@ -21,12 +21,14 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 )
 
-// between are the routes that take a body from another agent.
-var between = []string{
-	peer.PathReport, peer.PathOrders, peer.PathTakeOver, peer.PathMigrate, peer.PathLand, peer.PathLockRelease, peer.PathLockTests,
-	"/v1/agent/probe", "/v1/agent/disks", "/v1/agent/examine", "/v1/agent/revise", "/v1/agent/stop", "/v1/agent/confirm", "/v1/agent/power",
-	"/v1/agent/power/permit", "/v1/agent/pill", "/v1/agent/pill/leave", "/v1/agent/promise", "/v1/agent/withdrawn", "/v1/agent/treat",
-	"/v1/agent/migrate/stands", "/v1/agent/shut-down", "/v1/agent/keys", "/v1/master/treat", "/v1/master/token", "/v1/master/record",
+// agentRoutes returns the routes that take a body from another agent.
+func agentRoutes() (paths []string) {
+	for _, route := range peer.New("", nil).Routes() {
+		if path, ok := strings.CutPrefix(route.Pattern, "POST "); ok {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
 
 // bodies are what the routes expect, or nearly.
@@ -43,11 +45,13 @@ var bodies = []string{
 func FuzzBodies(f *testing.F) {
 	c := startWith(f, 1, func(o *minicluster.Options) {
 		o.Log = func(haven.HostID) *slog.Logger { return slog.New(slog.DiscardHandler) }
+		o.NoServices = true // A valid request for a cluster shutdown would end the agent.
 	})
 	host := c.Hosts()[0]
 	until(f, c, "/v1/status", "a master", func(s client.Status) bool { return s.Master == host.ID })
 	peer, operator := poster(f, host, identity(f, c, true)), poster(f, host, identity(f, c, false))
 	fill := strings.NewReplacer("{host}", "kvm-07", "{vm}", string(vmID(1)), "{id}", "x", "{name}", "wall", "{action}", "status")
+	between := agentRoutes()
 	routes := slices.Clone(between)
 	for _, route := range slices.Sorted(maps.Keys(asked)) {
 		if asked[route] != skipped {

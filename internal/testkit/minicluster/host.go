@@ -262,7 +262,9 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	d.Stopper, d.Guests, d.Treater = vms, vms, vms
 	d.Mover = vms
 	d.Reset = h.reset
-	d.Services = &services{h: h}
+	if !c.opts.NoServices {
+		d.Services = &services{h: h}
+	}
 	d.Secrets = config.NewSecrets(log)
 	if err := system.OpenSettings(&d, dir); err != nil {
 		return d, nil, err

@@ -58,6 +58,8 @@ type Options struct {
 	// Files says that each host keeps its gossip keys and its certificate in files of its
 	// own, as real ones do, so that they can be replaced.
 	Files bool
+	// NoServices makes hosts refuse to reboot or power off for a roll or a cluster shutdown.
+	NoServices bool
 	// UUID is what a host's firmware says of it; nil for nothing.
 	UUID func(haven.HostID) string
 	// OnEvent is told what really happens. It must not call back.
