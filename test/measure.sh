@@ -60,9 +60,9 @@ stalls) # How long a healthy host may stall with each profile, and what a hang c
 scale) # The cost of simulated clusters of SIZES hosts, and of a ledger of 1 000 hosts.
 	rows=$(sim_rows TestCostPerHost scale_test.go -scale "${SIZES:-25,100}")
 	row hosts 'CPU, s' MiB 'beats read a second' 'gossip, KiB/s' 'reports and Raft, KiB/s' 'the master sends, KiB/s' \
-		'it takes of a core' 'its heap, MiB' 'found after, s' '100 VMs run after, s' 'lost master found after, s' \
+		'it takes of a core' 'found after, s' '100 VMs run after, s' 'lost master found after, s' \
 		'all hosts started: healthy after, s' 'all VMs run after, s' 'snapshot, MiB'
-	echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|'
+	echo '|---|---|---|---|---|---|---|---|---|---|---|---|---|---|'
 	printf '%s\n' "$rows"
 	CGO_ENABLED=0 "$GO" test -run '^$' -bench '^BenchmarkLarge$' -benchtime 10x -timeout 30m ./internal/recovery
 	;;

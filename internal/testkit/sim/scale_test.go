@@ -23,7 +23,6 @@ type bill struct {
 	master      float64       // octets a second that the master sends
 	leader      haven.HostID  // the master at that time
 	masterCPU   float64       // of a core
-	masterHeap  int64         // what is set free when the master's host dies
 	records     float64       // beats a second that a host reads that has no vote
 	found       time.Duration // from a power cut to the verdict, for the last of the hosts
 	restarted   time.Duration // and until the last of their VMs ran elsewhere
@@ -118,11 +117,7 @@ func (k *bill) lose(c *sim.Cluster) {
 // succeed has the master's host lose its power.
 func (k *bill) succeed(c *sim.Cluster) {
 	old, begun := c.Master(), c.Now()
-	weigh() // Pools are empty after two collections.
-	before := weigh()
 	old.PowerOff(false)
-	c.Sleep(100 * time.Millisecond)
-	k.masterHeap = int64(before.heap) - int64(weigh().heap)
 	c.Until("another master's verdict", time.Minute, func() bool {
 		m := c.Master()
 		return m != nil && m != old && m.Agent().Verdict(old.ID) == haven.VerdictDead
@@ -218,8 +213,8 @@ func TestCostPerHost(t *testing.T) {
 		}
 		// The master plans in bursts with long pauses, which a shorter time would not average out.
 		k := measure(t, hosts, time.Minute, hosts >= 5*hostsLost)
-		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %.1f %% | %.0f | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
-			k.records, k.gossip/1024, k.api/1024, k.master/1024, 100*k.masterCPU, float64(k.masterHeap)/(1<<20), seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
+		t.Logf("| %d | %.2f | %.1f | %.0f | %.2f | %.2f | %.0f | %.1f %% | %s | %s | %s | %s | %s | %.1f |", hosts, k.cpu.Seconds(), float64(k.heap)/(1<<20),
+			k.records, k.gossip/1024, k.api/1024, k.master/1024, 100*k.masterCPU, seconds(k.found), seconds(k.restarted), seconds(k.replaced), seconds(k.cold), seconds(k.coldRun), float64(k.snapshot)/(1<<20))
 	}
 }
 
