@@ -173,6 +173,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 		case wrong == "":
 		case p.recovers == haven.Yes && o.latent != "":
 			result = "not kept, because " + o.latent
+		case p.recovers == haven.No && o.waitedForOperator(p.vms):
+			result = "restarted after an operator powered the host off"
 		case p.open && c.Unreliable():
 			result = "left open by an unreliable connection"
 		default:

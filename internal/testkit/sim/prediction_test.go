@@ -158,6 +158,7 @@ func (tr trial) definite(sources ...func() []promise) (all []promise) {
 type outcome struct {
 	restarted map[haven.VMID]time.Duration // after how long
 	latent    string                       // the first latent fault that took effect
+	manualOff time.Duration                // after how long an operator powered the hung host off; zero if none did
 }
 
 // fail fails the victim, and waits until Haven has restarted all its VMs, or as long as -watch says.
@@ -176,7 +177,18 @@ func (tr trial) fail() outcome {
 	if latent := c.Since(failed, sim.Latent); len(latent) > 0 {
 		o.latent = latent[0].Text
 	}
+	accepted := fmt.Sprintf("operator: %s: <nil>", client.FencePath(tr.victim.ID, haven.ActionOff))
+	for _, e := range slices.Backward(c.Since(failed, sim.User)) {
+		if tr.how == sim.Hang && e.Text == accepted {
+			o.manualOff = e.At - failed
+		}
+	}
 	return o
+}
+
+// waitedForOperator reports whether one of the VMs restarted only after an operator had powered its host off.
+func (o outcome) waitedForOperator(vms []haven.VMID) bool {
+	return o.manualOff > 0 && slices.ContainsFunc(vms, func(id haven.VMID) bool { return o.restarted[id] > o.manualOff })
 }
 
 // contradicts says how the outcome differs from a promise, or returns "".
