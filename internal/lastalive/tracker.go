@@ -38,6 +38,7 @@ type list struct {
 	since, at time.Time // of the first and the last one
 	vms       []haven.VMID
 	stopped   map[haven.VMID]Period
+	skipped   bool // a list after the last one was ignored
 }
 
 type boot struct {
@@ -88,6 +89,12 @@ func (t *Tracker) Observe(host haven.HostID, from Source, s Stamp) {
 	defer t.mu.Unlock()
 	l := &t.add(host, s.Boot, s.At).lists[from]
 	if !s.Complete || !s.At.After(l.at) {
+		return
+	}
+	// A report is dated by its arrival. The first after a silence may have been sent when that began, and
+	// retransmitted since, so its list has no known time.
+	l.skipped = from == Report && !l.skipped && !l.at.IsZero() && s.At.Sub(l.at) > Interval
+	if l.skipped {
 		return
 	}
 	if !slices.Equal(l.vms, s.VMs) {

@@ -189,3 +189,36 @@ func TestPausedCopyOfAMigrationIsNoSignOfLife(t *testing.T) {
 		t.Errorf("last seen at %s, want %s", p.Seen, at(100))
 	}
 }
+
+// A partition begins at 100, and the VM crashes at 105. A report that was sent before that arrives at 120.
+func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
+	type seen = []lastalive.Stamp
+	delayed := seen{listing("1", 100, "v"), listing("1", 120, "v"), listing("1", 122)}
+	for name, tt := range map[string]struct {
+		reports, heartbeats seen
+		from                int
+		dated               bool
+	}{
+		"heartbeats show the crash": {delayed, seen{listing("1", 105, "v"), listing("1", 106), listing("1", 122)}, 105, true},
+		"without a store":           {delayed, nil, 122, false},
+		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, true},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Level = ledger.FailuresLevel
+		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone, Host: "a", Boot: "1"}}}
+		for _, l := range tt.reports {
+			tracker.Observe("a", lastalive.Report, l)
+		}
+		for _, l := range tt.heartbeats {
+			tracker.Observe("a", lastalive.AgentHeartbeat, l)
+		}
+		for _, c := range Date(s, tracker, at(123)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated {
+			t.Errorf("%s: from %s, dated %t; want %s, %t", name, o.From, o.Dated, at(tt.from), tt.dated)
+		}
+	}
+}

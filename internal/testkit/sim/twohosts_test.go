@@ -28,6 +28,7 @@ func TestTwoHostSeeds(t *testing.T) {
 		20817029, // P7: the copy that keeps a host cut off after a restore is paused.
 		20817550, // P9: a migrating VM's outage counted from the announcement of a shutdown.
 		20817765, // A restart ignored the anti-affinity of a VM that a user had just started.
+		20818456, // P9: a report that a partition had delayed dated a crash too late.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -45,6 +46,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		445,      // An outdated report let a VM skip its start order.
 		598,      // Each failed write of the vote restarted the detection.
 		20817703, // The plan for an unchecked VM did not name the unreliable connection.
+		20818002, // An operator powers off the hung host, which Haven must not do with fencing.action none.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
