@@ -157,3 +157,22 @@ func TestUncoveredVMHoldsItsAffinityGroup(t *testing.T) {
 		}
 	}
 }
+
+// A BMC without a recorded GUID proves a power loss only together with a working store.
+func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
+	noGUID := facts("b", func(h *recovery.HostFacts) { h.Levels[0][0].Identified = false })
+	noPowerOff := func(c *site) { c.cfg.Action = haven.ActionNone }
+	for name, tt := range map[string]struct {
+		store change
+		want  haven.Tri
+	}{
+		"works":         {both(), haven.Yes},
+		"is not tested": {facts("ac", func(h *recovery.HostFacts) { h.Stores["nfs1"] = haven.Unknown }), haven.Unknown},
+		"drops out":     {both(storeLost("c"), facts("c", func(h *recovery.HostFacts) { h.StoreFlaps = true })), haven.Unknown},
+		"is down":       {storeLost("abc"), haven.No},
+	} {
+		if vm := threeHosts(noGUID, noPowerOff, tt.store).fail("b").Plan(recovery.PowerLost).VMs[0]; vm.Recovers != tt.want {
+			t.Errorf("the store %s: got %+v, want %s", name, vm, tt.want)
+		}
+	}
+}

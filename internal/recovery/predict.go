@@ -234,7 +234,8 @@ type failure struct {
 	// adds what would keep the detector from the verdict "failed", which takes confirmedAfter.
 	unobserved, unconfirmed Obstacles
 	confirmedAfter          time.Duration
-	storesDown              bool
+	// noStore is set unless a store would certainly show that the heartbeats have stopped.
+	noStore Obstacles
 }
 
 func (f *failure) survives(host haven.HostID) bool { return !slices.Contains(f.failed, host) }

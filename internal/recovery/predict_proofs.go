@@ -97,15 +97,19 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 func (f *failure) byReading() (all []Route) {
 	d := &f.f.Detector
 	for _, level := range f.facts.Levels {
-		unread := func(dev Device) bool { return !dev.BMC || dev.Completes || f.storesDown && !dev.Identified }
+		unread := func(dev Device) bool { return !dev.BMC || dev.Completes }
 		if f.cause != PowerLost || len(level) == 0 || slices.ContainsFunc(level, unread) {
 			continue
+		}
+		obstacles := slices.Concat(f.unobserved, f.faulty(level...))
+		if slices.ContainsFunc(level, func(dev Device) bool { return !dev.Identified }) {
+			obstacles = append(obstacles, f.noStore...) // Only a BMC with the host's GUID is believed without a store.
 		}
 		took := level[0].Took
 		read := max(d.SuspectAfter, f.election) + took + max(f.f.Probe, time.Duration(d.OffReadings-1)*(d.OffGap+took))
 		all = append(all, Route{
 			Proof: haven.ProofPowerOff, After: max(read, time.Duration(d.OffBeatAge*float64(d.BeatInterval))),
-			Obstacles: slices.Concat(f.unobserved, f.faulty(level...)),
+			Obstacles: obstacles,
 		})
 	}
 	return all
@@ -120,7 +124,7 @@ func (f *failure) byWatchdog() []Route {
 	left := f.left()
 	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
 		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
-		if declared && left.working[store] == 0 && !f.storesDown {
+		if declared && left.working[store] == 0 && len(f.noStore) == 0 {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
 			o.Fault, o.Pending = FaultWatchdogStore, left.untried[store] > 0
 			r.Obstacles = f.doubted(append(r.Obstacles, o))

@@ -181,10 +181,11 @@ func (f *failure) detectByStorage(left survivors) {
 	switch d, works := &f.f.Detector, left.storeWorks(); {
 	case d.Stores > 0 && works != haven.Yes:
 		o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
-		o.Pending, f.storesDown = works == haven.Unknown, true
+		o.Pending = works == haven.Unknown
 		if !o.Pending && slices.Contains(slices.Collect(maps.Values(left.working)), 1) {
 			o.Fault = FaultLoneReader
 		}
+		f.noStore = f.doubted(Obstacles{o})
 		if left.readers < 2 && !f.m.inventories.isWitness(f.s) { // A lone reader distrusts itself.
 			f.unobserved = append(f.unobserved, o)
 		} else {
