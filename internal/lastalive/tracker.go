@@ -47,6 +47,7 @@ type boot struct {
 	lists       [sources]list
 	stamp       Stamp
 	wrote       time.Time                // when a disk of its VMs was last found changed
+	undated     time.Time                // when a heartbeat of unknown age was last found
 	running     map[haven.VMID]time.Time // since when the reports have shown each VM as running
 }
 
@@ -145,6 +146,25 @@ func (t *Tracker) LastWrite(host haven.HostID, id haven.BootID) time.Time {
 	defer t.mu.Unlock()
 	if b := t.find(host, id); b != nil {
 		return b.wrote
+	}
+	return time.Time{}
+}
+
+// ObserveUndated records that a new heartbeat was found after a pause in reading, so that its age is unknown.
+func (t *Tracker) ObserveUndated(host haven.HostID, id haven.BootID, found time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil && found.After(b.undated) {
+		b.undated = found
+	}
+}
+
+// MissedEnd returns when the last heartbeat of a boot was found, if its age is unknown. Otherwise it returns zero.
+func (t *Tracker) MissedEnd(host haven.HostID, id haven.BootID) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if b := t.find(host, id); b != nil && b.undated.After(b.last) {
+		return b.undated
 	}
 	return time.Time{}
 }

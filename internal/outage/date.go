@@ -76,10 +76,12 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		failed = later(failed, earlier(boot.Seen, o.Noticed))
 	}
 	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
-	switch {
+	switch missed := missedShutdown(s, seen, o); {
 	case p.Seen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
 	case stamp.Complete && stamp.At.After(p.Seen) && slices.Contains(stamp.VMs, vm):
 		return stamp.At, true
+	case !missed.IsZero() && p.Gone.IsZero() && stamp.Boot == "":
+		down = earlier(missed, boot.Gone)
 	case !p.Seen.IsZero() && (p.Gone.IsZero() || p.Gone.Sub(p.Seen) <= maxGap):
 		return p.Seen, true
 	case p.Seen.After(down): // It ran on after its host announced a shutdown.
@@ -90,6 +92,18 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 		down = earlier(down, stamp.At.Add(lastalive.Interval))
 	}
 	return down, false
+}
+
+// missedShutdown returns a time by which an announced shutdown was over, if this agent did not see it end, or
+// else zero. No verdict marks that end, so the VMs may have run for long after this agent last saw them.
+func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
+	announced := func(d ledger.Decision) bool {
+		return d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown
+	}
+	if !o.WithHost() || !slices.ContainsFunc(s.Decisions, announced) {
+		return time.Time{}
+	}
+	return seen.MissedEnd(o.Host, o.Boot)
 }
 
 // idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.

@@ -222,3 +222,34 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 		}
 	}
 }
+
+// A host announced its shutdown at 100. The next master saw the VM at 103, and then stalled.
+// Later it found a newer heartbeat of unknown age.
+func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
+	for name, tt := range map[string]struct {
+		stamp       lastalive.Stamp
+		found, from int
+		dated       bool
+	}{
+		"the host ran on":       {found: 150, from: 150},
+		"its stamp has the end": {stamp: listing("1", 120, "v"), found: 150, from: 120, dated: true},
+		"an earlier stall":      {found: 90, from: 103, dated: true},
+	} {
+		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
+		s.Level, s.Decisions = ledger.FailuresLevel, []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
+		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(100), Noticed: at(200), Cause: ledger.FreedByProof, Host: "a", Boot: "1"}}}
+		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", 103, "v"))
+		tracker.ObserveUndated("a", "1", at(tt.found))
+		if tt.stamp.Boot != "" {
+			tracker.AddStamp("a", tt.stamp)
+		}
+		for _, c := range Date(s, tracker, at(201)) {
+			if err := s.Apply(c, ledger.Position{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(202))) > 0 {
+			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
+		}
+	}
+}

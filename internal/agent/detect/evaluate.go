@@ -161,7 +161,10 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 // trackHeartbeats notes the VMs in fresh heartbeats, so that this agent can date outages if it becomes the master.
 func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 	track := func(host haven.HostID, from lastalive.Source, v *storagebeat.View) {
-		if b := &v.Beat; v.Moving == haven.Yes && !v.Undated {
+		switch b := &v.Beat; {
+		case v.Undated:
+			lp.d.Evidence.LastAlive.ObserveUndated(host, b.Boot, now.Add(-v.Age))
+		case v.Moving == haven.Yes:
 			lp.d.Evidence.LastAlive.Observe(host, from, lastalive.Stamp{Boot: b.Boot, At: now.Add(-v.Age - v.Late), VMs: b.VMs, Complete: b.Complete})
 		}
 	}

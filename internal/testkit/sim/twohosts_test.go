@@ -29,6 +29,8 @@ func TestTwoHostSeeds(t *testing.T) {
 		20817550, // P9: a migrating VM's outage counted from the announcement of a shutdown.
 		20817765, // A restart ignored the anti-affinity of a VM that a user had just started.
 		20818456, // P9: a report that a partition had delayed dated a crash too late.
+		20818721, // P9: the next master was frozen while the other host shut down, and dated the outage too early.
+		20818948, // P9: the same, but it was frozen before the shutdown was announced.
 	}
 	for _, seed := range seedsAnd(1, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -47,6 +49,7 @@ func TestTwoHostPredictions(t *testing.T) {
 		598,      // Each failed write of the vote restarted the detection.
 		20817703, // The plan for an unchecked VM did not name the unreliable connection.
 		20818002, // An operator powers off the hung host, which Haven must not do with fencing.action none.
+		20818468, // The plan took the store of a host that does not report for failed.
 	}
 	playPredictions(t, seedsAnd(2, failedBefore...), nil, true)
 }
