@@ -28,6 +28,8 @@ type LockWait struct {
 	// UnreleasedEnd and UnreleasedWait apply if no release runs. They are known only to the master.
 	UnreleasedEnd  LockEnd `json:"-"`
 	UnreleasedWait Millis  `json:"-"`
+	// DependsOnMaster qualifies the End never: a release would work if the right host became the master.
+	DependsOnMaster bool `json:"-"`
 	// Sentence states the wait and its cause; Advice says how to shorten it.
 	Sentence string `json:"sentence"`
 	Advice   string `json:"advice,omitempty"`

@@ -39,8 +39,8 @@ type LockPlace struct {
 
 // ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
 type ReleaseOutlook struct {
-	Verified, Failed, Shared, MayWork bool
-	Why, Advice                       string
+	Verified, Failed, Shared, MayWork, DependsOnMaster bool
+	Why, Advice                                        string
 }
 
 func (o ReleaseOutlook) why() string {
@@ -75,6 +75,7 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	w := client.LockWait{
 		Host: host, Place: p.Mount.Point, Type: p.Mount.Type, End: end, Wait: client.MillisOf(wait), Advice: advice, VMs: p.VMs, ReleaseProblem: problem,
 	}
+	w.DependsOnMaster = end == client.LockEndNever && p.Step.DependsOnMaster && !p.BuiltIn.Shared
 	if end == client.LockEndRelease {
 		own, lease, _, _ := p.storageWait()
 		w.UnreleasedEnd, w.UnreleasedWait = own, client.MillisOf(lease)

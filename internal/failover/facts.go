@@ -125,4 +125,6 @@ type VM struct {
 	Name string
 	// Hold is the hold that it would get.
 	Hold string
+	// MayBeReleased is set if its disks stay locked under only some of the possible next masters.
+	MayBeReleased bool
 }

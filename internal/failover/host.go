@@ -30,6 +30,10 @@ func hostFindings(h Host) (all []finding) {
 		if len(h.Hang.OpenTarget) > 0 && reason != haven.HoldLocked {
 			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
 		}
+		if !slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && !vm.MayBeReleased }) {
+			open := blocking(client.CauseLockRelease, h.ID, releaseUncertain, "Repair the step (docs/nfs-server.md)")
+			all, x = append(all, open.at(client.LevelPending)), x.asRisk()
+		}
 		all = append(all, x)
 	}
 	for _, w := range h.Locks {

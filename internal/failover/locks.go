@@ -38,6 +38,14 @@ func lockWait(vm haven.VMID, waits []client.LockWait) (wait time.Duration, never
 	return wait, ""
 }
 
+const releaseUncertain = "a lock_release step works on only some hosts, so the restart depends on which becomes the master"
+
+// mayBeReleased reports whether a VM that stays locked would start if the right host became the master.
+func mayBeReleased(vm haven.VMID, waits []client.LockWait) bool {
+	_, never := lockWait(vm, slices.DeleteFunc(slices.Clone(waits), func(w client.LockWait) bool { return w.DependsOnMaster }))
+	return never == ""
+}
+
 // Stranded returns, by host, the VMs that would not start elsewhere after a proof: those without a
 // target, and those that stay locked.
 func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placement, locks func(haven.HostID) []client.LockWait) map[haven.HostID][]VM {
@@ -48,7 +56,7 @@ func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placemen
 		if k := slices.IndexFunc(left, func(p vmrestart.Placement) bool { return p.VM == vm.ID }); k >= 0 {
 			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: left[k].Hold})
 		} else if _, never := lockWait(vm.ID, locks(vm.Last)); never != "" && vm.Priority != haven.PriorityOff && !recovery.Pinned(*vm) {
-			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: haven.HoldLocked})
+			all[vm.Last] = append(all[vm.Last], VM{Name: vm.Name, Hold: haven.HoldLocked, MayBeReleased: mayBeReleased(vm.ID, locks(vm.Last))})
 		}
 	}
 	return all
@@ -73,7 +81,8 @@ func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait
 func lockedAfterCut(h *Host, p *recovery.Prediction) (all []finding) {
 	for _, w := range h.Locks {
 		onlyCut := func(vm haven.VMID) bool { return p.Of(vm).LeavesLocks }
-		if w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever && slices.ContainsFunc(w.VMs, onlyCut) {
+		needsRelease := w.DependsOnMaster || w.End == client.LockEndRelease && w.UnreleasedEnd == client.LockEndNever
+		if needsRelease && slices.ContainsFunc(w.VMs, onlyCut) {
 			all = append(all, holdFinding(h.ID, haven.Hold{Reason: haven.HoldLocked, Detail: "its VMs on " + w.Place}))
 		}
 	}

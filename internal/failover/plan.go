@@ -97,6 +97,8 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		case f.Unchecked(vm.ID):
 		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
 			v.HeldBy, v.HeldWhy = v.Hold, why(open.First(), vm.Last)
+		case v.Hold == haven.HoldLocked && !route.LeavesLocks && mayBeReleased(vm.ID, f.Locks):
+			v.HeldBy, v.HeldWhy = v.Hold, releaseUncertain
 		case v.To == "":
 			v.Recovers = haven.No
 		case o.Pending:

@@ -176,3 +176,31 @@ func TestPowerLossIsOpenWhileTheStoreMayWork(t *testing.T) {
 		}
 	}
 }
+
+func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
+	never := client.LockWait{Host: "a", Place: "/srv", End: client.LockEndNever, VMs: []haven.VMID{"a-0"}}
+	maybe := never
+	maybe.DependsOnMaster = true
+	for name, tt := range map[string]struct {
+		set   change
+		locks []client.LockWait
+		want  haven.Tri
+	}{
+		"some hosts can release":     {both(), []client.LockWait{maybe}, haven.Unknown},
+		"none can":                   {both(), []client.LockWait{never}, haven.No},
+		"a second disk stays locked": {both(), []client.LockWait{maybe, never}, haven.No},
+		"no release follows a cut":   {both(noBMC, storageCut), []client.LockWait{maybe}, haven.No},
+	} {
+		c := threeHosts(tt.set)
+		f := c.fail("a")
+		f.Locks = tt.locks
+		if vm := f.Plan(recovery.Hung).VMs[0]; vm.Recovers != tt.want {
+			t.Errorf("%s: the plan has %+v, want %s", name, vm, tt.want)
+		}
+		stranded := failover.Stranded(recovery.Look(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return tt.locks })
+		reported(func(f *failover.Facts) { f.Hosts[0].Stranded, f.Hosts[0].Locks = stranded["a"], tt.locks })(c)
+		if r := c.assess(); r.Hosts[0].Hang.Recovers != tt.want || r.State != client.ReadinessNotReady {
+			t.Errorf("%s: the readiness is %+v, want %s and a failed check", name, r, tt.want)
+		}
+	}
+}

@@ -57,3 +57,14 @@ func (c *Cluster) Definition(n int) []byte { return c.definition(n) }
 
 // Replace gives the BMC another GUID.
 func (b *BMC) Replace() { b.change(func(b *BMC) { b.guid = "cc234567-89ab-cdef-a123-456789abcd09" }) }
+
+// ReleaseDiffersWithout reports whether the lock_release step works on some of the other hosts, but not on all.
+func (c *Cluster) ReleaseDiffersWithout(failed *Host) bool {
+	states := map[bool]bool{}
+	for _, h := range c.hosts {
+		if h != failed {
+			states[h.noRelease.Load()] = true
+		}
+	}
+	return len(states) == 2
+}

@@ -115,6 +115,8 @@ func TestPredictionSeeds(t *testing.T) {
 		253, // A power loss, while the only survivor's store times out.
 		727, // The master watches the disks of a host that only its neighbours reach.
 		995, // A migration by hand left a VM paused.
+
+		20818215, // The master fails, and a lock_release step works on one of the two survivors.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
@@ -165,6 +167,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	tr := trial{c, hosts[r.IntN(len(hosts))], []sim.Failure{sim.Hang, sim.Hang, sim.PowerLoss, sim.PowerLoss, sim.MainsLoss}[r.IntN(5)]}
 	promises := tr.definite(tr.status, tr.plan)
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
+	electionDecides := tr.victim == c.Master() && c.ReleaseDiffersWithout(tr.victim)
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -177,6 +180,8 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "restarted after an operator powered the host off"
 		case p.open && c.Unreliable():
 			result = "left open by an unreliable connection"
+		case p.openRelease && electionDecides:
+			result = "left open by a lock_release step that works on only some hosts"
 		default:
 			result = "WRONG"
 			c.Broken("%s", wrong)

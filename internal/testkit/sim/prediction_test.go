@@ -35,6 +35,8 @@ type promise struct {
 	why      string
 	// open is set for an unknown answer that fails the check and blames an unreliable connection.
 	open bool
+	// openRelease is the same for one that blames a lock_release step.
+	openRelease bool
 	// reachable is set if the plan promises a host with the VM's network.
 	reachable bool
 }
@@ -87,6 +89,7 @@ func (tr trial) plan() []promise {
 	for _, vm := range plan.VMs {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
 		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
+		p.openRelease = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldLocked
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
 		if vm.Runs != nil {
 			p.within = (plan.Proved + *vm.Runs).Duration()
@@ -121,6 +124,7 @@ func (tr trial) status() []promise {
 		p.vms = append(p.vms, tr.migratedUnconfirmed()...)
 	}
 	p.open = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseUnreliable)
+	p.openRelease = p.recovers == haven.Unknown && !st.Healthy && slices.Contains(said.Causes, client.CauseLockRelease)
 	if st.Healthy && host.Hang.Recovers == haven.No {
 		tr.c.Broken("the check passes, although it says of %+v", host)
 	}

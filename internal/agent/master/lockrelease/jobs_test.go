@@ -123,9 +123,12 @@ func TestStepOutlook(t *testing.T) {
 	}
 	b.s.Hosts["h3"] = new(*b.s.Hosts["h2"])
 	for master, want := range map[haven.HostID]bool{"": false, "h1": false, "h2": false, "h3": true} {
-		if o := settings.StepOutlook(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want {
+		if o := settings.StepOutlook(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want || o.DependsOnMaster != (master == "h2") {
 			t.Errorf("with the master %q: %+v", master, o)
 		}
+	}
+	if o := settings.StepOutlook(b.s, "h1", "h1", "nfs1"); !o.MayWork || o.DependsOnMaster {
+		t.Errorf("failed only on the master, which is the host that fails: %+v", o)
 	}
 }
 

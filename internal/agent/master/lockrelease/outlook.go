@@ -15,8 +15,10 @@ type Outlook struct {
 	Verified, Failed bool
 	// Shared is set if the cause is a client identity that two hosts have.
 	Shared bool
-	// MayWork is set if a step failed its test somewhere, but not on the master, which would run it.
+	// MayWork is set if a step failed its test somewhere, but passed on every host that might run it.
 	MayWork bool
+	// DependsOnMaster is set if it passed on only some of those.
+	DependsOnMaster bool
 	// Why and Advice are for a release that is not verified. Advice may be empty.
 	Why, Advice string
 }
@@ -62,12 +64,19 @@ func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step s
 	passedOn := func(id haven.HostID) bool {
 		return slices.ContainsFunc(s.Hosts[id].CurrentLockTests().Steps, func(t ledger.StepTest) bool { return t.Name == step && t.Passed })
 	}
+	// The step runs on the master or, if that is the failed host, on whichever survivor is elected.
+	runners := []haven.HostID{master}
+	if master == host {
+		runners = slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == host || s.Hosts[id].Over() })
+	}
+	some := slices.ContainsFunc(runners, passedOn)
+	all := some && !slices.ContainsFunc(runners, func(id haven.HostID) bool { return !passedOn(id) })
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
 		for _, t := range h.CurrentLockTests().Steps {
 			if t.Name == step && t.Problem != "" && !h.Over() && h.Maintenance == nil && h.Incident == "" {
 				return Outlook{
-					Failed: true, MayWork: master != host && passedOn(master), Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
+					Failed: true, MayWork: all, DependsOnMaster: some && !all, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/nfs-server.md). Haven repeats the test within a minute.",
 				}
 			}
