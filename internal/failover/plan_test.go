@@ -204,3 +204,18 @@ func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 		}
 	}
 }
+
+// Without a store, the last hypervisor distrusts its own view, but a witness believes its report.
+func TestPowerLossWithoutStoresNeedsTheWitnessAsMaster(t *testing.T) {
+	for master, want := range map[haven.HostID]haven.Tri{"a": haven.Unknown, "b": haven.No, "c": haven.Yes} {
+		c := threeHosts(storeLost("ab"), facts("c", func(h *recovery.HostFacts) { h.Stores = nil }))
+		c.s.Hosts["c"].Role, c.in.Self = haven.RoleWitness, master
+		after := c.fail("a").Predictions
+		if got := after[recovery.PowerLost]["a"].Off.Obstacles; got.Clear() != want {
+			t.Errorf("a power loss under the master %s: got %+v, want %s", master, got, want)
+		}
+		if got := after[recovery.Hung]["a"].Off.Obstacles; got.Clear() != haven.No {
+			t.Errorf("a hang under the master %s: got %+v, want no", master, got)
+		}
+	}
+}

@@ -27,15 +27,16 @@ type Fault int
 
 // The faults.
 const (
-	FaultUsual         Fault = iota
-	FaultDevice              // a fence device failed its test, has had none, or is not trusted
-	FaultLibvirt             // another host's libvirt does not list its VMs
-	FaultAgentStopped        // the host's agent was stopped, which explains any silence
-	FaultDisksActive         // its VMs were seen to write while it did not report, and could not be seen to stop
-	FaultLevel               // the ledger's level does not allow a storage cut
-	FaultWatchdogStore       // no survivor reads a store that keeps the host's watchdog from firing
-	FaultUnreliable          // a survivor's connection leaves the outcome open
-	FaultLoneReader          // a store works for one survivor, which would see no other heartbeat there
+	FaultUsual           Fault = iota
+	FaultDevice                // a fence device failed its test, has had none, or is not trusted
+	FaultLibvirt               // another host's libvirt does not list its VMs
+	FaultAgentStopped          // the host's agent was stopped, which explains any silence
+	FaultDisksActive           // its VMs were seen to write while it did not report, and could not be seen to stop
+	FaultLevel                 // the ledger's level does not allow a storage cut
+	FaultWatchdogStore         // no survivor reads a store that keeps the host's watchdog from firing
+	FaultUnreliable            // a survivor's connection leaves the outcome open
+	FaultLoneReader            // a store works for one survivor, which would see no other heartbeat there
+	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
 )
 
 func obstacle(host haven.HostID, reason, detail string) Obstacle {

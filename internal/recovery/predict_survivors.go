@@ -186,10 +186,14 @@ func (f *failure) detectByStorage(left survivors) {
 			o.Fault = FaultLoneReader
 		}
 		f.noStore = f.doubted(Obstacles{o})
-		if left.readers < 2 && !f.m.inventories.isWitness(f.s) { // A lone reader distrusts itself.
-			f.unobserved = append(f.unobserved, o)
-		} else {
+		switch {
+		case left.readers >= 2 || f.m.inventories.isWitness(f.s):
 			f.unconfirmed = append(f.unconfirmed, o)
+		case left.readers == 1 && f.cause == PowerLost && f.witnessMayBeElected():
+			f.unconfirmed = append(f.unconfirmed, o)
+			f.unobserved = append(f.unobserved, Obstacle{Host: o.Host, Hold: o.Hold, Fault: FaultWitnessMustLead, Pending: true})
+		default: // A lone reader distrusts itself.
+			f.unobserved = append(f.unobserved, o)
 		}
 	case (d.Stores > 0 || d.FenceWithoutStore) && !f.m.in.Hosts[f.h.ID].DisksActive():
 	case f.facts.DisksUnseen != "" && f.hasVMs(f.h):
@@ -201,6 +205,14 @@ func (f *failure) detectByStorage(left survivors) {
 	default:
 		f.confirmedAfter = max(f.confirmedAfter, max(d.SuspectAfter, f.election)+f.f.DiskIdle+time.Duration(d.Rounds)*d.Round)
 	}
+}
+
+// witnessMayBeElected reports whether the failure would lead to an election that a witness can win.
+func (f *failure) witnessMayBeElected() bool {
+	return !f.survives(f.m.in.Self) && slices.ContainsFunc(f.f.Voters, func(id haven.HostID) bool {
+		h := f.s.Hosts[id]
+		return h != nil && h.Role == haven.RoleWitness && f.survives(id)
+	})
 }
 
 // DisksActive reports whether the host does not report, and the detector sees its VMs write.

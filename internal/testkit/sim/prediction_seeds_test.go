@@ -117,6 +117,7 @@ func TestPredictionSeeds(t *testing.T) {
 		995, // A migration by hand left a VM paused.
 
 		20818215, // The master fails, and a lock_release step works on one of the two survivors.
+		20818224, // The master loses power while all stores are down, and the witness is elected.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
@@ -167,7 +168,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	tr := trial{c, hosts[r.IntN(len(hosts))], []sim.Failure{sim.Hang, sim.Hang, sim.PowerLoss, sim.PowerLoss, sim.MainsLoss}[r.IntN(5)]}
 	promises := tr.definite(tr.status, tr.plan)
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
-	electionDecides := tr.victim == c.Master() && c.ReleaseDiffersWithout(tr.victim)
+	election := tr.victim == c.Master()
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -180,8 +181,10 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "restarted after an operator powered the host off"
 		case p.open && c.Unreliable():
 			result = "left open by an unreliable connection"
-		case p.openRelease && electionDecides:
+		case p.openRelease && election && c.ReleaseDiffersWithout(tr.victim):
 			result = "left open by a lock_release step that works on only some hosts"
+		case p.needsWitness && election && tr.how == sim.PowerLoss && slices.ContainsFunc(c.Hosts(), func(h *sim.Host) bool { return h.Witness }):
+			result = "left open, because a witness must win the election"
 		default:
 			result = "WRONG"
 			c.Broken("%s", wrong)

@@ -37,6 +37,8 @@ type promise struct {
 	open bool
 	// openRelease is the same for one that blames a lock_release step.
 	openRelease bool
+	// needsWitness is set for an unknown answer that needs a witness to win the election.
+	needsWitness bool
 	// reachable is set if the plan promises a host with the VM's network.
 	reachable bool
 }
@@ -90,6 +92,7 @@ func (tr trial) plan() []promise {
 		p := promise{recovers: vm.Recovers, why: fmt.Sprint(plan.Proof, " ", vm.HeldBy, " ", vm.HeldWhy, " ", vm.Hold, " ", vm.To, " ", vm.Why)}
 		p.open = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "may be late or fail")
 		p.openRelease = p.recovers == haven.Unknown && vm.HeldBy == haven.HoldLocked
+		p.needsWitness = p.recovers == haven.Unknown && strings.Contains(vm.HeldWhy, "a witness becomes the master")
 		p.reachable = vm.Recovers == haven.Yes && vm.NoNetwork == ""
 		if vm.Runs != nil {
 			p.within = (plan.Proved + *vm.Runs).Duration()
