@@ -15,6 +15,23 @@ func listing(boot haven.BootID, second int, vms ...haven.VMID) lastalive.Stamp {
 	return lastalive.Stamp{Boot: boot, At: at(second), VMs: vms, Complete: true}
 }
 
+// withOutage returns a ledger in which VM "v" has an outage on host "a" in boot "1", and an empty tracker.
+func withOutage(o ledger.Outage) (*ledger.State, *lastalive.Tracker) {
+	s := ledger.New("lab")
+	s.Level, o.Host, o.Boot = ledger.FailuresLevel, "a", "1"
+	s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{o}}
+	return s, new(lastalive.Tracker)
+}
+
+func apply(t *testing.T, s *ledger.State, commands []ledger.Command) {
+	t.Helper()
+	for _, c := range commands {
+		if err := s.Apply(c, ledger.Position{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestDate(t *testing.T) {
 	type seen = []lastalive.Stamp
 	const gone, reboot = ledger.FreedByGone, ledger.FreedByReboot
@@ -45,9 +62,8 @@ func TestDate(t *testing.T) {
 		"it wrote without heartbeats":    {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 595, from: 600},
 		"another master saw its writes":  {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, from: 600},
 	} {
-		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
-		s.Level, s.Decisions = ledger.FailuresLevel, tt.decisions
-		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating, Host: "a", Boot: "1"}}}
+		s, tracker := withOutage(ledger.Outage{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating})
+		s.Decisions = tt.decisions
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
 		}
@@ -57,11 +73,7 @@ func TestDate(t *testing.T) {
 		if tt.stamp.Boot != "" {
 			tracker.AddStamp("a", tt.stamp)
 		}
-		for _, c := range Date(s, tracker, at(601)) {
-			if err := s.Apply(c, ledger.Position{}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		apply(t, s, Date(s, tracker, at(601)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(602))) > 0 {
 			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
 		}
@@ -90,21 +102,16 @@ func TestOutageEndsWithTheFirstReportOfTheVM(t *testing.T) {
 		"listed in another boot":   {seen{{"1", 112, running}}, 120},
 		"a master that saw no one": {nil, 120},
 	} {
-		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
-		s.Level = ledger.FailuresLevel
+		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(104), Until: at(120), To: "b"})
 		order := &ledger.OrderRecord{Status: haven.OrderStarted, CommittedAt: at(110), ReportedAt: at(120)}
 		order.Target, order.TargetBoot = "b", "2"
-		s.VMs["v"] = &ledger.VM{ID: "v", Order: order, Outages: []ledger.Outage{{From: at(100), Noticed: at(104), Until: at(120), Host: "a", Boot: "1", To: "b"}}}
+		s.VMs["v"].Order = order
 		for _, r := range tt.seen {
 			inv := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "v", State: r.state}}}
 			tracker.Observe("b", lastalive.Report, listing(r.boot, r.second, lastalive.Running(&inv)...))
 			tracker.ObserveStarts("b", r.boot, &inv, at(r.second))
 		}
-		for _, c := range DateEnds(s, tracker, at(121)) {
-			if err := s.Apply(c, ledger.Position{}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		apply(t, s, DateEnds(s, tracker, at(121)))
 		if o := s.VMs["v"].Outages[0]; !o.Until.Equal(at(tt.until)) || !o.From.Equal(at(100)) || len(DateEnds(s, tracker, at(122))) > 0 {
 			t.Errorf("%s: %+v, want it until %s, and no further change", name, o, at(tt.until))
 		}
@@ -122,19 +129,12 @@ func TestLowerBoundExcludesTimeInWhichTheVMRan(t *testing.T) {
 		"while nobody looked": {[]lastalive.Stamp{listing("1", 130, "v"), listing("1", 160)}, false, 160},
 		"never seen":          {nil, true, 100},
 	} {
-		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
-		s.Level = ledger.FailuresLevel
+		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating})
 		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		outage := ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByReboot, Migrating: tt.migrating, Host: "a", Boot: "1"}
-		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{outage}}
 		for _, l := range tt.seen {
 			tracker.Observe("a", lastalive.HelperHeartbeat, l)
 		}
-		for _, c := range Date(s, tracker, at(201)) {
-			if err := s.Apply(c, ledger.Position{}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		apply(t, s, Date(s, tracker, at(201)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated || len(Date(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want a lower bound from %s, and no further change", name, o, at(tt.from))
 		}
@@ -203,20 +203,14 @@ func TestDelayedReportDoesNotDateAnOutage(t *testing.T) {
 		"without a store":           {delayed, nil, 122, false},
 		"it crashes only later":     {seen{delayed[0], delayed[1], listing("1", 121, "v"), delayed[2]}, nil, 121, true},
 	} {
-		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
-		s.Level = ledger.FailuresLevel
-		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone, Host: "a", Boot: "1"}}}
+		s, tracker := withOutage(ledger.Outage{From: at(122), Noticed: at(122), Cause: ledger.FreedByGone})
 		for _, l := range tt.reports {
 			tracker.Observe("a", lastalive.Report, l)
 		}
 		for _, l := range tt.heartbeats {
 			tracker.Observe("a", lastalive.AgentHeartbeat, l)
 		}
-		for _, c := range Date(s, tracker, at(123)) {
-			if err := s.Apply(c, ledger.Position{}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		apply(t, s, Date(s, tracker, at(123)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated {
 			t.Errorf("%s: from %s, dated %t; want %s, %t", name, o.From, o.Dated, at(tt.from), tt.dated)
 		}
@@ -235,19 +229,14 @@ func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
 		"its stamp has the end": {stamp: listing("1", 120, "v"), found: 150, from: 120, dated: true},
 		"an earlier stall":      {found: 90, from: 103, dated: true},
 	} {
-		s, tracker := ledger.New("lab"), new(lastalive.Tracker)
-		s.Level, s.Decisions = ledger.FailuresLevel, []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
-		s.VMs["v"] = &ledger.VM{ID: "v", Outages: []ledger.Outage{{From: at(100), Noticed: at(200), Cause: ledger.FreedByProof, Host: "a", Boot: "1"}}}
+		s, tracker := withOutage(ledger.Outage{From: at(100), Noticed: at(200), Cause: ledger.FreedByProof})
+		s.Decisions = []ledger.Decision{{At: at(100), Host: "a", Boot: "1", To: haven.VerdictShutdown}}
 		tracker.Observe("a", lastalive.AgentHeartbeat, listing("1", 103, "v"))
 		tracker.ObserveUndated("a", "1", at(tt.found))
 		if tt.stamp.Boot != "" {
 			tracker.AddStamp("a", tt.stamp)
 		}
-		for _, c := range Date(s, tracker, at(201)) {
-			if err := s.Apply(c, ledger.Position{}); err != nil {
-				t.Fatal(err)
-			}
-		}
+		apply(t, s, Date(s, tracker, at(201)))
 		if o := s.VMs["v"].Outages[0]; !o.From.Equal(at(tt.from)) || o.Dated != tt.dated || len(Date(s, tracker, at(202))) > 0 {
 			t.Errorf("%s: %+v, want it from %s, dated %t, and no further change", name, o, at(tt.from), tt.dated)
 		}
