@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Live holds the configuration that is in force. A change replaces the whole Config, so code that
@@ -32,6 +33,9 @@ func NewLive(c *Config) *Live {
 
 // Current returns the configuration in force. The caller must not modify it.
 func (l *Live) Current() *Config { return l.now.Load().config }
+
+// IOTimeout returns the heartbeat.io_timeout in force.
+func (l *Live) IOTimeout() time.Duration { return l.Current().Heartbeat.IOTimeout }
 
 // Watch returns the configuration in force, and a channel that is closed when it is replaced.
 func (l *Live) Watch() (*Config, <-chan struct{}) {

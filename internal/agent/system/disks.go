@@ -13,8 +13,8 @@ import (
 // realDisks reads libvirt's definitions, and files through this host's mounts.
 type realDisks struct{ *diskwatch.Reader }
 
-func (r Real) openDisks(closers *[]func() error) (realDisks, error) {
-	reader, err := diskwatch.NewReader(r.StoreChild, r.Config.Heartbeat.IOTimeout)
+func (r Real) openDisks(timeout func() time.Duration, closers *[]func() error) (realDisks, error) {
+	reader, err := diskwatch.NewReader(r.StoreChild, timeout)
 	if err != nil {
 		return realDisks{}, fmt.Errorf("set up disk activity: %w", err)
 	}

@@ -117,7 +117,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.Holding}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	d.Platform = platformOpener(d.Net, d.Secrets)
-	disks, err := r.openDisks(&closers)
+	disks, err := r.openDisks(d.Live.IOTimeout, &closers)
 	if err != nil {
 		return d, nil, err
 	}
@@ -225,7 +225,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	d.Probe = childProber{probe}
 	storage := storagewatch.NewSystem(r.StoreChild)
 	*closers = append(*closers, storage.Close)
-	d.VMStorage = storagewatch.New(storage)
+	d.VMStorage = storagewatch.New(storage, d.Live.IOTimeout)
 	d.GuestNetworks = &guestNetworks{virt: virt}
 	r.openVMParts(d, hyp, disks)
 	r.openGuard(d, virt, closers)

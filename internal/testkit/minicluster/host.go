@@ -286,7 +286,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		added, err := c.storeAt(s.Path)
 		return &gatedDevice{h, added}, err
 	}
-	reader, err := diskwatch.NewReader(c.opts.StoreChild, c.config.Heartbeat.IOTimeout)
+	reader, err := diskwatch.NewReader(c.opts.StoreChild, config.NewLive(c.config).IOTimeout)
 	if err != nil {
 		return d, nil, errors.Join(err, child.Close())
 	}

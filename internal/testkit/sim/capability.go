@@ -28,7 +28,8 @@ type life struct {
 	boot haven.BootID
 	gone chan struct{} // closed when the process is killed or the power goes
 
-	began time.Time
+	began     time.Time
+	ioTimeout func() time.Duration // of an agent
 
 	sending sync.Mutex // see send
 }

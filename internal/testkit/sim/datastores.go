@@ -103,12 +103,19 @@ func (f files) open(ctx context.Context, path string, write bool) error {
 	return &fs.PathError{Op: "open", Path: path, Err: err}
 }
 
+// read is open with the timeout of the agent's reader processes.
+func (f files) read(ctx context.Context, path string) error {
+	ctx, cancel := context.WithTimeout(ctx, f.l.ioTimeout())
+	defer cancel()
+	return f.open(ctx, path, false)
+}
+
 // ReadProbe reads from a disk.
 func (f files) ReadProbe(ctx context.Context, path string) error { return f.open(ctx, path, false) }
 
 // Identify returns a disk's identity in the format of package fileid.
 func (f files) Identify(ctx context.Context, path string) (string, error) {
-	if err := f.open(ctx, path, false); err != nil {
+	if err := f.read(ctx, path); err != nil {
 		return "", err
 	}
 	sum := crc32.ChecksumIEEE([]byte(path))

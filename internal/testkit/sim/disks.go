@@ -95,18 +95,13 @@ func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
 // Rest does nothing: no process stands by.
 func (d vmDisks) Rest() bool { return true }
 
-// diskTimeout is how long a reader process waits for one disk.
-const diskTimeout = 2 * time.Second
-
 // reach returns an error if the storage of a path does not answer.
 func (d vmDisks) reach(ctx context.Context, path string) error {
 	if err := d.l.gate(ctx); err != nil {
 		return err
 	}
 	if len(d.p.c.datastores) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, diskTimeout)
-		defer cancel()
-		return files{d.l}.open(ctx, path, false)
+		return files{d.l}.read(ctx, path)
 	}
 	if !d.p.works(d.l.h.ID) {
 		return errIO

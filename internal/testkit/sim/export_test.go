@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"slices"
 
 	"github.com/haven-ha/haven/internal/client"
 )
@@ -67,4 +68,10 @@ func (c *Cluster) ReleaseDiffersWithout(failed *Host) bool {
 		}
 	}
 	return len(states) == 2
+}
+
+// LeavesWitnessAndHostWithoutStore reports whether the other hosts are a witness and one hypervisor for which no store works.
+func (c *Cluster) LeavesWitnessAndHostWithoutStore(failed *Host) bool {
+	left := slices.DeleteFunc(slices.Clone(c.hosts), func(h *Host) bool { return h == failed || h.Witness })
+	return c.s.Witnesses > 0 && len(left) == 1 && !slices.ContainsFunc(c.beatStores(), func(s *store) bool { return s.works(left[0].ID) })
 }

@@ -375,6 +375,7 @@ func (h *Host) again(boot haven.BootID) {
 
 func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnation) agent.Deps {
 	c, l := h.c, p.life
+	l.ioTimeout = func() time.Duration { return p.config.IOTimeout() } // p.config is set below
 	d := agent.Deps{
 		OpenStore: l.openStore,
 		Config:    c.config, Host: h.ID, Boot: l.boot, UUID: h.UUID, Version: "sim", State: state, Incarnation: incarnation,

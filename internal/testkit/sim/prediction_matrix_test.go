@@ -160,7 +160,7 @@ func survivorSituations() (all []situation) {
 		fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.RemoveBridge(h, true) }),
 	}, false, haven.No)
 	for n := 1; n <= 2; n++ {
-		for _, f := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted} {
+		for _, f := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted, sim.StoreLags} {
 			setUp := func(s *sim.Scenario) { s.VMs, s.Datastores = 6, append(s.Datastores, sim.Datastore{}) }
 			add(condition{
 				fmt.Sprintf("datastore %d %s on all survivors", n, f), setUp,

@@ -118,6 +118,7 @@ func TestPredictionSeeds(t *testing.T) {
 
 		20818215, // The master fails, and a lock_release step works on one of the two survivors.
 		20818224, // The master loses power while all stores are down, and the witness is elected.
+		20818445, // The survivors' storage answers, but too slowly for the checks before a start.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
@@ -169,6 +170,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 	promises := tr.definite(tr.status, tr.plan)
 	story = fmt.Sprintf("faults %q; %s (master: %t) %s at %s", faults, tr.victim.ID, tr.victim == c.Master(), tr.how, c.Now().Round(time.Second))
 	election := tr.victim == c.Master()
+	witnessDecides := c.LeavesWitnessAndHostWithoutStore(tr.victim)
 	o := tr.fail()
 	tr.checkNetworks(promises, o, results)
 	for _, p := range promises {
@@ -183,7 +185,7 @@ func randomTrial(c *sim.Cluster, r *rand.Rand, results *scoreboard) (story strin
 			result = "left open by an unreliable connection"
 		case p.openRelease && election && c.ReleaseDiffersWithout(tr.victim):
 			result = "left open by a lock_release step that works on only some hosts"
-		case p.needsWitness && election && tr.how == sim.PowerLoss && slices.ContainsFunc(c.Hosts(), func(h *sim.Host) bool { return h.Witness }):
+		case p.needsWitness && election && tr.how == sim.PowerLoss && witnessDecides:
 			result = "left open, because a witness must win the election"
 		default:
 			result = "WRONG"

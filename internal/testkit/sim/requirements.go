@@ -66,7 +66,7 @@ func attachRequirements(vms hypervisor, d *agent.Deps) {
 	f := files{vms.l}
 	r := requirements{vms, libvirt.Needs{Files: f}}
 	d.Needs, d.Probe, d.WritableDisks = r, f, r.writableDisks
-	d.VMStorage = storagewatch.New(f)
+	d.VMStorage = storagewatch.New(f, f.l.ioTimeout)
 	d.Starts = vmstart.Host{Hypervisor: r, Needs: r, Files: f, Prober: f, Log: d.Log}
 	if revisions, ok := d.Revisions.(revision.Host); ok {
 		revisions.Needs, revisions.WritableDisks = r, r.writableDisks

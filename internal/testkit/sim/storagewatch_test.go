@@ -81,6 +81,24 @@ func TestStorageFaultOnAllOtherHosts(t *testing.T) {
 	}))
 }
 
+// Storage that answers after heartbeat.io_timeout blocks restarts until the timeout is raised, as advised.
+func TestSlowStorageNeedsALongerTimeout(t *testing.T) {
+	run(t, withSecondDatastore(func(c *sim.Cluster) {
+		c.Adopt()
+		c.BreakDatastore(c.At(2), 2, sim.StoreLags)
+		c.BreakDatastore(c.At(3), 2, sim.StoreLags)
+		untilListed(c, storageShowsWithin, client.CauseNoSuitableHost, client.LevelBlocking)
+		if _, p := untilListed(c, storageShowsWithin, client.CauseStorageUnusable, client.LevelWarning); !strings.Contains(p.Fix, "heartbeat.io_timeout") {
+			c.Broken("slow storage is reported as %+v", p)
+		}
+		mustChange(c, sim.UseTiming(3*time.Second))
+		untilSettled(c)
+		untilListed(c, storageShowsWithin, client.CauseNoSuitableHost, "")
+		c.At(1).PowerOff(false)
+		c.Recovered(time.Minute, 1, 4)
+	}))
+}
+
 func TestVMThatCannotWriteIsNotHealthy(t *testing.T) {
 	run(t, withSecondDatastore(func(c *sim.Cluster) {
 		for _, fault := range []sim.StoreFault{sim.StoreFails, sim.StoreReadOnly, sim.StoreHangs} {

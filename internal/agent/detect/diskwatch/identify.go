@@ -22,7 +22,7 @@ type queue struct {
 // Identify returns the identity of a file, directory or block device; see package fileid.
 // Errors match fs.ErrNotExist and fs.ErrPermission where these are the cause.
 func (r *Reader) Identify(ctx context.Context, path string) (id string, err error) {
-	err = r.inTurn(ctx, path, func(child *storagebeat.Child) error {
+	err = r.inTurn(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
 		id, err = child.Identify(ctx, path)
 		return err
 	})
@@ -31,7 +31,7 @@ func (r *Reader) Identify(ctx context.Context, path string) (id string, err erro
 
 // ReadImageChain examines a disk image; see package imagechain. Its errors are like those of Identify.
 func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain storagebeat.ImageChain, err error) {
-	err = r.inTurn(ctx, path, func(child *storagebeat.Child) error {
+	err = r.inTurn(ctx, path, func(ctx context.Context, child *storagebeat.Child) error {
 		chain, err = child.ReadImageChain(ctx, path, format)
 		return err
 	})
@@ -42,7 +42,7 @@ func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain
 //
 // Concurrent callers wait for their turn until ctx ends. When an operation hangs, those
 // that waited behind it fail with its error: each would wait as long again.
-func (r *Reader) inTurn(ctx context.Context, path string, op func(*storagebeat.Child) error) error {
+func (r *Reader) inTurn(ctx context.Context, path string, op func(context.Context, *storagebeat.Child) error) error {
 	lane := r.lane(filepath.Dir(path))
 	q, arrived := &r.queues[lane], time.Now()
 	select {
@@ -56,7 +56,9 @@ func (r *Reader) inTurn(ctx context.Context, path string, op func(*storagebeat.C
 	if q.hungAt.After(arrived) {
 		return q.hung
 	}
-	err := op(r.children[lane])
+	limited, cancel := context.WithTimeout(ctx, r.timeout())
+	defer cancel()
+	err := op(limited, r.children[lane])
 	if errors.Is(err, storagebeat.ErrTimeout) && ctx.Err() == nil {
 		q.hung, q.hungAt = err, time.Now()
 	}

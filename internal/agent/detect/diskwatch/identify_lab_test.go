@@ -55,3 +55,25 @@ func TestLabIdentify(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The timeout is a setting that can change while the agent runs.
+func TestLabReaderFollowsTheTimeout(t *testing.T) {
+	for name, op := range map[string]func(*Reader, string) error{
+		"identify": func(r *Reader, path string) error { _, err := r.Identify(t.Context(), path); return err },
+		"read":     func(r *Reader, path string) error { return r.Read(t.Context(), []string{path})[0] },
+	} {
+		export := t.TempDir()
+		dir, control := mount(t, labfs.Options{Export: export})
+		if err := errors.Join(appendTo(export+"/disk"), control.Set(t.Context(), labfs.Slow(100*time.Millisecond))); err != nil {
+			t.Fatal(err)
+		}
+		r := newReader(t, 20*time.Second)
+		if err := op(r, dir+"/disk"); err != nil {
+			t.Errorf("%s with a long timeout: %v", name, err)
+		}
+		r.timeout = func() time.Duration { return 50 * time.Millisecond }
+		if err := op(r, dir+"/disk"); !errors.Is(err, storagebeat.ErrTimeout) {
+			t.Errorf("%s with a short timeout: %v", name, err)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/storagebeat"
 )
@@ -30,17 +31,18 @@ const lanes = 4
 type Reader struct {
 	children [lanes]*storagebeat.Child
 	queues   [lanes]queue
+	timeout  func() time.Duration
 
 	mu   sync.Mutex
 	dirs map[string]int
 }
 
 // NewReader makes a Reader. Command starts a child; see storagebeat.ChildMain.
-// Timeout bounds the look at one file. No process is started yet.
-func NewReader(command []string, timeout time.Duration) (*Reader, error) {
-	r := &Reader{dirs: map[string]int{}}
+// Timeout returns the current limit for one operation. No process is started yet.
+func NewReader(command []string, timeout func() time.Duration) (*Reader, error) {
+	r := &Reader{timeout: timeout, dirs: map[string]int{}}
 	for i := range r.children {
-		c, err := storagebeat.NewChild(storagebeat.ChildConfig{Command: command, Timeout: timeout})
+		c, err := storagebeat.NewChild(storagebeat.ChildConfig{Command: command, Timeout: config.MaxIOTimeout})
 		if err != nil {
 			return nil, fmt.Errorf("set up disk reader: %w", err)
 		}
@@ -53,7 +55,7 @@ func NewReader(command []string, timeout time.Duration) (*Reader, error) {
 // its context and returns one Found for each path, in order.
 func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
 	found := make([]Found, len(paths))
-	r.each(paths, func(i int, child *storagebeat.Child, hung error) error {
+	r.each(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
 		f := Found{Path: paths[i], Started: time.Now(), Err: hung}
 		if hung == nil {
 			f.Attr, f.Err = child.Stat(ctx, paths[i])
@@ -69,7 +71,7 @@ func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
 // order. fs.ErrNotExist comes from the storage itself; fs.ErrPermission may apply only to root.
 func (r *Reader) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
-	r.each(paths, func(i int, child *storagebeat.Child, hung error) error {
+	r.each(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
 		if errs[i] = hung; hung == nil {
 			_, errs[i] = child.ReadProbe(ctx, paths[i])
 		}
@@ -80,7 +82,7 @@ func (r *Reader) Read(ctx context.Context, paths []string) []error {
 
 // each processes all files, several lanes at once. After a timeout, the remaining files of that lane get
 // the same error, because each would wait as long again.
-func (r *Reader) each(paths []string, look func(i int, child *storagebeat.Child, hung error) error) {
+func (r *Reader) each(ctx context.Context, paths []string, look func(ctx context.Context, i int, child *storagebeat.Child, hung error) error) {
 	var work [lanes][]int
 	for i, p := range paths {
 		lane := r.lane(filepath.Dir(p))
@@ -94,7 +96,9 @@ func (r *Reader) each(paths []string, look func(i int, child *storagebeat.Child,
 		wg.Go(func() {
 			var hung error
 			for _, i := range items {
-				err := look(i, r.children[lane], hung)
+				ctx, cancel := context.WithTimeout(ctx, r.timeout())
+				err := look(ctx, i, r.children[lane], hung)
+				cancel()
 				if errors.Is(err, storagebeat.ErrTimeout) || errors.Is(err, storagebeat.ErrStuck) || errors.Is(err, storagebeat.ErrBusy) {
 					hung = err
 				}

@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 
 func newReader(t *testing.T, timeout time.Duration) *Reader {
 	t.Helper()
-	r, err := NewReader([]string{"/proc/self/exe", "store-child"}, timeout)
+	r, err := NewReader([]string{"/proc/self/exe", "store-child"}, func() time.Duration { return timeout })
 	if err != nil {
 		t.Fatal(err)
 	}

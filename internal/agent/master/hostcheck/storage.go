@@ -152,6 +152,9 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 	case storagewatch.OK, storagewatch.Missing:
 		return f, false
 	case storagewatch.Hung:
+	case storagewatch.Slow:
+		state = "answers too slowly to start a VM"
+		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to 5s helps)"
 	case storagewatch.Failing:
 		state = "returns errors (" + r.Error + ")"
 	case storagewatch.ReadOnly:

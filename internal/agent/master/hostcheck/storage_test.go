@@ -44,6 +44,7 @@ func TestWhichStorageFaultsCount(t *testing.T) {
 		{"/top/a", storagewatch.ReadOnly, nil, client.FailoverBlocked, true},
 		{"/base/a", storagewatch.ReadOnly, nil, client.FailoverReady, false},
 		{"/base/a", storagewatch.Failing, nil, client.FailoverBlocked, true},
+		{"/top/a", storagewatch.Slow, nil, client.FailoverBlocked, true},
 		{"/iso/a", storagewatch.Hung, nil, client.FailoverReady, false},
 		{"/top/a", storagewatch.Missing, nil, client.FailoverReady, false},
 		{"/top/a", storagewatch.Pending, nil, client.FailoverReady, false},

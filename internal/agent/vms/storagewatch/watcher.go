@@ -16,6 +16,10 @@ const (
 	answerWithin = 800 * time.Millisecond
 	// hungAfter is how long a probe may take. Storage that was slow before gets up to twice as long.
 	hungAfter = 4 * time.Second
+	// slowProbes is how many probes in a row must exceed the timeout. One is no fault: starts are retried.
+	slowProbes = 2
+	// startTimeout is the most that the checks before a start wait, whatever the configured timeout.
+	startTimeout = 5 * time.Second
 	// forgetAfter is how long the latest result of a storage is kept.
 	forgetAfter = 5 * time.Minute
 	// maxProbes limits the concurrent probes of mounts, and separately those of devices. Each may
@@ -41,6 +45,7 @@ const (
 	Missing  State = "missing" // the disks do not exist here; a start may yet activate them
 	ReadOnly State = "read-only"
 	Failing  State = "failing"
+	Slow     State = "slow" // it answers, but the checks before a start would time out
 	Hung     State = "hung"
 )
 
@@ -78,6 +83,7 @@ type Host interface {
 // Watcher runs the probes. It is safe for concurrent use.
 type Watcher struct {
 	host            Host
+	timeout         func() time.Duration
 	ctx             context.Context // of the probes, which outlast their callers
 	stop            context.CancelFunc
 	running         sync.WaitGroup
@@ -91,14 +97,16 @@ type Watcher struct {
 type probe struct {
 	done         chan struct{}
 	begun, ended time.Time
-	// err and took are those of the previous probe until this one has ended.
+	// err, took and slow are those of the previous probe until this one has ended.
 	err  error
 	took time.Duration
+	slow int // how many probes in a row exceeded the timeout
 }
 
-// New returns a Watcher. The caller must call Run.
-func New(host Host) *Watcher {
-	w := &Watcher{host: host, probes: map[Storage]*probe{}, mounts: make(chan struct{}, maxProbes), devices: make(chan struct{}, maxProbes)}
+// New returns a Watcher. Timeout returns how long the checks before a start wait for one disk.
+// The caller must call Run.
+func New(host Host, timeout func() time.Duration) *Watcher {
+	w := &Watcher{host: host, timeout: timeout, probes: map[Storage]*probe{}, mounts: make(chan struct{}, maxProbes), devices: make(chan struct{}, maxProbes)}
 	w.ctx, w.stop = context.WithCancel(context.Background())
 	return w
 }
@@ -185,7 +193,7 @@ func (w *Watcher) start(results []Result, samples [][]Disk) (probes []*probe, _ 
 		if last := w.probes[r.Storage]; last == nil || !last.ended.IsZero() {
 			p := &probe{done: make(chan struct{})}
 			if last != nil {
-				p.err, p.took = last.err, last.took
+				p.err, p.took, p.slow = last.err, last.took, last.slow
 			}
 			w.probes[r.Storage] = p
 			w.running.Go(func() { w.run(p, r.Storage, samples[i]) })
@@ -219,6 +227,9 @@ func (w *Watcher) run(p *probe, storage Storage, samples []Disk) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p.err, p.ended, p.took = err, time.Now(), time.Since(p.begun)
+	if p.slow++; p.took < min(w.timeout(), startTimeout) {
+		p.slow = 0
+	}
 }
 
 // state evaluates a probe. Storage that never answers within one call has its previous result.
@@ -229,6 +240,8 @@ func (p *probe) state(now time.Time) State {
 		return Pending
 	case p.took >= 2*hungAfter, running && now.Sub(p.begun) >= hungAfter+min(p.took, hungAfter):
 		return Hung
+	case p.err == nil && p.slow >= slowProbes:
+		return Slow
 	case running && p.err == nil && p.took < answerWithin/2:
 		return Pending
 	case p.err == nil:

@@ -26,7 +26,7 @@ func (probeFunc) Locate(_ context.Context, disks []Disk) (places []Location, _ e
 }
 
 func watch(t *testing.T, host Host) *Watcher {
-	w := New(host)
+	w := New(host, func() time.Duration { return 3 * time.Second })
 	t.Cleanup(func() { w.Run(t.Context()) })
 	return w
 }
@@ -68,12 +68,16 @@ func TestHungStorageHasOneProbe(t *testing.T) {
 }
 
 func TestSlowStorageHasASteadyState(t *testing.T) {
-	for takes, want := range map[time.Duration]State{2 * time.Second: OK, 6 * time.Second: OK, 20 * time.Second: Hung} {
+	for takes, want := range map[time.Duration]State{2 * time.Second: OK, 3500 * time.Millisecond: Slow, 6 * time.Second: Slow, 20 * time.Second: Hung} {
 		synctest.Test(t, func(t *testing.T) {
 			w := watch(t, probeFunc(func(context.Context, Disk) error { time.Sleep(takes); return nil }))
 			disks := []Disk{{Path: "/slow/a"}}
 			expect(t, w, disks, Pending)
 			time.Sleep(takes)
+			if want == Slow {
+				expect(t, w, disks, OK) // One slow answer is no fault.
+				time.Sleep(takes)
+			}
 			for range 30 {
 				expect(t, w, disks, want)
 				time.Sleep(1100 * time.Millisecond)
