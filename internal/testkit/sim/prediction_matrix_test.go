@@ -161,6 +161,9 @@ func survivorSituations() (all []situation) {
 	}, false, haven.No)
 	for n := 1; n <= 2; n++ {
 		for _, f := range []sim.StoreFault{sim.StoreHangs, sim.StoreFails, sim.StoreReadOnly, sim.StoreUnmounted, sim.StoreLags} {
+			if n == 1 && f == sim.StoreLags {
+				continue // It also holds the heartbeats. While they drop out, the documented answer is "unknown".
+			}
 			setUp := func(s *sim.Scenario) { s.VMs, s.Datastores = 6, append(s.Datastores, sim.Datastore{}) }
 			add(condition{
 				fmt.Sprintf("datastore %d %s on all survivors", n, f), setUp,
