@@ -118,6 +118,7 @@ func TestPredictionSeeds(t *testing.T) {
 
 		20818215, // The master fails, and a lock_release step works on one of the two survivors.
 		20818224, // The master loses power while all stores are down, and the witness is elected.
+		20818242, // Packet loss causes an election just as the plan is requested.
 		20818445, // The survivors' storage answers, but too slowly for the checks before a start.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)

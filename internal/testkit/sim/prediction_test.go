@@ -20,6 +20,8 @@ const (
 	noticedWithin = time.Minute
 	// unknownFor is how much longer an answer may stay unknown.
 	unknownFor = time.Minute
+	// electedWithin is how long a question waits for the end of an election.
+	electedWithin = 10 * time.Second
 	// margin is how much later than predicted a VM may run.
 	margin = 30 * time.Second
 )
@@ -63,10 +65,14 @@ func protectedOn(c *sim.Cluster, h *sim.Host) []haven.VMID {
 	return vms
 }
 
-// ask asks the master or, without one, the victim.
+// ask asks the master or, if none is elected in time, the victim.
 func (tr trial) ask(path string, into any) error {
-	if m := tr.c.Master(); m != nil {
-		return tr.c.Ask(m, path, into)
+	for end := tr.c.Now() + electedWithin; tr.c.Now() < end; tr.c.Sleep(time.Second) {
+		if m := tr.c.Master(); m != nil {
+			if err := tr.c.Ask(m, path, into); err == nil || tr.c.Master() == m {
+				return err
+			}
+		}
 	}
 	return tr.c.Ask(tr.victim, path, into)
 }
