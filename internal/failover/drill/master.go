@@ -17,23 +17,38 @@ func (s *Scene) HandOver(successor haven.HostID, election time.Duration) {
 
 	in := &s.Evidence
 	in.Self.Host = successor
-	in.Observers = slices.DeleteFunc(slices.Clone(in.Observers), func(o detector.Observer) bool { return o.Host == successor })
-	for i := range in.Observers {
-		if in.Observers[i].Host == old {
-			in.Observers[i].Host = successor
+	// If only the master is cut off from the others' heartbeats, the successor keeps its own view.
+	ownView := !seesHeartbeats(in, old) && seesHeartbeats(in, successor)
+	if !ownView {
+		in.Observers = slices.DeleteFunc(slices.Clone(in.Observers), func(o detector.Observer) bool { return o.Host == successor })
+		for i := range in.Observers {
+			if in.Observers[i].Host == old {
+				in.Observers[i].Host = successor
+			}
 		}
 	}
+	readBySuccessor := func(b detector.Beat) bool { return b.Reader == successor }
 	in.Hosts = slices.Clone(in.Hosts)
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		h.Beats = slices.DeleteFunc(slices.Clone(h.Beats), func(b detector.Beat) bool { return b.Reader == successor })
+		if h.ID == old {
+			h.Report = detector.Report{Heard: true, At: s.At, Boot: h.Boot, Expected: true}
+		}
+		if ownView && slices.ContainsFunc(h.Beats, readBySuccessor) {
+			continue
+		}
+		h.Beats = slices.DeleteFunc(slices.Clone(h.Beats), readBySuccessor)
 		for k := range h.Beats {
 			if h.Beats[k].Reader == old {
 				h.Beats[k].Reader = successor
 			}
 		}
-		if h.ID == old {
-			h.Report = detector.Report{Heard: true, At: s.At, Boot: h.Boot, Expected: true}
-		}
 	}
+}
+
+// seesHeartbeats reports whether a host sees the heartbeat of another one advance on some store.
+func seesHeartbeats(in *detector.Input, host haven.HostID) bool {
+	return slices.ContainsFunc(in.Observers, func(o detector.Observer) bool {
+		return o.Host == host && slices.ContainsFunc(o.Stores, func(s detector.StoreView) bool { return s.Others == haven.Yes })
+	})
 }
