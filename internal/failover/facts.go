@@ -63,6 +63,8 @@ type Host struct {
 	DataDiskWhy string
 	// Health is what is wrong with its storage and helper.
 	Health Health
+	// DifferentStores are the names under which it has another store than most hosts.
+	DifferentStores []string
 	// Impostor is why another machine that runs under its name is refused.
 	Impostor string
 	// OtherMaster is the master that it follows, if that is not this one.
@@ -82,7 +84,7 @@ type Host struct {
 
 // Predicted returns a host with the fields that the predictor knows.
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
-	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id)}
+	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	if alone := []haven.HostID{id}; h.InService {
 		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
 	}

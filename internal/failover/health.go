@@ -57,6 +57,10 @@ func healthFindings(f Facts) (all []finding) {
 				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellWord(s.Store))
 			}
 		}
+		for _, name := range h.DifferentStores {
+			warn(client.CauseStoreUnusable, "store "+name+" has another ID than on other hosts, so they do not see its heartbeats there",
+				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellWord(name))
+		}
 		if why := h.Health.Unguarded; why != "" {
 			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
 		}

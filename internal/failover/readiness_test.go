@@ -64,6 +64,8 @@ func TestBlockingCauses(t *testing.T) {
 		{storeLost("b"), client.CauseNoStore, "nyn", "b: no heartbeat store is usable"},
 		{both(noStore, facts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},
 		{both(noBMC, watchdogs, facts("b", func(h *recovery.HostFacts) { h.Stores["own"] = haven.Yes })), client.CauseNoFenceDevice, "yny", "(and 1 more problem)"},
+		{differentStoreOnB, client.CauseNoStore, "nyn", "would leave one host on the heartbeat store"},
+		{both(noBMC, watchdogs, differentStoreOnB), client.CauseNoStore, "nnn", "(and 2 more problems)"},
 		{held(haven.HoldStorageOutage), client.CauseNoStore, "nnn", "shared storage is down"},
 		{disarm, client.CauseDisarmed, "nnn", "recovery is disarmed."},
 		{held(haven.HoldMassFailure), client.CauseSafetyLimit, "nnn", "too many hosts failed at once (the detail)"},
@@ -262,5 +264,17 @@ func TestFlappingHostLeavesOtherAnswersAlone(t *testing.T) {
 	}
 	if r := assess(disarm, facts("b", func(h *recovery.HostFacts) { h.Flaps = true })); letters(r, hangs) != "nnn" {
 		t.Errorf("recovery is disarmed, but got %+v", r)
+	}
+}
+
+func TestHostWithADifferentStoreIsNamed(t *testing.T) {
+	var named []haven.HostID
+	for _, p := range assess(differentStoreOnB).Problems {
+		if p.Cause == client.CauseStoreUnusable && strings.Contains(p.Detail, "store nfs1 has another ID") {
+			named = append(named, p.Hosts...)
+		}
+	}
+	if len(named) != 1 || named[0] != "b" {
+		t.Errorf("got %v, want b", named)
 	}
 }

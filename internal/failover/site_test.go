@@ -162,6 +162,12 @@ func atLimit(c *site) {
 	c.s.Fences = []ledger.Fence{{Host: "x", Incident: "1", At: noon()}, {Host: "y", Incident: "2", At: noon()}}
 }
 
+// differentStoreOnB leaves c without an ID, like an older agent.
+func differentStoreOnB(c *site) {
+	facts("a", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "1"} })(c)
+	facts("b", func(h *recovery.HostFacts) { h.StoreIDs = map[string]string{"nfs1": "2"} })(c)
+}
+
 func watchdogs(c *site) {
 	for _, h := range c.s.Hosts {
 		h.Watchdog = haven.Watchdog{Bound: 20 * time.Second, Stores: []string{"id"}}

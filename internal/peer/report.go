@@ -132,6 +132,7 @@ type ObserverView struct {
 // StoreView is how one agent sees one store.
 type StoreView struct {
 	Store   string    `json:"store"`
+	ID      string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
 	OwnBack haven.Tri `json:"own_back"`
 	Others  haven.Tri `json:"others"`
 	Hung    bool      `json:"hung,omitempty"`

@@ -141,6 +141,8 @@ type Predictor struct {
 	// silent are the hosts that every start would wait for, and dark those that only their own VMs wait for.
 	silent Obstacles
 	dark   []ledger.DarkHost
+	// usualStores has, by name, the ID of the store that most hosts have.
+	usualStores map[string]string
 }
 
 // NewPredictor prepares predictions. The state must not change while they are made.

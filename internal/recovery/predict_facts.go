@@ -60,6 +60,8 @@ type HostFacts struct {
 	StoreVoteError string
 	// Stores says for each store whether the host reads its own heartbeat back.
 	Stores map[string]haven.Tri
+	// StoreIDs has the IDs of those stores, where they are known.
+	StoreIDs map[string]string
 	// DisksUnseen is why no other host could tell that its VMs' disks are idle.
 	DisksUnseen string
 	// Dormant is what it answers before a start while its libvirt is stopped; otherwise nil.

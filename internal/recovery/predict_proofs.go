@@ -124,9 +124,9 @@ func (f *failure) byWatchdog() []Route {
 	left := f.left()
 	for _, store := range slices.Sorted(maps.Keys(f.facts.Stores)) {
 		declared := len(f.h.Watchdog.Stores) >= len(f.facts.Stores) || f.facts.Stores[store] == haven.Yes
-		if declared && left.working[store] == 0 && len(f.noStore) == 0 {
+		if key := f.storeOf(f.facts, store); declared && left.working[key] == 0 && len(f.noStore) == 0 {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
-			o.Fault, o.Pending = FaultWatchdogStore, left.untried[store] > 0
+			o.Fault, o.Pending = FaultWatchdogStore, left.untried[key] > 0
 			r.Obstacles = f.doubted(append(r.Obstacles, o))
 		}
 	}

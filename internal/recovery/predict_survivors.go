@@ -19,11 +19,12 @@ type survivors struct {
 	writers, unheard int
 	readers          int // the hosts that report on their stores
 	// working and untried count, for each store, the hosts that can use it and those that do not know yet.
-	working, untried map[string]int
+	working, untried map[storeKey]int
 }
 
 func (p *Predictor) countSurvivors() {
-	p.survivors = survivors{working: map[string]int{}, untried: map[string]int{}}
+	p.usualStores = usualStoreIDs(p.f.Hosts)
+	p.survivors = survivors{working: map[storeKey]int{}, untried: map[storeKey]int{}}
 	for id := range p.f.Hosts {
 		p.count(&p.survivors, id, 1)
 	}
@@ -48,7 +49,8 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 		// It would be storage-lost, if others did not see its heartbeat.
 		c.unheard += when(view.Connected && view.Verdict == haven.VerdictHealthy && facts.readsNoStore())
 	}
-	for store, works := range facts.Stores {
+	for name, works := range facts.Stores {
+		store := p.storeOf(facts, name)
 		c.working[store] += when(works == haven.Yes)
 		c.untried[store] += when(works == haven.Unknown)
 	}

@@ -33,7 +33,7 @@ func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
 	h := s.Health
-	v := peer.StoreView{Store: s.Store, OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
+	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
 	v.ReadMicros, v.WriteMicros = h.ReadLatency.Microseconds(), h.WriteLatency.Microseconds()
 	switch {
 	case h.OthersMoving > 0:

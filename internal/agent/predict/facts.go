@@ -43,7 +43,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
 		judged, _ := j.Host(id)
-		h.Reached, h.Troubled, h.DisksUnseen, h.Stores = reached.Has(id), judged.Troubled(), unseen[id], pl.storesOf(id, now)
+		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), judged.Troubled(), unseen[id]
+		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
 			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
@@ -124,18 +125,21 @@ func (pl *Planner) QuorumWarning() string {
 	return ""
 }
 
-func (pl *Planner) storesOf(id haven.HostID, now time.Time) map[string]haven.Tri {
+func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]haven.Tri, ids map[string]string) {
 	rep := pl.d.Evidence.ReportOf(id)
 	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
-		return nil
+		return nil, nil
 	}
-	stores := make(map[string]haven.Tri, len(rep.Observer.Stores))
+	stores, ids = map[string]haven.Tri{}, map[string]string{}
 	for _, s := range rep.Observer.Stores {
 		if stores[s.Store] = s.OwnBack; s.Hung {
 			stores[s.Store] = haven.No
 		}
+		if s.ID != "" && stores[s.Store] == haven.Yes {
+			ids[s.Store] = s.ID
+		}
 	}
-	return stores
+	return stores, ids
 }
 
 // devicesOf returns a host's fence devices as the other hosts see them.

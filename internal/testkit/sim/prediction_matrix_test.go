@@ -175,6 +175,15 @@ func survivorSituations() (all []situation) {
 			}, false, haven.Unknown)
 		}
 	}
+	onlyWatchdog := func(s *sim.Scenario) {
+		s.Dogs, s.FastDogs = true, true
+		configure(s, replaced("levels: [[bmc]]", "levels: []"))
+	}
+	differentStore := func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreSecond) }
+	add(condition{name: "it has a different store", fault: differentStore}, true, haven.Yes)
+	add(condition{"its watchdog relies on a different store", onlyWatchdog, differentStore}, true, haven.No)
+	add(condition{name: "the master has a different store", fault: func(c *sim.Cluster, _ *sim.Host) { differentStore(c, c.Master()) }}, false, haven.No)
+	add(condition{name: "a survivor has a different store", fault: func(c *sim.Cluster, h *sim.Host) { differentStore(c, otherThan(c, h)) }}, false, haven.No)
 	nfs3 := func(s *sim.Scenario) { s.NFS, s.Leases, s.Config = true, sim.NoLease, sim.WithLockRelease }
 	add(condition{name: "lock_release works", setUp: nfs3}, false, haven.Yes)
 	add(condition{"lock_release is broken", nfs3, onOthers(func(c *sim.Cluster, h *sim.Host) { c.BreakLockRelease(h, true) })}, false, haven.No)
@@ -193,6 +202,7 @@ func TestPredictionMatrix(t *testing.T) {
 		"BMC/disarmed/power-lost":               haven.No,
 		"only the master reaches the BMCs/hung": haven.No,
 		"a voter's Raft disk hangs/hung":        haven.No,
+		"it has a different store/hung":         haven.Yes,
 	}
 	all := survivorSituations()
 	for _, proof := range matrixProofs() {

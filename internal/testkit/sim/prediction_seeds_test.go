@@ -120,6 +120,7 @@ func TestPredictionSeeds(t *testing.T) {
 		20818224, // The master loses power while all stores are down, and the witness is elected.
 		20818242, // Packet loss causes an election just as the plan is requested.
 		20818445, // The survivors' storage answers, but too slowly for the checks before a start.
+		20818767, // The watchdog relies on a store that only its host has mounted.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }
