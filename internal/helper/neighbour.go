@@ -46,7 +46,7 @@ func NewClient(stack netx.Stack, roots func() *x509.CertPool, username, password
 		c.scheme, transport.DialTLSContext = "https", pki.Dial(stack.DialContext).TLS(roots)
 	}
 	c.http = &http.Client{
-		Transport: transport,
+		Transport: netx.WithConnectTimeout(transport),
 		// A helper has no reason to send us elsewhere, with our password.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -84,6 +84,7 @@ func (w *wire) dial(ctx context.Context, network, address string) (net.Conn, err
 		return nil, syscall.ECONNREFUSED
 	}
 	near, far := net.Pipe()
+	ctx = context.WithoutCancel(ctx) // As with net.Dialer, an open connection outlives the context of its dial.
 	go w.carry(far, func() (net.Conn, error) { return w.manager(ctx, network, address) })
 	return near, nil
 }

@@ -34,7 +34,7 @@ func NewHelperProbe(live *config.Live, stack netx.Stack, secrets *config.Secrets
 	if !h.Plain {
 		transport.DialTLSContext = dial.TLS(credentials.Roots)
 	}
-	c := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := &http.Client{Transport: netx.WithConnectTimeout(transport), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	password := secrets.File(h.PasswordFile)
 	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
 		return askHelper(ctx, c, live.Current(), password, id)

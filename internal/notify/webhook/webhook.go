@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
@@ -83,10 +84,10 @@ func New(cfg Config) *Sender {
 	return &Sender{cfg: cfg, client: &http.Client{
 		// A redirect could lead the signed event anywhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
+		Transport: netx.WithConnectTimeout(&http.Transport{
 			DialContext: cfg.Net.DialContext, DisableKeepAlives: true, MaxResponseHeaderBytes: 16 << 10,
 			TLSClientConfig: &tls.Config{RootCAs: cfg.Roots, MinVersion: tls.VersionTLS12},
-		},
+		}),
 	}}
 }
 

@@ -121,6 +121,7 @@ func TestPredictionSeeds(t *testing.T) {
 		20818242, // Packet loss causes an election just as the plan is requested.
 		20818445, // The survivors' storage answers, but too slowly for the checks before a start.
 		20818767, // The watchdog relies on a store that only its host has mounted.
+		20818866, // Probes of three silent helpers must not pile up connection attempts.
 	)
 	playPredictions(t, seedsAnd(2, failedBefore...), onePath, false)
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs/redact"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -42,7 +43,7 @@ func New(dial func(ctx context.Context, network, addr string) (net.Conn, error),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		// net/http repeats requests only on reused connections. A new connection also
 		// cannot be stale, which would leave a request's outcome unknown for no reason.
-		Transport: &http.Transport{DialContext: dial, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10},
+		Transport: netx.WithConnectTimeout(&http.Transport{DialContext: dial, TLSClientConfig: conf, DisableKeepAlives: true, MaxResponseHeaderBytes: 256 << 10}),
 	}}
 }
 
