@@ -219,3 +219,10 @@ func TestPowerLossWithoutStoresNeedsTheWitnessAsMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestFlappingVoterCountsAmongThoseLeft(t *testing.T) {
+	c := threeHosts(facts("b", func(h *recovery.HostFacts) { h.Flaps = true }), facts("c", func(h *recovery.HostFacts) { h.Votes = false }))
+	if vm := c.fail("a").Plan(recovery.Hung).VMs[0]; vm.Recovers != haven.No || !strings.Contains(vm.HeldWhy, "1 of 3 voters") {
+		t.Errorf("got %+v, want no restart with 1 of 3 voters left", vm)
+	}
+}

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -158,6 +159,7 @@ func (f *failure) detect() {
 		f.election = f.f.Election
 	}
 	if why := f.f.NoQuorum(f.m.in.Self, slices.Concat(f.failed, f.flapping())...); why != "" {
+		why = cmp.Or(f.f.NoQuorum(f.m.in.Self, f.failed...), why) // If even the flapping voters are too few, the message counts them.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldNoQuorum, why)}
 	} else if reached := min(left.reached, left.agents); 2*reached < f.f.Living || left.connected < 2 && !f.f.isPair() { // A probe needs a neighbour of the master.
 		f.unobserved = Obstacles{obstacle(id, haven.HoldObserver, fmt.Sprintf("the master would reach only %d of %d hosts", reached, f.f.Living))}
