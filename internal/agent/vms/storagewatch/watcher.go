@@ -11,6 +11,9 @@ import (
 	"time"
 )
 
+// StartTimeout is the most that a check before a VM's start waits, whatever the configured timeout.
+const StartTimeout = 5 * time.Second
+
 const (
 	// answerWithin is how long Check waits for probes. An operator may be waiting for a plan.
 	answerWithin = 800 * time.Millisecond
@@ -18,8 +21,6 @@ const (
 	hungAfter = 4 * time.Second
 	// slowProbes is how many probes in a row must exceed the timeout. One is no fault: starts are retried.
 	slowProbes = 2
-	// startTimeout is the most that the checks before a start wait, whatever the configured timeout.
-	startTimeout = 5 * time.Second
 	// forgetAfter is how long the latest result of a storage is kept.
 	forgetAfter = 5 * time.Minute
 	// maxProbes limits the concurrent probes of mounts, and separately those of devices. Each may
@@ -227,7 +228,7 @@ func (w *Watcher) run(p *probe, storage Storage, samples []Disk) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p.err, p.ended, p.took = err, time.Now(), time.Since(p.begun)
-	if p.slow++; p.took < min(w.timeout(), startTimeout) {
+	if p.slow++; p.took < min(w.timeout(), StartTimeout) {
 		p.slow = 0
 	}
 }

@@ -11,10 +11,10 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileid"
@@ -23,7 +23,7 @@ import (
 )
 
 // stepTimeout bounds each step of the preparation but that of storage pools, which has its own.
-const stepTimeout = 5 * time.Second
+const stepTimeout = storagewatch.StartTimeout
 
 // Hypervisor is this host's libvirt.
 type Hypervisor interface {
