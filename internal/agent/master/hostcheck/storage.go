@@ -154,7 +154,8 @@ func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
 	case storagewatch.Hung:
 	case storagewatch.Slow:
 		state = "answers too slowly to start a VM"
-		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to 5s helps)"
+		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to " + storagewatch.StartTimeout.String() +
+			" helps) and raise heartbeat.stale_after by as much"
 	case storagewatch.Failing:
 		state = "returns errors (" + r.Error + ")"
 	case storagewatch.ReadOnly:
