@@ -16,7 +16,7 @@ func checkStoreVote(b *book, s *Seen) {
 			"A store in a directory or on a block device gets a vote within a minute, once both hosts run this version. Otherwise add a witness.")
 	case vote.Error != "":
 		b.fail(s.By, fmt.Sprintf("the vote of store %s cannot be used: %s", vote.Store, vote.Error), noMajority,
-			fmt.Sprintf("Run 'haven store check %s' on that host.", vote.Store))
+			fmt.Sprintf("Run 'haven store check %s' on that host. If the check passes, the store may be too slow to vote: reduce its load, or add a witness.", vote.Store))
 	default:
 		b.ok("", fmt.Sprintf("two hosts vote with store %s", vote.Store))
 		checkDurable(b, s, vote.Store)
