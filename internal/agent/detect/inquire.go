@@ -24,7 +24,7 @@ func (pr *Prober) inquire(ctx context.Context, now time.Time, hosts []detector.J
 			if pr.d.Power.Readings.ReportsOff(h.Host) {
 				limit = min(limit, ProbeAfterOff)
 			}
-			pr.probeAround(ctx, h.Host, h.WantProbes, h.WantNeighbours, limit)
+			pr.probeAround(ctx, pr.d.Tasks, h.Host, h.WantProbes, h.WantNeighbours, limit)
 			if h.Suspected {
 				probed = append(probed, h.Host)
 			}

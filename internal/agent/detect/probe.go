@@ -100,10 +100,12 @@ func AnswerOf(err error) haven.Tri {
 	return haven.No
 }
 
-// probeAround has a suspect probed by this agent and by some neighbours.
-func (pr *Prober) probeAround(ctx context.Context, suspect haven.HostID, kinds []haven.EvidenceKind, neighbours int, limit time.Duration) {
+// probeAround has a suspect probed by this agent and by some neighbours, in goroutines that tasks owns.
+func (pr *Prober) probeAround(
+	ctx context.Context, tasks *sync.WaitGroup, suspect haven.HostID, kinds []haven.EvidenceKind, neighbours int, limit time.Duration,
+) {
 	for _, observer := range append(pr.NeighboursFor(suspect, neighbours), pr.d.Host) {
-		pr.d.Tasks.Go(func() {
+		tasks.Go(func() {
 			begun := time.Now()
 			answer, err := pr.AskNeighbour(ctx, observer, suspect, kinds, limit)
 			if err != nil && ctx.Err() == nil {

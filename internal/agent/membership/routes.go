@@ -82,7 +82,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	case managed && (alive || h.Removal != nil):
 		return true, k.begin(ctx, id, q, c, alive)
 	case managed && h.Boot != "" && !h.Over() && h.Released == "":
-		if k.d.Commands.CheckConfirmation(id, client.Act{}) != nil {
+		if k.d.Commands.CheckConfirmation(ctx, id, client.Act{}) != nil {
 			return false, api.Refused("%s is not confirmed off and may be running, but its agent does not report. Start the agent, "+
 				"or power the host off, and repeat this command. If the agent does not start, run there: haven doctor", id)
 		}
@@ -91,7 +91,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 		return false, api.Refused("the host list is in each host's file, so a host that is alive cannot be removed: "+
 			"run 'haven config adopt' first, or empty %s with 'haven maintenance on %[1]s --migrate' and power it off", id)
 	}
-	if err := k.d.Commands.CheckConfirmation(id, q); err != nil {
+	if err := k.d.Commands.CheckConfirmation(ctx, id, q); err != nil {
 		return false, err
 	}
 	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, Stopped: q.Stopped, Listed: managed, By: q.By, At: c.At}

@@ -26,6 +26,9 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if err := requireName(q); err != nil {
 		return err
 	}
+	if err := cm.examine(ctx, id, q); err != nil {
+		return err
+	}
 	j, _ := cm.d.Detector.Latest().Host(id)
 	var incident haven.IncidentID
 	var boot haven.BootID
@@ -115,7 +118,7 @@ func requireName(q client.Act) error {
 
 // CheckConfirmation returns an error unless an operator's confirmation is enough to assume that the
 // host runs no VMs.
-func (cm *Commands) CheckConfirmation(id haven.HostID, q client.Act) error {
+func (cm *Commands) CheckConfirmation(ctx context.Context, id haven.HostID, q client.Act) error {
 	over, known := false, false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
@@ -128,7 +131,21 @@ func (cm *Commands) CheckConfirmation(id haven.HostID, q client.Act) error {
 	if over || q.Force {
 		return nil
 	}
+	if err := cm.examine(ctx, id, q); err != nil {
+		return err
+	}
 	return cm.checkSilent(id)
+}
+
+// examine collects the evidence that checkSilent needs, unless the command is forced.
+func (cm *Commands) examine(ctx context.Context, id haven.HostID, q client.Act) error {
+	if q.Force {
+		return nil
+	}
+	if err := cm.d.Detector.Examine(ctx, id); err != nil {
+		return api.Refused("cannot check whether %s is still running: %s. Repeat the command", id, plain.Error(err))
+	}
+	return nil
 }
 
 // checkSilent returns an error while the host shows any sign of life. The verdict alone is not

@@ -70,7 +70,7 @@ func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) 
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(requireName(q), cm.CheckConfirmation(id, q)); err != nil {
+	if err := cmp.Or(requireName(q), cm.CheckConfirmation(ctx, id, q)); err != nil {
 		return err
 	}
 	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})

@@ -62,7 +62,12 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 		answer.Devices = views.DescribeDevices(cm.d.Power.ReadDevices(ctx, id))
 		cm.d.Notices.Notify(deviceReadEvent(answer, q.By))
 		return answer, nil
-	case haven.ActionOff, haven.ActionOn, haven.ActionBlink:
+	case haven.ActionOff:
+		if err := cm.examine(ctx, id, q); err != nil {
+			return nil, err
+		}
+		fallthrough
+	case haven.ActionOn, haven.ActionBlink:
 		if err := cm.mayOperate(id, answer.Action, q); err != nil {
 			return nil, err
 		}

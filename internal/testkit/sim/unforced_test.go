@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -40,5 +41,41 @@ func TestSuspectThatLives(t *testing.T) {
 				}
 			}})
 		})
+	}
+}
+
+// TestNewMasterChecksHostFirst guards P1 and P4. A master that has only just started has no evidence
+// about a host, which does not mean that the host is silent.
+func TestNewMasterChecksHostFirst(t *testing.T) {
+	race.Skip(t)
+	slowHeartbeats := strings.NewReplacer("heartbeat:\n", "heartbeat:\n  interval: 5s\n  stale_after: 20s\n", "detection: {", "detection: {silence: 25s, ").Replace
+	for name, tt := range map[string]struct {
+		fault   func(c *sim.Cluster, h *sim.Host)
+		config  func(yaml string) string
+		refused bool
+	}{
+		"answers on the network":   {func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreFails) }, nil, true},
+		"writes heartbeats":        {func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }, nil, true},
+		"writes heartbeats rarely": {func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }, slowHeartbeats, true},
+		"is off":                   {func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }, nil, false},
+	} {
+		for _, command := range []string{"confirm-dead", "fence/off", "release"} {
+			t.Run(name+" "+command, func(t *testing.T) {
+				t.Parallel()
+				run(t, sim.Scenario{Seed: 1, VMs: 3, Config: tt.config, PoolApart: true, Unsettled: true, Script: func(c *sim.Cluster) {
+					master, h := c.Master(), c.Slave()
+					for _, each := range c.Hosts() {
+						each.KillAgent()
+					}
+					tt.fault(c, h)
+					c.RecoverQuorum(master)
+					c.Until("a master", time.Minute, func() bool { return c.Master() != nil })
+					err := c.Operate("/v1/hosts/"+string(h.ID)+"/"+command, client.Act{By: "sim", Reason: "it looks dead"})
+					if (err != nil) != tt.refused || err != nil && !strings.Contains(err.Error(), "is still") {
+						c.Broken("%s: got the error %v, want a refusal for a sign of life: %t", command, err, tt.refused)
+					}
+				}})
+			})
+		}
 	}
 }
