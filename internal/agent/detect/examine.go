@@ -11,40 +11,48 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// examineIntervals is the number of heartbeat intervals within which a reader sees a live host's
-// heartbeat change: one for the write, one for the read, and one to spare.
-const examineIntervals = 3
+// examineLimit bounds Examine. It leaves an API request the time to commit its command.
+const examineLimit = 12 * time.Second
 
 // Examine looks for signs of life of a host, and returns when the latest result includes them. The
 // detector probes only suspects, and needs two readings of a heartbeat, so a new master has no evidence
 // even about a live host (P5). Examine returns at once if the evidence is already there.
-func (lp *Loop) Examine(ctx context.Context, host haven.HostID) error {
+//
+// If the heartbeats must be watched for longer than examineLimit, it returns how much longer.
+func (lp *Loop) Examine(ctx context.Context, host haven.HostID) (missing time.Duration, err error) {
 	j, _ := lp.Latest().Host(host)
 	if !slices.Contains([]haven.Verdict{haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictShutdown}, j.Verdict) {
-		return nil
+		return 0, nil
 	}
-	wait := lp.heartbeatWait(host)
 	probed := lp.hasFresh(host, func(e haven.Evidence) bool { return e.Kind == haven.EvidenceProbeTCP && e.Observer == lp.d.Host })
-	if probed && wait == 0 || lp.hasFresh(host, ShowsLife) {
-		return nil
+	if probed && lp.heartbeatWait(host) == 0 || lp.hasFresh(host, ShowsLife) {
+		return 0, nil
 	}
-	begun := time.Now()
+	end := time.Now().Add(examineLimit)
 	cfg := lp.d.Config.Current().Detection
 	kinds := []haven.EvidenceKind{haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP}
 	var probes sync.WaitGroup
 	lp.prober.probeAround(ctx, &probes, host, kinds, cfg.ProbeCount, cfg.ProbeTimeout)
 	probes.Wait()
-	return lp.awaitResult(ctx, host, begun.Add(max(wait, time.Since(begun))))
+	return lp.awaitEvidence(ctx, host, end)
 }
 
-// heartbeatWait returns how much longer a host's heartbeats must be watched before a change would show.
+// heartbeatWait returns the least time for which a host's heartbeats must still be watched before
+// they count as stale. Only finished reads count, so a slow store makes the wait longer. A store that
+// cannot be read is not waited for.
 func (lp *Loop) heartbeatWait(host haven.HostID) (wait time.Duration) {
-	needed := examineIntervals * lp.d.Config.Current().Heartbeat.Interval
+	needed := lp.d.Config.Current().Heartbeat.StaleAfter
 	for _, snap := range lp.d.Heartbeats.Snapshots() {
+		if snap.Health.Readable == haven.No {
+			continue
+		}
+		if snap.Health.Readable == haven.Unknown && snap.Health.ReadAge == 0 {
+			return needed // The first read has not finished.
+		}
 		views := snap.Host(host)
 		for _, v := range []*storagebeat.View{&views.Agent, &views.Helper} {
 			if v.Seen && v.Moving == haven.Unknown {
-				wait = max(wait, needed-v.Age)
+				wait = max(wait, needed-(v.Age-snap.Health.ReadAge))
 			}
 		}
 	}
@@ -57,18 +65,26 @@ func (lp *Loop) hasFresh(host haven.HostID, matches func(haven.Evidence) bool) b
 	return slices.ContainsFunc(j.Evidence, func(e haven.Evidence) bool { return e.Age <= lp.LivenessInterval() && matches(e) })
 }
 
-// awaitResult waits for a result that is newer than after, or that has a sign of life of the host.
-func (lp *Loop) awaitResult(ctx context.Context, host haven.HostID, after time.Time) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, after.Add(2*MaxResultAge), errors.New("the master's failure detector is running late"))
-	defer cancel()
+// awaitEvidence waits for a result that has a sign of life of the host, or that is newer than the last
+// reading that was needed. If the heartbeats cannot become stale before end, it returns the remaining time.
+func (lp *Loop) awaitEvidence(ctx context.Context, host haven.HostID, end time.Time) (time.Duration, error) {
 	ticker := time.NewTicker(SuspectInterval)
 	defer ticker.Stop()
-	for !lp.Latest().At.After(after) && !lp.hasFresh(host, ShowsLife) {
+	after := time.Now() // Only a later result has all the evidence.
+	for ctx.Err() == nil && !lp.hasFresh(host, ShowsLife) {
+		now, missing := time.Now(), lp.heartbeatWait(host)
+		switch {
+		case missing > 0 && now.Add(missing).Before(end):
+			after = now
+		case lp.Latest().At.After(after):
+			return missing, nil
+		case now.Sub(after) > 2*MaxResultAge:
+			return 0, errors.New("the master's failure detector is running late")
+		}
 		select {
 		case <-ctx.Done():
-			return context.Cause(ctx)
 		case <-ticker.C:
 		}
 	}
-	return ctx.Err() // A probe that was cut short shows nothing.
+	return 0, ctx.Err() // A probe that was cut short shows nothing.
 }

@@ -142,8 +142,13 @@ func (cm *Commands) examine(ctx context.Context, id haven.HostID, q client.Act) 
 	if q.Force {
 		return nil
 	}
-	if err := cm.d.Detector.Examine(ctx, id); err != nil {
+	missing, err := cm.d.Detector.Examine(ctx, id)
+	if err != nil {
 		return api.Refused("cannot check whether %s is still running: %s. Repeat the command", id, plain.Error(err))
+	}
+	if missing > 0 {
+		return api.Refused("cannot check whether %s is still running: the master has not watched its heartbeats for long enough. Repeat the command in %s",
+			id, plain.Duration(missing+time.Second))
 	}
 	return nil
 }

@@ -1,6 +1,8 @@
 package sim_test
 
 import (
+	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -49,32 +51,55 @@ func TestSuspectThatLives(t *testing.T) {
 func TestNewMasterChecksHostFirst(t *testing.T) {
 	race.Skip(t)
 	slowHeartbeats := strings.NewReplacer("heartbeat:\n", "heartbeat:\n  interval: 5s\n  stale_after: 20s\n", "detection: {", "detection: {silence: 25s, ").Replace
+	repeatIn := regexp.MustCompile(`cannot check whether .* Repeat the command in (\d+) s`)
+	isolate := func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }
+	powerOff := func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }
 	for name, tt := range map[string]struct {
 		fault   func(c *sim.Cluster, h *sim.Host)
-		config  func(yaml string) string
+		store   sim.StoreFault // of the master
+		rarely  bool           // Heartbeats are too rare to be watched within one request.
 		refused bool
 	}{
-		"answers on the network":   {func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreFails) }, nil, true},
-		"writes heartbeats":        {func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }, nil, true},
-		"writes heartbeats rarely": {func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }, slowHeartbeats, true},
-		"is off":                   {func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }, nil, false},
+		"answers on the network":            {fault: func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreFails) }, refused: true},
+		"writes heartbeats":                 {fault: isolate, refused: true},
+		"writes heartbeats rarely":          {fault: isolate, rarely: true, refused: true},
+		"writes heartbeats to a slow store": {fault: isolate, store: sim.StoreSlow, refused: true},
+		"is off":                            {fault: powerOff},
+		"is off with rare heartbeats":       {fault: powerOff, rarely: true},
+		"is off with a slow store":          {fault: powerOff, store: sim.StoreSlow},
+		"is off with a hung store":          {fault: powerOff, store: sim.StoreHangs},
 	} {
-		for _, command := range []string{"confirm-dead", "fence/off", "release"} {
+		for _, command := range []string{"confirm-dead", "fence/off", "release", "remove"} {
+			if command == "remove" && !tt.refused {
+				continue // It also needs a confirmation that the host is off.
+			}
 			t.Run(name+" "+command, func(t *testing.T) {
 				t.Parallel()
-				run(t, sim.Scenario{Seed: 1, VMs: 3, Config: tt.config, PoolApart: true, Unsettled: true, Script: func(c *sim.Cluster) {
+				s := sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, Unsettled: true}
+				if tt.rarely {
+					s.Config = slowHeartbeats
+				}
+				s.Script = func(c *sim.Cluster) {
 					master, h := c.Master(), c.Slave()
 					for _, each := range c.Hosts() {
 						each.KillAgent()
 					}
 					tt.fault(c, h)
+					c.Store(master, tt.store)
 					c.RecoverQuorum(master)
 					c.Until("a master", time.Minute, func() bool { return c.Master() != nil })
-					err := c.Operate("/v1/hosts/"+string(h.ID)+"/"+command, client.Act{By: "sim", Reason: "it looks dead"})
-					if (err != nil) != tt.refused || err != nil && !strings.Contains(err.Error(), "is still") {
+					path, act := "/v1/hosts/"+string(h.ID)+"/"+command, client.Act{By: "sim", Reason: "it looks dead"}
+					err := c.Operate(path, act)
+					if advice := repeatIn.FindStringSubmatch(fmt.Sprint(err)); advice != nil && tt.rarely {
+						wait, _ := time.ParseDuration(advice[1] + "s")
+						c.Sleep(wait)
+						err = c.Operate(path, act)
+					}
+					if (err != nil) != tt.refused || err != nil && !strings.Contains(err.Error(), "use --force") {
 						c.Broken("%s: got the error %v, want a refusal for a sign of life: %t", command, err, tt.refused)
 					}
-				}})
+				}
+				run(t, s)
 			})
 		}
 	}
