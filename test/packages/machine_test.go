@@ -206,6 +206,10 @@ func (m *machine) port() string { return fmt.Sprint("port", m.pid) }
 
 // cutPower kills all of the machine's processes, and returns when they are gone.
 func (m *machine) cutPower() error {
+	// Unacknowledged connections keep its network namespace alive, which would go on answering probes.
+	if out, err := exec.Command("ip", "link", "set", m.port(), "down").CombinedOutput(); err != nil && m.running() {
+		return fmt.Errorf("disconnect it: %w: %s", err, out)
+	}
 	if err := m.host.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
