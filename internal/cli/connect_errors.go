@@ -38,6 +38,9 @@ func (s *session) explain(err error) error {
 
 // problemText is an agent's error without the name of its HTTP status, which tells an operator nothing.
 func problemText(e *client.Error) string {
+	if e.Status == http.StatusMisdirectedRequest && e.Detail == "" && e.Master == "" {
+		return "this command needs a master, and the agent knows of none. Repeat it in a few seconds; if that fails too, 'haven status' says why"
+	}
 	text := strings.TrimSuffix(e.Error(), ": "+haven.ErrUnavailable.Error())
 	if e.Status == http.StatusNotFound || e.Detail == "" {
 		return text
