@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // resealEvery is how often the master looks for secrets under a key that no longer encrypts.
@@ -40,7 +40,7 @@ func (kr *Ring) reseal(ctx context.Context) error {
 			continue
 		}
 		if without, _ := lacking(counted(kr.All(ctx)), keys[0].ID()); len(without) > 0 {
-			return fmt.Errorf("key %s is not confirmed on %s", keys[0].ID(), members.JoinHosts(without))
+			return fmt.Errorf("key %s is not confirmed on %s", keys[0].ID(), plain.Join(without))
 		}
 		if err := kr.d.ResealSecrets(ctx, old.ID()); err != nil {
 			return err

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // A key rotation has three steps, each completed on every host before the next: install the new key
@@ -54,7 +54,7 @@ func mayStep(do, fingerprint string, hosts []client.HostKeys) string {
 	}
 	if do == client.KeyStepUse {
 		if len(without) > 0 {
-			return fmt.Sprintf("%s would lose contact with the other hosts: key %s is not installed there", members.JoinHosts(without), fingerprint)
+			return fmt.Sprintf("%s would lose contact with the other hosts: key %s is not installed there", plain.Join(without), fingerprint)
 		}
 		return ""
 	}
@@ -139,7 +139,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 		case len(without) == 0:
 			return allowedStep(client.KeyStepUse, f, all)
 		case fixed:
-			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a systemd credential must be changed by hand; copy the key file from another host to it, and restart havend there", f, members.JoinHosts(without))}
+			return client.KeyStep{Why: fmt.Sprintf("key %s is not on %s: keys in a systemd credential must be changed by hand; copy the key file from another host to it, and restart havend there", f, plain.Join(without))}
 		}
 		// No host encrypts with it yet, so remove it and start over with a new key.
 		return allowedStep(client.KeyStepRemove, f, all)

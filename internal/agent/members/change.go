@@ -7,6 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/holds"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // The origins of the only changes of the settings that may add or remove a host.
@@ -42,7 +43,7 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 	case len(removed) > 0 && origin != OriginRemove:
 		return Change{}, fmt.Errorf("host %s is a member, and a change of the settings cannot remove it: keep its section, or run 'haven host remove %[1]s'", removed[0])
 	case len(added)+len(removed) > 1:
-		return Change{}, fmt.Errorf("the host list changes by one host at a time, not by %s", JoinHosts(slices.Concat(added, removed)))
+		return Change{}, fmt.Errorf("the host list changes by one host at a time, not by %s", plain.Join(slices.Concat(added, removed)))
 	case len(added) == 1:
 		return Change{Added: added[0]}, nil
 	case len(removed) == 1:

@@ -17,7 +17,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent/members"
 	"github.com/haven-ha/haven/internal/agent/paths"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
@@ -26,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -138,7 +138,7 @@ func (q QuorumRecovery) Run(ctx context.Context) error {
 		"     On a host with an older version of Haven: systemctl stop havend, rename %s, and start it.\n"+
 		"  3. No VM is started until these hosts are accounted for ('haven status' lists them): %s.\n"+
 		"     Bring them back, or use 'haven fence confirm' for those that are off and 'haven host release' for those that are gone for good.",
-		filepath.Join(q.Config.DataDir, "raft"), members.JoinHosts(renewed.AwaitedHosts()))
+		filepath.Join(q.Config.DataDir, "raft"), plain.Join(renewed.AwaitedHosts()))
 	return nil
 }
 
@@ -206,7 +206,7 @@ func (q QuorumRecovery) show(s election.Survivor, was *ledger.Store, after *ledg
 	slices.Sort(voters)
 	q.say("The copy of the ledger on %s: cluster %s, generation %d, up to log entry %d of term %d, %d hosts, %d protected VMs.",
 		q.Host, q.Config.Cluster, was.Generation(), s.Index, s.Term, len(after.Hosts), len(after.VMs))
-	q.say("Voters in this copy: %s. Agents running now: %s.", strings.Join(voters, ", "), cmp.Or(members.JoinHosts(running), "none"))
+	q.say("Voters in this copy: %s. Agents running now: %s.", strings.Join(voters, ", "), cmp.Or(plain.Join(running), "none"))
 	q.say("")
 	q.say("If you continue, this copy becomes the ledger, as generation %d, and this host the only voter.", after.Generation)
 	q.say("Changes that only the lost voters had are lost, such as the latest migrations or newly protected VMs. If another voter survives, use the newer copy: the one with the higher term, then the higher log entry.")

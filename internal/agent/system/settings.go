@@ -23,6 +23,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // OpenSettings gives an agent the cache in its data directory, and the means to read its
@@ -150,7 +151,7 @@ func DropHosts(cfg *config.Config, self haven.HostID, names []string, out io.Wri
 		return err
 	}
 	_, err = fmt.Fprintf(out, "Version %d of the settings lists %s. Do the same on each of these hosts, then start their agents.\n",
-		cache.Version, members.JoinHosts(cache.Settings.Hosts()))
+		cache.Version, plain.Join(cache.Settings.Hosts()))
 	return err
 }
 
