@@ -40,6 +40,10 @@ func hangLength(t *testing.T) time.Duration {
 // when the machine is busy. A leak for each beat would be at least one a second.
 const slack = 16
 
+// diskChildren is how many children an agent has for VM disks in one directory: one tests their
+// storage, and one reads and identifies them. Each gets stuck when it is next used.
+const diskChildren = 2
+
 // sample is what one program had at one moment.
 type sample struct {
 	lab.Census
@@ -61,11 +65,11 @@ var columns = []struct {
 
 // TestHungStoreCost: the storage of all hosts hangs for long, with requests that
 // the kernel does not let go. It costs each agent and each helper one process
-// and one pending request, from the first second to the last, an agent that was
-// reading VMs' disks at that moment another one, and nothing else grows; the agents answer meanwhile, nobody is fenced, and afterwards all is as
-// it was (P8, P4).
+// and one pending request, from the first second to the last, and an agent up to
+// diskChildren more. Nothing else grows; the agents answer meanwhile, nobody is
+// fenced, and afterwards all is as it was (P8, P4).
 //
-//	HAVEN_LAB_HANG=20m go test -tags lab -count=1 -v -timeout 40m -run '^TestHungStoreCost$' ./test/scenarios
+//	HAVEN_LAB_HANG=10m go test -tags lab -count=1 -v -timeout 40m -run '^TestHungStoreCost$' ./test/scenarios
 func TestHungStoreCost(t *testing.T) {
 	length := hangLength(t)
 	s := newSite(t, options{})
@@ -79,9 +83,8 @@ func TestHungStoreCost(t *testing.T) {
 	early := g.collect(10, 500*time.Millisecond)
 	stuck, held := map[string][]int{}, g.held()
 	for who, all := range early {
-		// The second one reads VMs' disks now and then, and may have begun before anybody knew.
-		if stuck[who] = throughout(all[len(all)/2:]); len(stuck[who]) < 1 || len(stuck[who]) > 2 {
-			t.Fatalf("P8: %s has these stuck processes: %v, want one, or two", who, stuck[who])
+		if stuck[who] = throughout(all[len(all)/2:]); len(stuck[who]) < 1 || len(stuck[who]) > 1+diskChildren {
+			t.Fatalf("P8: %s has these stuck processes: %v, want 1 to %d", who, stuck[who], 1+diskChildren)
 		}
 	}
 	slowest := g.watch(length, stuck, held, before)
@@ -239,8 +242,8 @@ func (g *gauge) held() map[string]int {
 }
 
 // watch checks again and again, for as long as the storage is to hang, that the
-// stuck processes are still the same ones, that there is no second one, that no
-// more requests wait than at first, and that every agent answers. It returns
+// stuck processes are still the same ones, that only diskChildren add processes
+// and waiting requests to those, and that every agent answers. It returns
 // how long the slowest answer took.
 func (g *gauge) watch(length time.Duration, stuck map[string][]int, held map[string]int, before map[string][]sample) (slowest time.Duration) {
 	g.t.Helper()
@@ -249,8 +252,7 @@ func (g *gauge) watch(length time.Duration, stuck map[string][]int, held map[str
 		for who, v := range g.look() {
 			was, seen := last[who]
 			last[who] = v
-			// The one extra is a child that probes a disk, should an agent want to.
-			if most := len(slices.MaxFunc(before[who], by(columns[0].of)).Children); len(v.Children) > most+1 {
+			if most := len(slices.MaxFunc(before[who], by(columns[0].of)).Children); len(v.Children) > most+diskChildren {
 				g.t.Fatalf("P8: %s has %d child processes, %d before: %v", who, len(v.Children), most, v.Children)
 			}
 			for _, pid := range stuck[who] {
@@ -260,7 +262,7 @@ func (g *gauge) watch(length time.Duration, stuck map[string][]int, held map[str
 			}
 			most := 1 // that writes and reads beats
 			if strings.HasSuffix(who, " havend") {
-				most++ // that reads VMs' disks, now and then
+				most += diskChildren
 			}
 			if both := throughout([]sample{v, was}); seen && len(both) > most {
 				g.t.Fatalf("P8: the stuck processes of %s were %v, now %v are, again", who, stuck[who], both)
@@ -268,7 +270,7 @@ func (g *gauge) watch(length time.Duration, stuck map[string][]int, held map[str
 		}
 		g.heldLast = g.held()
 		for host, n := range g.heldLast {
-			if n > held[host]+1 { // of the one that reads disks
+			if n > held[host]+diskChildren {
 				g.t.Fatalf("P8: %d requests of %s wait in the storage, %d at first", n, host, held[host])
 			}
 		}
