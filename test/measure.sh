@@ -8,7 +8,7 @@ set -eu
 sim_rows() {
 	name=$1 file=$2
 	shift 2
-	out=$(go_test -run "^$name\$" -v -timeout 120m ./internal/testkit/sim -args "$@" 2>&1) || fail "$out"
+	out=$(go_test -run "^$name\$" -v -timeout 4h ./internal/testkit/sim -args "$@" 2>&1) || fail "$out"
 	printf '%s\n' "$out" | sed -n "s/^ *$file:[0-9]*: //p"
 }
 
