@@ -45,14 +45,22 @@ func (c Census) Stuck() []int {
 	return pids
 }
 
-// StuckSince returns the numbers of the children that have been stuck ever since an
-// earlier census: in the same wait, not in one of many short ones.
+// StuckSince returns the PIDs of the children that have been stuck ever since an earlier
+// census: dead, or in one long wait rather than in many short ones.
 func (c Census) StuckSince(earlier Census) []int {
 	return slices.DeleteFunc(c.Stuck(), func(pid int) bool {
-		is := func(p ChildProcess) bool { return p.PID == pid }
-		now, was := slices.IndexFunc(c.Children, is), slices.IndexFunc(earlier.Children, is)
-		return was < 0 || !slices.Contains(earlier.Stuck(), pid) || earlier.Children[was].Waits != c.Children[now].Waits
+		now, was := c.child(pid), earlier.child(pid)
+		// A process is shown as dead just before the kernel counts its last wait.
+		return was.State != "Z" && (was.State != "D" || was.Waits != now.Waits)
 	})
+}
+
+// child returns the child with a PID, or the zero value if there is none.
+func (c Census) child(pid int) ChildProcess {
+	if i := slices.IndexFunc(c.Children, func(p ChildProcess) bool { return p.PID == pid }); i >= 0 {
+		return c.Children[i]
+	}
+	return ChildProcess{}
 }
 
 // Census counts what a program of the host has at this moment.

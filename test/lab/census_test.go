@@ -5,6 +5,8 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestCensus(t *testing.T) {
@@ -34,22 +36,18 @@ func TestCensus(t *testing.T) {
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// Dead and not buried yet: it counts as stuck.
-	for {
-		c, err := census("/proc", os.Getpid())
-		if err != nil {
-			t.Fatal(err)
-		}
-		if slices.Contains(c.Stuck(), cmd.Process.Pid) {
-			again, err := census("/proc", os.Getpid())
-			if err != nil || !slices.Contains(again.StuckSince(c), cmd.Process.Pid) || slices.Contains(again.StuckSince(with), cmd.Process.Pid) {
-				t.Errorf("it is not stuck since it was: %+v, %+v, %+v, %v", with, c, again, err)
-			}
-			break
-		}
-		if t.Context().Err() != nil {
-			t.Fatal("the child does not end")
-		}
+	// Wait for the child's exit without reaping it. Until then it can be in any state:
+	// it is in state D while its program is read from disk, for example.
+	if err := unix.Waitid(unix.P_PID, cmd.Process.Pid, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil); err != nil {
+		t.Fatal(err)
+	}
+	dead, err := census("/proc", os.Getpid())
+	if err != nil || dead.child(cmd.Process.Pid).State != "Z" || !slices.Contains(dead.Stuck(), cmd.Process.Pid) {
+		t.Errorf("the zombie %d does not count as stuck: %+v, %v", cmd.Process.Pid, dead, err)
+	}
+	again, err := census("/proc", os.Getpid())
+	if err != nil || !slices.Contains(again.StuckSince(dead), cmd.Process.Pid) || slices.Contains(again.StuckSince(before), cmd.Process.Pid) {
+		t.Errorf("the zombie %d should be stuck since its exit, and not since before its start: %+v, %+v, %+v, %v", cmd.Process.Pid, before, dead, again, err)
 	}
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
@@ -57,5 +55,30 @@ func TestCensus(t *testing.T) {
 	after, err := census("/proc", os.Getpid())
 	if err != nil || slices.ContainsFunc(after.Children, is) {
 		t.Errorf("after it: %+v, %v", after, err)
+	}
+}
+
+func TestStuckSince(t *testing.T) {
+	const pid = 7
+	in := func(state string, waits int) Census {
+		return Census{Children: []ChildProcess{{PID: pid, State: state, Waits: waits}}}
+	}
+	for name, c := range map[string]struct {
+		earlier, later Census
+		want           []int
+	}{
+		"one long wait":            {in("D", 1), in("D", 1), []int{pid}},
+		"many short waits":         {in("D", 1), in("D", 2), nil},
+		"the wait has ended":       {in("D", 1), in("R", 1), nil},
+		"it was running":           {in("R", 1), in("D", 1), nil},
+		"it was sleeping":          {in("S", 1), in("Z", 2), nil},
+		"it is new":                {Census{}, in("D", 0), nil},
+		"it is gone":               {in("Z", 1), Census{}, nil},
+		"a zombie":                 {in("Z", 2), in("Z", 2), []int{pid}},
+		"a zombie that just ended": {in("Z", 1), in("Z", 2), []int{pid}},
+	} {
+		if got := c.later.StuckSince(c.earlier); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
 	}
 }
