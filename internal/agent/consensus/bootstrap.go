@@ -30,7 +30,8 @@ func (nd *Node) mustRememberMaster() bool {
 // The same holds if a ledger is known to have existed, unless the stores show that it is gone.
 func (nd *Node) founders() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
-	if cfg.Managed() || nd.NewestGeneration() > 0 && !nd.readsAllStores() {
+	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.
+	if cfg.Managed() || !nd.readsAllStores() && nd.NewestGeneration() > 0 {
 		return hosts, len(hosts)
 	}
 	return hosts, cfg.BootstrapExpect
@@ -38,7 +39,8 @@ func (nd *Node) founders() (hosts []haven.HostID, expect int) {
 
 // readsAllStores reports whether this host has stores, and can read each.
 func (nd *Node) readsAllStores() bool {
-	snaps := nd.d.Snapshots()
+	snaps, done := nd.d.BorrowSnapshots()
+	defer done()
 	return len(snaps) > 0 && !slices.ContainsFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Health.Readable != haven.Yes })
 }
 
