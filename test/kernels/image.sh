@@ -24,7 +24,7 @@ install_debian() {
 	printf '%s\n' force-unsafe-io 'path-exclude=/usr/share/'{doc,locale,man}'/*' >"$root/etc/dpkg/dpkg.cfg.d/lab"
 	in_root apt-get -q update
 	in_root apt-get -qy install --no-install-recommends \
-		busybox-static dbus iproute2 kmod procps systemd systemd-sysv udev \
+		apparmor busybox-static dbus iproute2 kmod procps systemd systemd-sysv udev \
 		nfs-common nfs-ganesha nfs-ganesha-vfs nfs-kernel-server openssh-client openssh-server \
 		libvirt-clients libvirt-daemon-system qemu-system-x86 qemu-utils
 }
