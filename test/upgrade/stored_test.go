@@ -17,6 +17,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat/block"
 )
 
+// sameDetectorLevel is the ledger level of the first version whose detector decides as this one does.
+const sameDetectorLevel = 3
+
 // TestStoredDataOpens runs a cluster of each earlier version through a failover, and opens what it
 // stored with this version. The upgraded cluster must have its settings, policies and tokens, accept
 // the old backup, and fail a host over.
@@ -66,7 +69,7 @@ func opensCluster(t *testing.T, old, now string, level int) {
 		m.stop()
 	}
 	c.opensStores(old)
-	c.replaysRecordings(level >= ledger.Newest-1)
+	c.replaysRecordings(level >= sameDetectorLevel)
 	c.machines[0].start(now)
 	c.machines[1].start(now)
 	if level == ledger.SettingsLevel-1 {

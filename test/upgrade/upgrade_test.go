@@ -77,20 +77,33 @@ func TestRollingUpgrade(t *testing.T) {
 }
 
 // TestUpgradeOfTwoHosts upgrades two hosts without a witness, in both orders. The store must then vote,
-// so that the cluster survives the loss of its master.
+// so that the cluster survives the loss of its master. The former version leaves a vote on the store,
+// and the version with ledger level 3 has none.
 func TestUpgradeOfTwoHosts(t *testing.T) {
 	old, now, _, newLevel := buildBoth(t)
-	for name, masterFirst := range map[string]bool{"master first": true, "master last": false} {
+	withoutVote := build(t, checkOut(t, commits(t, "older")[2]), "old", "")
+	for name, tt := range map[string]struct {
+		from        string
+		masterFirst bool
+	}{
+		"master first":                 {old, true},
+		"master last":                  {old, false},
+		"without a vote, master first": {withoutVote, true},
+		"without a vote, master last":  {withoutVote, false},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, 2, old)
+			c := newCluster(t, 2, tt.from)
 			for i, m := range c.machines {
-				m.start(old)
+				m.start(tt.from)
 				c.runVM(i+1, m)
+			}
+			if tt.from == old {
+				c.awaitStoreVote()
 			}
 			c.settleUnready()
 			first, last := c.machines[0], c.machines[1]
-			if (first == c.master()) != masterFirst {
+			if (first == c.master()) != tt.masterFirst {
 				first, last = last, first
 			}
 			first.restart(now)
