@@ -232,17 +232,6 @@ func (m *Machine) unguardedDir(dataDir string) string {
 	return dataDir
 }
 
-// onShutdown returns what libvirt-guests does with VMs at shutdown, from the distribution's
-// configuration file. The default is suspend.
-func (m *Machine) onShutdown() string {
-	for _, name := range []string{"etc/default/libvirt-guests", "etc/sysconfig/libvirt-guests"} {
-		if does := setting(m.text(name), "ON_SHUTDOWN"); does != "" {
-			return does
-		}
-	}
-	return "suspend"
-}
-
 // watchdogs returns the host's watchdog devices and the other processes that have one open.
 func (m *Machine) watchdogs() (devices, users []string) {
 	found, _ := filepath.Glob(m.path("dev/watchdog*")) // the pattern is valid
