@@ -88,6 +88,8 @@ func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, l
 			continue
 		case o.Carrier == CarrierUp:
 			st.Works, st.canProbe = haven.Yes, o.Probe != nil
+		case o.Carrier == CarrierUnknown:
+			st.canProbe = o.Probe != nil
 		case o.Carrier == CarrierDown, o.Carrier == NoUplink:
 			st.Works = haven.No
 		case o.Carrier == Missing && users[host] && (count[CarrierUp] > 0 || st.hadCard): // Any other host without it gets no such VM anyway.
@@ -129,9 +131,9 @@ func byProbe(seen map[haven.HostID]Observation, hosts map[haven.HostID]Status) {
 		hears := slices.ContainsFunc(connected, p.hears)
 		switch {
 		case slices.Contains(connected, p), hears && !p.Sent && (!p.Sending || !p.Failed):
-			st.probeFailed, st.Detail = haven.No, "it hears the probes of other hosts"
+			st.Works, st.probeFailed, st.Detail = haven.Yes, haven.No, "it hears the probes of other hosts"
 		case p.Gateway:
-			st.probeFailed, st.Detail = haven.No, "a gateway answers"
+			st.Works, st.probeFailed, st.Detail = haven.Yes, haven.No, "a gateway answers"
 		case hears:
 			st.fail("it has a link, but other hosts do not hear its probes")
 		case len(connected) == 0 && gateway && p.Sent:

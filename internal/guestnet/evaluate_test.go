@@ -13,7 +13,8 @@ var br0 = haven.GuestNetwork{Kind: haven.NetworkBridge, Name: "br0"}
 
 // round has one word for each of the hosts 0, 1 and so on: a carrier, or "+" and what its probe reports.
 // A digit is a host that it hears, r makes the following ones replays, g is the gateway, f an earlier
-// failure, l means that it only listens, and n that it has just begun. Host 0 runs a VM.
+// failure, l means that it only listens, and n that it has just begun. With u its carrier is unknown.
+// Host 0 runs a VM.
 func round(seconds int64, hosts string) Round {
 	r := Round{Now: time.Unix(seconds, 0), Networks: []haven.GuestNetwork{br0}, Answers: map[haven.HostID][]Observation{}}
 	r.Users = map[haven.GuestNetwork]map[haven.HostID]bool{br0: {"0": true}}
@@ -21,6 +22,9 @@ func round(seconds int64, hosts string) Round {
 		o := Observation{Link: Link{Carrier: Carrier(word), Physical: word == "up" || word == "down"}}
 		if has := func(flags string) bool { return strings.ContainsAny(word, flags) }; has("+") {
 			o.Carrier, o.Probe = CarrierUp, &Probe{Listened: !has("n"), Sent: !has("ln"), Sending: !has("l"), Own: Stamp{uint64(i), 100}, Gateway: has("g"), Failed: has("f")}
+			if has("u") {
+				o.Carrier = CarrierUnknown
+			}
 			count := uint64(99)
 			for _, c := range word[1:] {
 				if c == 'r' {
@@ -57,6 +61,9 @@ func TestVerdicts(t *testing.T) {
 		"+g1 +0 +3 +2":           "up up down down",
 		"+nf12 +2 +1":            "down up up",
 		"+lf12 +2 +1":            "up up up",
+		"+u +2 +1":               "down up up",
+		"+u1 +0":                 "up up",
+		"+u up":                  "unknown up",
 		"+f +":                   "down up",
 		"+f1 +0":                 "up up",
 	} {

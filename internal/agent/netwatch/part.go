@@ -133,7 +133,7 @@ func (w *Watcher) observe(now time.Time, questions []guestnet.Question, paths []
 	all := make([]guestnet.Observation, len(questions))
 	for i, q := range questions {
 		path := paths[i]
-		if all[i].Link = path.Link; path.Carrier != guestnet.CarrierUp || len(path.Devices) == 0 || w.ticked.IsZero() {
+		if all[i].Link = path.Link; !path.MayWork() || len(path.Devices) == 0 || w.ticked.IsZero() {
 			continue
 		}
 		n := known[q.Network]

@@ -29,7 +29,7 @@ const (
 	ovsQuery = `{"id":0,"method":"transact","params":["Open_vSwitch",
 {"op":"select","table":"Bridge","where":[],"columns":["name","ports"]},
 {"op":"select","table":"Port","where":[],"columns":["_uuid","name","interfaces","tag","fake_bridge"]},
-{"op":"select","table":"Interface","where":[],"columns":["_uuid","name","type","link_state","external_ids"]}]}`
+{"op":"select","table":"Interface","where":[],"columns":["_uuid","name","type","link_state","lacp_current","external_ids"]}]}`
 )
 
 // ovsRow is a row of any table.
@@ -38,6 +38,14 @@ type ovsRow map[string]any
 func (row ovsRow) text(column string) string {
 	s, _ := row[column].(string)
 	return s
+}
+
+// withLACP makes the link of an interface unknown if it uses LACP and has no partner.
+func (row ovsRow) withLACP(res Result) Result {
+	if current, used := row["lacp_current"].(bool); used && !current && res.Carrier == guestnet.CarrierUp {
+		res.Carrier, res.Detail = guestnet.CarrierUnknown, row.text("name")+noPartner
+	}
+	return res
 }
 
 // atoms returns the values of a set, or the keys and values of a map in turn.
@@ -139,11 +147,12 @@ func (r *Reader) ovsLinks(ctx context.Context, bridge ovsBridge) (links []Result
 		case kind == "internal", kind == "tap", slices.Contains(atoms(row["external_ids"]), "attached-mac"): // of the host or a guest
 		case kind == "dpdkvhostuser", kind == "dpdkvhostuserclient":
 		case kind == "", kind == "system":
-			links = append(links, r.device(ctx, name))
+			links = append(links, row.withLACP(r.device(ctx, name)))
 		case kind == "dpdk", kind == "afxdp":
 			state := row.text("link_state")
 			carrier := map[string]guestnet.Carrier{"up": guestnet.CarrierUp, "down": guestnet.CarrierDown}[state]
-			links = append(links, Result{Link: guestnet.Link{Carrier: carrier, Physical: true, Detail: fmt.Sprintf("the link of %s is %s", name, cmp.Or(state, "unknown"))}})
+			link := guestnet.Link{Carrier: carrier, Physical: true, Detail: fmt.Sprintf("the link of %s is %s", name, cmp.Or(state, "unknown"))}
+			links = append(links, row.withLACP(Result{Link: link}))
 		default: // Flow rules decide which of them a guest's traffic takes.
 			indirect = []Result{result(guestnet.CarrierUnknown, "it leads out through patch ports or tunnels of Open vSwitch")}
 		}

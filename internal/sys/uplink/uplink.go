@@ -23,6 +23,11 @@ type Result struct {
 	VLAN    uint16
 }
 
+// MayWork reports whether the link is up, or is unknown and has devices on which a probe can find out.
+func (r Result) MayWork() bool {
+	return r.Carrier == guestnet.CarrierUp || r.Carrier == guestnet.CarrierUnknown && len(r.Devices) > 0
+}
+
 // Reader reads the devices at one moment: it remembers its results.
 type Reader struct {
 	// Dir is /sys/class/net.
@@ -46,7 +51,7 @@ func (r *Reader) Read(ctx context.Context, device string, vlan uint16) Result {
 		res.VLAN = vlan
 	}
 	// The host's own port of a bridge is usually not in the guests' VLANs, so tagged probes use the uplinks.
-	if res.Carrier == guestnet.CarrierUp && vlan == 0 && r.has(device, "bridge") && r.text(device, "bridge/vlan_filtering") != "1" {
+	if res.MayWork() && vlan == 0 && r.has(device, "bridge") && r.text(device, "bridge/vlan_filtering") != "1" {
 		res.Devices = []string{device}
 	}
 	return res
@@ -90,7 +95,7 @@ func (r *Reader) inspect(ctx context.Context, name string) Result {
 		// A guest's tap device keeps a bridge up, but leads nowhere.
 		if port, ok := strings.CutPrefix(e.Name(), "lower_"); ok && !r.has(port, "tun_flags") {
 			res := r.device(ctx, port)
-			if bridge && res.Carrier == guestnet.CarrierUp && r.text(port, "brport/state") != forwarding {
+			if bridge && res.MayWork() && r.text(port, "brport/state") != forwarding {
 				res.Carrier, res.Detail = guestnet.CarrierDown, "its port "+port+" is not forwarding"
 			}
 			lower = append(lower, res)
@@ -104,15 +109,18 @@ func (r *Reader) inspect(ctx context.Context, name string) Result {
 	case len(lower) == 0 && !bridge:
 		return r.virtual(ctx, name, err == nil)
 	}
-	// A bond without link monitoring has a carrier whatever its members have, and one that LACP
-	// has not formed has none. So both must agree.
-	if res.Carrier == guestnet.CarrierUp {
+	// A bond without link monitoring has a carrier whatever its members have, and one with fewer
+	// than min_links members has none. So both must agree.
+	if res.MayWork() {
 		if carrier, why := r.carrier(name); carrier != guestnet.CarrierUp {
 			res.Carrier, res.Detail = carrier, why
 		}
 	}
 	if active := r.text(name, "bonding/active_slave"); active != "" && res.Carrier == guestnet.CarrierUp {
 		res.Link = r.device(ctx, active).Link
+	}
+	if res.Carrier == guestnet.CarrierUp && r.lacksPartner(name) {
+		res.Carrier, res.Detail = guestnet.CarrierUnknown, name+noPartner
 	}
 	if !bridge {
 		res.Devices, res.VLAN = []string{name}, 0

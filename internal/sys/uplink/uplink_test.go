@@ -78,7 +78,13 @@ func TestOpenVSwitch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	lacp := func(current string) string {
+		return strings.ReplaceAll(string(recorded), `"link_state"`, `"lacp_current":`+current+`,"link_state"`)
+	}
 	for _, tt := range []struct{ bridge, eth1, answer, want string }{
+		{"ovs0", "1", lacp("false"), ": eth1 has a carrier, but no LACP partner"},
+		{"ovs0", "1", lacp("true"), "up: eth1 has a carrier"},
+		{"ovs0", "1", lacp(`["set",[]]`), "up: eth1 has a carrier"},
 		{"ovs0", "1", string(recorded), "up: eth1 has a carrier [eth1] 0"},
 		{"vlan30", "1", string(recorded), "up: eth1 has a carrier [eth1] 30"},
 		{"ovs0", "0", string(recorded), "down: eth1 has no carrier, eth2 has no carrier"},
