@@ -43,7 +43,7 @@ func Drives(xml []byte) ([]Drive, error) {
 	}
 	var drives []Drive
 	for _, disk := range s.root.child("devices").all("disk") {
-		d := Drive{Target: targetOf(disk), Writable: imageOf(disk) != "" && !removableDrive(disk) && len(disk.all("readonly", "transient")) == 0}
+		d := Drive{Target: targetOf(disk), Writable: keepsWrites(disk)}
 		for n := disk; n == disk || imageOf(n) != ""; n = n.child("backingStore") {
 			source := n.child("source")
 			d.Layers = append(d.Layers, Layer{

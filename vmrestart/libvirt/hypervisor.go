@@ -23,7 +23,7 @@ func (h Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	return outcome, err
 }
 
-// StartAdapted stores the definition unchanged and starts the VM. If a drive must be
+// StartAdapted stores the [Persistent] definition and starts the VM. If a drive must be
 // emptied, or something host-specific does not fit this host (a port, listen address, tap
 // name, vsock CID, or CPU or NUMA pinning), it runs an adapted copy for this boot and
 // returns one note for each change.

@@ -50,17 +50,20 @@ func newLiveMerge(stored, live string) (m liveMerge, err error) {
 	return m, nil
 }
 
+// diskSlot identifies a drive as the guest sees it.
+type diskSlot struct{ device, bus, target string }
+
+func slotOf(disk *xmlNode) diskSlot {
+	return diskSlot{disk.attr("device"), disk.child("target").attr("bus"), targetOf(disk)}
+}
+
 // followDisks updates and removes the selected stored disks. It returns the selected live disks that
 // the stored definition lacks.
 func (m *liveMerge) followDisks(selected func(disk *xmlNode) bool) []*xmlNode {
 	skip := func(disk *xmlNode) bool { return !selected(disk) }
-	slot := func(disk *xmlNode) [3]string {
-		target := disk.child("target")
-		return [3]string{disk.attr("device"), target.attr("bus"), target.attr("dev")}
-	}
 	attached := slices.DeleteFunc(m.running.all("disk"), skip)
 	for _, disk := range slices.DeleteFunc(m.have.all("disk"), skip) {
-		i := slices.IndexFunc(attached, func(live *xmlNode) bool { return slot(live) == slot(disk) })
+		i := slices.IndexFunc(attached, func(live *xmlNode) bool { return slotOf(live) == slotOf(disk) })
 		if i < 0 {
 			m.stored.remove(disk)
 			m.detached = append(m.detached, disk)
@@ -89,6 +92,11 @@ func (m *liveMerge) differsForThisBoot(disk, live *xmlNode) bool {
 
 func removableDrive(disk *xmlNode) bool {
 	return disk.attr("device") == "cdrom" || disk.attr("device") == "floppy"
+}
+
+// keepsWrites reports whether a disk has an image that keeps what the guest writes.
+func keepsWrites(disk *xmlNode) bool {
+	return imageOf(disk) != "" && !removableDrive(disk) && len(disk.all("readonly", "transient")) == 0
 }
 
 // imageOf identifies the image of a disk or backingStore element; "" means none.

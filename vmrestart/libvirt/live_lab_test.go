@@ -121,8 +121,10 @@ func TestLabLiveDefinition(t *testing.T) {
 		{[]string{"blockjob", "vm1", "vda", "--pivot"}, "copy.img", "copy.top"},
 	} {
 		d.virsh(step.virsh...)
-		got := polledDefinition(t, h, id)
+		got, _, err := splitDefinition(polledDefinition(t, h, id))
 		switch {
+		case err != nil:
+			t.Fatal(err)
 		case step.has+step.lacks == "" && got != last:
 			t.Errorf("%s changed the definition:\n%s\nwas:\n%s", step.virsh, got, last)
 		case !strings.Contains(got, step.has), step.lacks != "" && strings.Contains(got, step.lacks):

@@ -70,6 +70,15 @@ func (c *Client) readSource(l *lv.Libvirt, d lv.Domain, persistent bool) (s Sour
 		return s, &Error{Op: "compare the live and the stored definition of " + d.Name, Kind: ErrFailed, Err: err}
 	}
 	s.XML, s.BackupFiles = []byte(merged), c.backupFiles(d.Name)
+	if merged != stored {
+		defined, err := l.DomainIsPersistent(d) // Callers that do not need Stored have not asked.
+		if err != nil {
+			return s, err
+		}
+		if defined != 0 {
+			s.XML = WithPersistent(s.XML, []byte(stored))
+		}
+	}
 	s.SHA = DefinitionSHA(fmt.Appendf(nil, "%s%v%v", s.Stored, chains, s.BackupFiles))[:16]
 	return s, nil
 }

@@ -103,7 +103,8 @@ func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 }
 
 // Start stores the definition, if the host has another one or none, and starts
-// the VM. xml must be the definition of id, and is used as it is.
+// the VM. xml must be the definition of id, and is used as it is. Live changes that it
+// records are for this boot only; see [Persistent].
 //
 // When it returns nil the VM runs. A definite error (see the sentinels) means
 // that libvirt's attempt has ended; whether the VM is gone after it is to be
@@ -161,7 +162,18 @@ const startAttempts = 5
 // start is the part of a start that runs on the connection. From send on its
 // outcome is unknown until libvirt has answered.
 func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func() bool) ([]string, error) {
-	d, err := prepare(ctx, l, p.ID, xml, o.AsideDir)
+	xml, persistent, err := splitDefinition(xml)
+	if err != nil {
+		return nil, &Error{Op: "start VM", Kind: ErrUnsuitable, Err: err}
+	}
+	var remarks []string
+	d, err := prepare(ctx, l, p.ID, persistent, o.AsideDir)
+	if persistent != xml && fromLibvirt(err) {
+		// A device that the VM does not run with must not keep it down.
+		remarks = []string{fmt.Sprintf("its live changes are now persistent, because libvirt refused its persistent definition: %v", err)}
+		persistent = xml
+		d, err = prepare(ctx, l, p.ID, xml, o.AsideDir)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -169,15 +181,24 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	if err != nil {
 		return nil, err
 	}
+	boot := func(definition string) error {
+		if definition == persistent {
+			return bootStored(l, d, saved)
+		}
+		return bootCopy(l, d, persistent, definition, saved)
+	}
 	if a == nil {
 		if !send() {
 			return nil, haven.ErrUnavailable
 		}
-		return nil, bootStored(l, d, saved)
+		return remarks, boot(xml)
 	}
 	// The copy is made of what libvirt stored, with the addresses that it generated.
-	if xml, err = l.DomainGetXMLDesc(d, definitionFlags); err != nil {
-		return nil, err
+	if xml == persistent {
+		if xml, err = l.DomainGetXMLDesc(d, definitionFlags); err != nil {
+			return nil, err
+		}
+		persistent = xml
 	}
 	host := &startHost{c: c, l: l, vm: p.ID, reserved: map[int]bool{}}
 	defer host.release()
@@ -189,16 +210,12 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		return nil, haven.ErrUnavailable
 	}
 	for attempt := 1; ; attempt++ {
-		if len(notes) == 0 {
-			err = bootStored(l, d, saved)
-		} else {
-			err = bootCopy(l, d, xml, adapted, saved)
-		}
+		err = boot(adapted)
 		// Only a definite failure is followed by another attempt (P1).
 		var failure *Error
 		if !errors.As(err, &failure) || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrAlreadyRunning) ||
 			attempt == startAttempts || ctx.Err() != nil || !host.learn(err) {
-			return notes, err
+			return append(remarks, notes...), err
 		}
 		tried := adapted
 		if adapted, notes, err = adapt(xml, *a, host); err != nil || adapted == tried {

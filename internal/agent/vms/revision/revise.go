@@ -17,6 +17,11 @@ import (
 // Revise returns the newest definition of a waiting VM that this host can find. It changes nothing in
 // libvirt. If the result is to replace the ledger's definition, it saves that one first.
 func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error) {
+	base, err := lastStored(q)
+	if err != nil {
+		return peer.ReviseAnswer{}, err
+	}
+	q.Facts.Source = base
 	xml, stored, err := h.withOwnChanges(ctx, q)
 	if err != nil {
 		return peer.ReviseAnswer{}, err
@@ -74,8 +79,29 @@ func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, st
 			keep = append(keep, was.Target)
 		}
 	}
-	xml, err = libvirt.WithDrivesOf(stored, q.XML, keep)
-	return xml, stored, err
+	if xml, err = libvirt.WithDrivesOf(stored, q.XML, keep); err != nil {
+		return nil, nil, err
+	}
+	return libvirt.WithPersistent(xml, stored), stored, nil
+}
+
+// lastStored describes the persistent definition that the VM's last host was known to have. From a
+// restart until the next fetch, the ledger assumes that this is the whole record. The start left out
+// the live changes, and that must not pass for an edit which removes them.
+func lastStored(q peer.ReviseRequest) (haven.DefinitionSource, error) {
+	base := q.Facts.Source
+	if base.StoredSHA != libvirt.DefinitionSHA(q.XML) {
+		return base, nil
+	}
+	persistent, err := libvirt.Persistent(q.XML)
+	if err != nil || bytes.Equal(persistent, q.XML) {
+		return base, err
+	}
+	drives, err := libvirt.Drives(q.XML)
+	if err == nil {
+		err = compareStored(&base, persistent, drives)
+	}
+	return base, err
 }
 
 // withoutMissing removes the disks that the persistent definition never had, and whose images are gone.

@@ -193,7 +193,11 @@ func TestRevise(t *testing.T) {
 			q.Want = p.sum(tt.heartbeat)
 		}
 		a, err := h.Revise(t.Context(), q)
-		if err != nil || string(a.XML) != string(p.xml(tt.memory, tt.want)) || a.Facts.Source.DiskSum != p.sum(tt.want) {
+		want := p.xml(tt.memory, tt.want)
+		if tt.memory == 2 { // The host's definition counts, and stays the persistent one.
+			want = libvirt.WithPersistent(want, p.source.Stored)
+		}
+		if err != nil || string(a.XML) != string(want) || a.Facts.Source.DiskSum != p.sum(tt.want) {
 			t.Errorf("%s: %s, %v; want %s", name, a.XML, err, tt.want)
 		}
 		if unmet := tt.heartbeat != "" && tt.heartbeat != tt.want && tt.own == ""; unmet != (a.Saved != "") {
@@ -224,5 +228,16 @@ func TestRevisedNeeds(t *testing.T) {
 		if err != nil || !slices.Equal(got, strings.Fields(tt.want)) {
 			t.Errorf("%s: %v, %v; want %s", name, got, err, tt.want)
 		}
+	}
+}
+
+// P10: the VM fails again before the master has fetched the persistent definition that its restart stored.
+func TestLiveDiskSurvivesAFailureRightAfterARestart(t *testing.T) {
+	p, h := newPool(t, "a.img", "b.img")
+	p.source.Stored = p.xml(1, "a.img")
+	q := peer.ReviseRequest{VM: vmID, Own: true, XML: libvirt.WithPersistent(p.xml(1, "a.img b.img"), p.source.Stored)}
+	q.Facts.Source = haven.DefinitionSource{DiskSum: p.sum("a.img b.img"), StoredSHA: libvirt.DefinitionSHA(q.XML)}
+	if a, err := h.Revise(t.Context(), q); err != nil || string(a.XML) != string(q.XML) {
+		t.Errorf("the revised definition is %s, %v", a.XML, err)
 	}
 }

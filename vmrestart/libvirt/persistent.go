@@ -1,0 +1,91 @@
+package libvirt
+
+import (
+	"encoding/base64"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The recorded definition of a VM with live changes ends with a comment that holds its persistent
+// definition in base64. libvirt drops the comment, so an older agent or "virsh define" can use the
+// record as it is, and no outdated comment comes back in a later record.
+const (
+	persistentPrefix = "<!-- haven:persistent "
+	persistentSuffix = " -->\n"
+)
+
+// maxPersistent keeps a record with both definitions below the ledger's limit of 1 MiB.
+const maxPersistent = 256 << 10
+
+// WithPersistent returns a definition that boots as xml does, and from which a start restores the
+// persistent definition stored. It returns xml itself if the start would store just that.
+func WithPersistent(xml, stored []byte) []byte {
+	if len(stored) > maxPersistent {
+		return xml
+	}
+	if kept, err := withCurrentImages(string(stored), string(xml)); err != nil || kept == string(xml) {
+		return xml
+	}
+	return slices.Concat(xml, []byte(persistentPrefix+base64.StdEncoding.EncodeToString(stored)+persistentSuffix))
+}
+
+// Persistent returns the persistent definition that a start from xml leaves in libvirt.
+func Persistent(xml []byte) ([]byte, error) {
+	_, persistent, err := splitDefinition(string(xml))
+	return []byte(persistent), err
+}
+
+// splitDefinition returns the definition that a start boots, and the one that it stores.
+func splitDefinition(xml string) (boot, persistent string, err error) {
+	at := strings.LastIndex(xml, persistentPrefix)
+	if at < 0 || !strings.HasSuffix(xml, persistentSuffix) {
+		return xml, xml, nil
+	}
+	boot = xml[:at]
+	stored, err := base64.StdEncoding.DecodeString(strings.TrimSuffix(xml[at+len(persistentPrefix):], persistentSuffix))
+	if err == nil {
+		persistent, err = withCurrentImages(string(stored), boot)
+	}
+	if err != nil {
+		return "", "", fmt.Errorf("read the recorded persistent definition: %w", err)
+	}
+	return boot, persistent, nil
+}
+
+// withCurrentImages returns the stored definition without the writable images that the VM has switched
+// away from, so that no later start uses them (P10). Disks that were only attached or only detached
+// stay as stored. If there are both, one may be the successor of another, so all follow the VM.
+func withCurrentImages(stored, boot string) (string, error) {
+	if stored == boot {
+		return stored, nil
+	}
+	m, err := newLiveMerge(stored, boot)
+	if err != nil || m.have == nil {
+		return stored, err
+	}
+	before, now := writableSlots(m.have), writableSlots(m.running)
+	inBoth := func(s diskSlot) bool { return slices.Contains(before, s) && slices.Contains(now, s) }
+	inOne := func(s diskSlot) bool { return !inBoth(s) }
+	if !slices.ContainsFunc(before, inOne) || !slices.ContainsFunc(now, inOne) {
+		m.followDisks(func(disk *xmlNode) bool { return inBoth(slotOf(disk)) })
+		return m.stored.result(), nil
+	}
+	all := slices.Concat(before, now)
+	attached := m.followDisks(func(disk *xmlNode) bool {
+		return slices.ContainsFunc(all, func(s diskSlot) bool { return s.target == targetOf(disk) })
+	})
+	controllers := slices.DeleteFunc(hotPlugged(m.have, m.running), func(n *xmlNode) bool { return n.name != "controller" })
+	m.add(append(attached, controllers...))
+	return m.stored.result(), nil
+}
+
+// writableSlots lists the disks that keep what the guest writes.
+func writableSlots(devices *xmlNode) (slots []diskSlot) {
+	for _, disk := range devices.all("disk") {
+		if keepsWrites(disk) {
+			slots = append(slots, slotOf(disk))
+		}
+	}
+	return slots
+}
