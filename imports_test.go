@@ -114,6 +114,7 @@ var ranks = map[string]int{
 	"internal/peer": 7, // the protocol between agents
 	"internal/hook": 7, // what libvirt runs before a start
 
+	"internal/sys/localnet":           1,
 	"internal/sys/diskspace":          1,
 	"internal/agent/operator/pending": 8, // audit entries that wait for a master
 	"internal/agent/consensus/quorum": 8, // no master, or two
@@ -174,7 +175,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileform", "internal/sys/fileid", "internal/sys/imagechain", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileform", "internal/sys/fileid", "internal/sys/imagechain", "internal/sys/localnet", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{
@@ -200,7 +201,7 @@ var owners = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/localnet", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

@@ -29,7 +29,7 @@ const (
 // because libvirt would use whatever is there. Without any other need a start merely fails.
 func (n Need) HoldsData() bool {
 	switch n.Kind {
-	case NeedDisk, NeedMedium, "optional-disk", "directory", "volume":
+	case NeedDisk, NeedMedium, "optional-disk", "directory", "volume", "local-export":
 		return true
 	}
 	return false

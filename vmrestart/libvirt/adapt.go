@@ -164,9 +164,10 @@ func (ad *adapter) graphics(g *xmlNode) {
 func (ad *adapter) characterDevices(devices *xmlNode) {
 	// libvirt lists the first serial port a second time, as a console.
 	chosen := map[[2]string][2]string{}
-	for _, n := range devices.all("serial", "parallel", "console", "channel", "redirdev") {
-		source := n.child("source")
-		if n.attr("type") != "tcp" || source.attr("mode") != "bind" {
+	for _, n := range devices.all("serial", "parallel", "console", "channel", "redirdev", "smartcard", "rng") {
+		backend := cmp.Or(n.child("backend"), n)
+		source := backend.child("source")
+		if backend.attr("type") != "tcp" || source.attr("mode") != "bind" {
 			continue
 		}
 		want := [2]string{source.attr("host"), source.attr("service")}

@@ -51,6 +51,7 @@ func adaptCases() []adaptCase {
 		},
 		{tcp("serial", "bind", "::1", "5901") + tcp("console", "bind", "::1", "5901"), tcp("serial", "bind", "::1", "40000") + tcp("console", "bind", "::1", "40000"), "port 40000"},
 		{tcp("channel", "bind", "192.0.2.1", "77"), tcp("channel", "bind", "127.0.0.1", "77"), "channel device on 127.0.0.1"},
+		{"<rng>" + tcp("backend", "bind", "192.0.2.1", "77") + "</rng>", "<rng>" + tcp("backend", "bind", "127.0.0.1", "77") + "</rng>", "rng device on 127.0.0.1"},
 		{xml: tcp("serial", "connect", "192.0.2.1", "5901")},
 		{"<interface type='bridge'><target dev='web0'/></interface>", "<interface type='bridge'></interface>", "web0"},
 		{xml: "<interface type='ethernet'><target dev='web0' managed='no'/></interface>"},

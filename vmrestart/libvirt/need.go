@@ -51,6 +51,12 @@ const (
 	NeedHugePages haven.NeedKind = "hugepages"
 	// NeedName is the VM's name, which no other domain may have. Value is the VM's UUID.
 	NeedName haven.NeedKind = "name"
+	// NeedAddress is a name or address that leads the VM's host to itself. Value says where a server must
+	// listen, as in "udp/5000" or, for either of two ports, "tcp/3300,6789". It is empty if none must.
+	NeedAddress haven.NeedKind = "address"
+	// NeedLocalExport is an NBD export without a name, at a loopback "HOST:PORT". Nothing identifies its
+	// data, so only the VM's own host meets it.
+	NeedLocalExport haven.NeedKind = "local-export"
 )
 
 // checksAtOnce is how many needs Check works on concurrently, so that one path on hung
@@ -102,6 +108,10 @@ func (n Needs) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	l.deviceFiles()
 	l.interfaces()
 	l.hugePages()
+	l.otherServers()
+	if err := l.ownAddresses(); err != nil {
+		return nil, fmt.Errorf("list the needs of VM %s: %w", p.Name, err)
+	}
 	slices.SortFunc(l.all, func(a, b haven.Need) int {
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Value, b.Value))
 	})
@@ -114,6 +124,8 @@ type needList struct {
 	def  *libvirtxml.Domain // Devices and OS are not nil
 	live *libvirtxml.Domain // nil unless the VM is active
 	all  []haven.Need
+	// endpoints are the addresses that the VM uses. It needs one of each group.
+	endpoints [][]endpoint
 }
 
 // add records a need, unless it has no name.
@@ -178,7 +190,14 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 	case NeedSecret:
 		return n.Client.checkSecret(ctx, need)
 	case NeedFile:
+		if need.Value == useSocket && !home {
+			return n.checkSocket(ctx, need)
+		}
 		return n.checkFile(ctx, need)
+	case NeedAddress:
+		return n.Client.checkAddress(need, home)
+	case NeedLocalExport:
+		return checkLocalExport(need, home)
 	case NeedFirmware:
 		return n.checkFirmware(ctx, need)
 	case NeedFilter:

@@ -69,7 +69,7 @@ func (l *needList) layer(ctx context.Context, kind haven.NeedKind, s *libvirtxml
 	case s.Dir != nil:
 		return l.addSame(ctx, NeedDirectory, s.Dir.Dir)
 	case s.VHostUser != nil:
-		l.chardev((*libvirtxml.DomainChardevSource)(s.VHostUser), nil)
+		l.vhostUser((*libvirtxml.DomainChardevSource)(s.VHostUser))
 	case s.Network != nil:
 		return l.networkLayer(ctx, s.Network)
 	}
@@ -79,9 +79,7 @@ func (l *needList) layer(ctx context.Context, kind haven.NeedKind, s *libvirtxml
 // networkLayer lists what QEMU needs on the host to reach an image over the network.
 func (l *needList) networkLayer(ctx context.Context, s *libvirtxml.DomainDiskSourceNetwork) error {
 	l.authSecret(s.Auth)
-	for _, h := range s.Hosts {
-		l.file(useSocket, h.Socket)
-	}
+	l.diskServers(s.Protocol, s.Name, s.Hosts)
 	if s.Config != nil {
 		l.file(useFile, s.Config.File)
 	}

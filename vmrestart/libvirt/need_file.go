@@ -197,11 +197,24 @@ func (l *needList) chardev(s *libvirtxml.DomainChardevSource, log *libvirtxml.Do
 		l.created(s.File.Path)
 	case s.Pipe != nil:
 		l.file(usePipe, s.Pipe.Path)
+	case s.TCP != nil && s.TCP.Mode != "bind" && (s.TCP.Reconnect == nil || s.TCP.Reconnect.Enabled != "yes"):
+		l.reaches(endpoint{s.TCP.Host, portsOf("tcp", s.TCP.Service)})
+	case s.UDP != nil:
+		l.binds(s.UDP.BindHost)
 	case s.UNIX == nil:
 	case s.UNIX.Mode == "bind", s.UNIX.Mode == "server":
 		l.created(s.UNIX.Path)
 	case s.UNIX.Reconnect == nil || s.UNIX.Reconnect.Enabled != "yes":
 		l.file(useSocket, s.UNIX.Path)
+	}
+}
+
+// vhostUser is chardev for a device that QEMU cannot set up without its server, even if it may reconnect.
+func (l *needList) vhostUser(s *libvirtxml.DomainChardevSource) {
+	if s != nil && s.UNIX != nil {
+		socket := *s.UNIX
+		socket.Reconnect = nil
+		l.chardev(&libvirtxml.DomainChardevSource{UNIX: &socket}, nil)
 	}
 }
 

@@ -38,6 +38,7 @@ func (l *needList) interfaces() {
 		if nic.Backend != nil {
 			l.created(nic.Backend.LogFile)
 		}
+		l.interfaceEndpoints(nic)
 		switch s := nic.Source; {
 		case s == nil:
 		case s.Network != nil:
@@ -47,7 +48,7 @@ func (l *needList) interfaces() {
 		case s.User != nil:
 			l.add(NeedInterface, s.User.Dev, "")
 		case s.VHostUser != nil && (nic.Backend == nil || nic.Backend.Type != "passt"):
-			l.chardev(s.VHostUser.Chardev, nil)
+			l.vhostUser(s.VHostUser.Chardev)
 		}
 	}
 }

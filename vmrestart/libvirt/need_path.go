@@ -61,8 +61,9 @@ func (l *needList) addSame(ctx context.Context, kind haven.NeedKind, path string
 		return nil
 	}
 	id, err := l.identity(ctx, path)
-	if _, pool := l.Client.mountingPool(path); pool != nil && kind == haven.NeedDisk {
+	if v, pool := l.Client.mountingPool(path); pool != nil && kind == haven.NeedDisk {
 		id += "?" + needQuery(pool)
+		l.poolServers(&v.pool)
 	}
 	l.add(kind, path, id)
 	return err

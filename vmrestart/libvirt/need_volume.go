@@ -147,6 +147,9 @@ func (l *needList) addVolume(ctx context.Context, kind haven.NeedKind, v Volume)
 			return err
 		}
 	}
+	if kind == haven.NeedDisk {
+		l.poolServers(&found.pool)
+	}
 	if kind == NeedOptionalDisk {
 		value.Set("optional", "yes")
 	}
