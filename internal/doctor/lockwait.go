@@ -16,11 +16,12 @@ const Sanlock = "sanlock"
 
 // The sources of these times are in docs/storage-locks.md.
 const (
-	defaultNFSLease = 90 * time.Second
-	cephAutoclose   = 300 * time.Second
-	sanlockHostDead = 140 * time.Second
-	releaseTime     = 3 * time.Second
-	nfsReleaseTime  = 500 * time.Millisecond
+	defaultNFSLease    = 90 * time.Second
+	freeBSDLeaseMargin = 15 * time.Second
+	cephAutoclose      = 300 * time.Second
+	sanlockHostDead    = 140 * time.Second
+	releaseTime        = 3 * time.Second
+	nfsReleaseTime     = 500 * time.Millisecond
 )
 
 // LockPlace is a mount on which protected VMs hold locks: on their disks, or in a
@@ -39,8 +40,8 @@ type LockPlace struct {
 
 // ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
 type ReleaseOutlook struct {
-	Verified, Failed, Shared, MayWork, DependsOnMaster bool
-	Why, Advice                                        string
+	Verified, Failed, Shared, MayWork, DependsOnMaster, UnsafeServer bool
+	Why, Advice                                                      string
 }
 
 func (o ReleaseOutlook) why() string {
@@ -126,6 +127,9 @@ func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause,
 		wait, cause = m.Lease.Duration(), "the NFSv4 server's lease"
 		if wait <= 0 {
 			wait, cause = defaultNFSLease, "the usual NFSv4 lease; this server's could not be read"
+		}
+		if p.BuiltIn.UnsafeServer {
+			wait, cause = wait+freeBSDLeaseMargin, cause+", plus the margin that FreeBSD adds"
 		}
 		return client.LockEndLease, wait, cause, release + ", or shorten the server's lease: on Linux, lease-time in the [nfsd] section of /etc/nfs.conf."
 	case m.Type == "ceph" || m.Type == "fuse.ceph-fuse" || m.Type == "fuse.ceph":

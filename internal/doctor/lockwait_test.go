@@ -36,6 +36,7 @@ func TestLockWait(t *testing.T) {
 		{"built-in release", builtIn(short, verified), client.LockEndRelease, 0.5, "if that fails, they stay for up to 20 s"},
 		{"built-in release beside a broken step", step(builtIn(short, verified), failed), client.LockEndRelease, 0.5, "about 0.5 s"},
 		{"built-in release that cannot work", builtIn(short, failed), client.LockEndLease, 20, "because of this"},
+		{"unsafe server", builtIn(short, ReleaseOutlook{Failed: true, UnsafeServer: true}), client.LockEndLease, 35, "up to 35 s"},
 		{"a step hides no shared identity", released(builtIn(short, ReleaseOutlook{Shared: true, Why: "of this"})), client.LockEndLease, 20, "because of this"},
 		{"CephFS", on("ceph", "rw"), client.LockEndLease, 300, "session_autoclose"},
 		{"GlusterFS", on("fuse.glusterfs", "rw"), client.LockEndUnknown, 0, "unknown time"},

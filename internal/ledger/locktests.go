@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/haven-ha/haven"
@@ -8,6 +9,9 @@ import (
 
 // LockTestsLevel is the level from which the ledger knows how each host's storage locks can be released.
 const LockTestsLevel = 4
+
+// UnsafeServersLevel is the level from which hosts learn of the NFS servers that failed another host's safety test.
+const UnsafeServersLevel = 5
 
 // maxLockTestsBytes limits the texts in one host's results.
 const maxLockTestsBytes = 48 << 10
@@ -22,6 +26,35 @@ type LockTests struct {
 	// Mounts are its NFS mounts that hold disks of protected VMs.
 	Mounts []NFSMount `json:"mounts,omitempty"`
 	Steps  []StepTest `json:"steps,omitempty"`
+	// Unsafe are the NFS servers that failed this host's safety test, in this boot or an earlier one.
+	Unsafe []UnsafeServer `json:"unsafe,omitempty" level:"5"`
+}
+
+// UnsafeServer is an NFS server that gave an unexpected answer. No host calls it again (P11).
+type UnsafeServer struct {
+	Server string `json:"server"`
+	Why    string `json:"why"`
+}
+
+// UnsafeServers returns the NFS servers that any host other than except has found unsafe.
+func (s *State) UnsafeServers(except haven.HostID) (all []UnsafeServer) {
+	for id, h := range s.Hosts {
+		if id != except {
+			all = append(all, h.LockTests.Unsafe...)
+		}
+	}
+	slices.SortFunc(all, func(a, b UnsafeServer) int { return cmp.Or(cmp.Compare(a.Server, b.Server), cmp.Compare(a.Why, b.Why)) })
+	return slices.Compact(all)
+}
+
+// WhyUnsafe returns why a server is in the list, or "" if it is not.
+func WhyUnsafe(list []UnsafeServer, server string) string {
+	for _, u := range list {
+		if u.Server == server {
+			return cmp.Or(u.Why, "the server is listed as unsafe")
+		}
+	}
+	return ""
 }
 
 // NFSMount is the client behind one NFS mount.
@@ -47,7 +80,7 @@ type StepTest struct {
 // Equal reports whether two results are the same. Empty results are the same in any boot.
 func (t LockTests) Equal(o LockTests) bool {
 	return slices.Equal(t.Owners, o.Owners) && slices.Equal(t.Mounts, o.Mounts) && slices.Equal(t.Steps, o.Steps) &&
-		(t.Boot == o.Boot || t.size() == 0)
+		slices.Equal(t.Unsafe, o.Unsafe) && (t.Boot == o.Boot || t.size() == 0)
 }
 
 func (t LockTests) size() (n int) {
@@ -59,6 +92,9 @@ func (t LockTests) size() (n int) {
 	}
 	for _, s := range t.Steps {
 		n += 1 + len(s.Name) + len(s.Problem)
+	}
+	for _, u := range t.Unsafe {
+		n += 1 + len(u.Server) + len(u.Why)
 	}
 	return n
 }

@@ -11,6 +11,9 @@ type LockInputs struct {
 	Boot     haven.BootID     `json:"boot,omitempty"`
 	Slot     int              `json:"slot,omitempty"`
 	Recorded ledger.LockTests `json:"recorded"`
+	// Level is the ledger's level, and Unsafe are the NFS servers that failed the safety test of other hosts.
+	Level  int                   `json:"level,omitempty"`
+	Unsafe []ledger.UnsafeServer `json:"unsafe,omitempty"`
 	// Disks are those whose mounts it is to test.
 	Disks []string `json:"disks,omitempty"`
 }

@@ -107,10 +107,24 @@ func (p protocol) identify(t *testing.T) nfs4.Client {
 	fields := strings.Fields(p.victim.run(t, "grep ' /mnt/v4 ' /proc/self/mountinfo"))
 	clients, local, err := nfs4.Identify(root, strings.Split(fields[len(fields)-1], ","))
 	check(t, err)
-	if err := p.caller.Verify(t.Context(), clients[0]); err != nil || local.String() != p.victim.storageAddress() {
+	if err := verify(t, p.caller, clients[0]); err != nil || local.String() != p.victim.storageAddress() {
 		t.Fatalf("%q at %s: %v", clients[0].Owner, local, err)
 	}
 	return clients[0]
+}
+
+// verify asks the server about one client. The server must not fail the safety test.
+func verify(t *testing.T, caller nfs4.Caller, client nfs4.Client) error {
+	t.Helper()
+	check(t, caller.Ping(t.Context(), client.Server))
+	known, err := caller.Verify(t.Context(), client.Server, client.Minor, client.Owner)
+	if errors.Is(err, nfs4.ErrUnsafeServer) {
+		t.Fatal(err)
+	}
+	if err == nil && len(known) == 0 {
+		return nfs4.ErrUnknownClient
+	}
+	return err
 }
 
 func (p protocol) ticket(t *testing.T, client nfs4.Client) nfs4.Ticket {
@@ -151,7 +165,7 @@ func (p protocol) testHarmless(t *testing.T) {
 		conn, err := netx.Real{}.DialReserved(ctx, server, patience)
 		return otherUser{conn}, err
 	}}
-	t.Log("Verify with another principal:", other.Verify(t.Context(), client))
+	t.Log("Verify with another principal:", verify(t, other, client))
 	live.checkUnharmed(t)
 	_, err := other.Prepare(t.Context(), client)
 	refused, held := strings.Contains(fmt.Sprint(err), "other credentials"), live.lock.held(t)
@@ -160,7 +174,7 @@ func (p protocol) testHarmless(t *testing.T) {
 	}
 
 	client.Owner += "x"
-	wantError(t, "Verify of another owner", p.caller.Verify(t.Context(), client), nfs4.ErrUnknownClient)
+	wantError(t, "Verify of another owner", verify(t, p.caller, client), nfs4.ErrUnknownClient)
 }
 
 // A ticket from before a server restart cannot hit the client that has reclaimed its locks.
@@ -169,6 +183,7 @@ func (p protocol) testServerRestart(t *testing.T, survivor workload) {
 	ticket := p.ticket(t, client)
 	p.server.run(t, "%s", p.program.stop)
 	p.startServer(t, p.program)
+	t.Log("Verify in the grace period:", verify(t, p.caller, client))
 	survivor.image.send(t, 1) // An idle client would miss the short grace period.
 	live.checkUnharmed(t)
 	wantError(t, "Confirm", p.caller.Confirm(t.Context(), client, renewed(ticket)), nfs4.ErrStale)

@@ -42,8 +42,16 @@ func lockReleaseMutants() []mutant {
 			old: "case haven.ProofPowerOff, ", new: "case haven.ProofDevice, haven.ProofPowerOff, ", tests: decide, only: "TestNeverForAHostThatMayRun",
 		},
 		{
-			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/nfs.go",
+			name: "lock release: one of two known identities is guessed", promise: "P11", file: check + "/identity.go",
 			old: "case 1:", new: "case 1, 2:", tests: check, only: "TestIdentityThroughOneBoot",
+		},
+		{
+			name: "lock release: a verified name is sent again", promise: "P11", file: check + "/identity.go",
+			old: "caller.Verify(ctx, id.server, id.minor)", new: "caller.Verify(ctx, id.server, id.minor, id.owner)", tests: check, only: "TestLiveNameIsSentOncePerBoot",
+		},
+		{
+			name: "lock release: an unsafe server is forgotten in a restart", promise: "P11", file: check + "/nfs.go",
+			old: "_ = t.unsafe.sync(n.UnsafeFile)", new: "", tests: check, only: "TestUnsafeServerIsNotCalled",
 		},
 		{
 			name: "lock release: a step's test runs its command", promise: "P11", file: check + "/steps.go",

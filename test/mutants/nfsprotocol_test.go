@@ -5,6 +5,14 @@ func nfsProtocolMutants() []mutant {
 	const nfs4, nfsd = "internal/sys/nfs4", "internal/sys/nfsd"
 	return []mutant{
 		{
+			name: "an untried NFS server gets a live host's name", promise: "P11", file: nfs4 + "/verify.go",
+			old: "err := conn.trial(ctx);", new: "err := ctx.Err();", tests: nfs4,
+		},
+		{
+			name: "an NFS server that ends the test client's session passes", promise: "P11", file: nfs4 + "/verify.go",
+			old: "else if !intact {", new: "else if !intact && false {", tests: nfs4,
+		},
+		{
 			name: "a prepared NFS release never expires", promise: "P11", file: nfs4 + "/nfs4.go",
 			old: "age := now.Sub(ticket.Issued)", new: "age := time.Duration(0)", tests: nfs4,
 		},

@@ -1,5 +1,5 @@
 // Package lockcheck tests regularly whether this host's storage locks could be released after its
-// death, and records the results in the ledger. No test releases anything.
+// death, and records the results in the ledger. No test releases a host's locks.
 package lockcheck
 
 import (
@@ -79,13 +79,12 @@ func (c *Checker) Refresh(ctx context.Context) {
 // schedule says when a test is due.
 type schedule struct {
 	delay      time.Duration // after a change
-	often      bool          // a passed test is repeated as soon as a failed one
 	inputs     []any
 	last, next time.Time
 }
 
 // run runs a test if its inputs have changed or its interval has passed.
-func (s *schedule) run(test func() (failed bool), inputs ...any) {
+func (s *schedule) run(test func() (repeatSoon bool), inputs ...any) {
 	if !reflect.DeepEqual(s.inputs, inputs) {
 		s.inputs, s.next = inputs, time.Now().Add(s.delay)
 	}
@@ -93,7 +92,7 @@ func (s *schedule) run(test func() (failed bool), inputs ...any) {
 		return
 	}
 	interval := testInterval
-	if test() || s.often {
+	if test() {
 		interval = retryInterval
 	}
 	s.last, s.next = time.Now(), time.Now().Add(interval)
@@ -147,7 +146,7 @@ func (c *Checker) update(ctx context.Context, t *tests) {
 			t.in.Recorded = t.results
 		}
 	}
-	c.updateNFS(ctx, &t.nfs, mounts, t.in.Disks, &t.results)
+	c.updateNFS(ctx, &t.nfs, mounts, t.in, &t.results)
 	record() // before the steps, which can be slow
 	cfg := c.d.Config.Current()
 	t.steps.delay = time.Duration(t.in.Slot) * stepSpacing

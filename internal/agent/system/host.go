@@ -114,7 +114,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.LockRelease = r.lockRelease
-	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.Holding}
+	d.NFS = &lockcheck.NFS{Root: os.DirFS("/"), Holding: d.Machine.Holding, UnsafeFile: filepath.Join(cfg.DataDir, lockcheck.UnsafeFileName)}
 	d.Unfencer = r.Unfencer(fences, storage, d.Boot)
 	d.Platform = platformOpener(d.Net, d.Secrets)
 	disks, err := r.openDisks(d.Live.IOTimeout, &closers)

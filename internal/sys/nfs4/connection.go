@@ -18,11 +18,17 @@ import (
 )
 
 const (
-	nfsProgram, nfsVersion, compoundProcedure = 100003, 4, 1
-	maxOwner                                  = 1024 // NFS4_OPAQUE_LIMIT
+	nfsProgram, nfsVersion           = 100003, 4
+	nullProcedure, compoundProcedure = 0, 1
+	maxOwner                         = 1024 // NFS4_OPAQUE_LIMIT
 )
 
 var errTimeout = errors.New("the server did not answer in time")
+
+// transportError is a failure of the network or of RPC. It says nothing about how the server treats clients.
+type transportError struct{ error }
+
+func (e transportError) Unwrap() error { return e.error }
 
 // connection makes calls in the name of one client.
 type connection struct {
@@ -32,18 +38,25 @@ type connection struct {
 
 func (c Caller) connect(ctx context.Context, client Client) (connection, error) {
 	switch {
-	case !client.Server.IsValid():
-		return connection{}, errors.New("the server's address is missing")
 	case client.Minor != 1 && client.Minor != 2:
 		return connection{}, fmt.Errorf("NFS 4.%d is not supported", client.Minor)
 	case client.Owner == "" || len(client.Owner) > maxOwner:
 		return connection{}, fmt.Errorf("the client's name must have 1 to %d bytes", maxOwner)
 	}
+	conn, err := c.open(ctx, client.Server)
+	conn.client = client
+	return conn, err
+}
+
+func (c Caller) open(ctx context.Context, server netip.AddrPort) (connection, error) {
+	if !server.IsValid() {
+		return connection{}, errors.New("the server's address is missing")
+	}
 	dial := c.Dial
 	if dial == nil {
 		dial = dialTCP
 	}
-	conn, err := dial(ctx, client.Server)
+	conn, err := dial(ctx, server)
 	if err != nil {
 		return connection{}, networkError(ctx, err)
 	}
@@ -55,7 +68,7 @@ func (c Caller) connect(ctx context.Context, client Client) (connection, error) 
 			return connection{}, networkError(ctx, err)
 		}
 	}
-	return connection{conn, client}, nil
+	return connection{conn: conn}, nil
 }
 
 func dialTCP(ctx context.Context, server netip.AddrPort) (net.Conn, error) {
@@ -67,12 +80,7 @@ func (c connection) close() { _ = c.conn.Close() }
 // call sends a COMPOUND of one operation, and returns its result or its status as an error.
 // The context must have a deadline.
 func (c connection) call(ctx context.Context, op uint32, args ...[]byte) (*oncrpc.Decoder, error) {
-	header := oncrpc.Call{XID: rand.Uint32(), Program: nfsProgram, Version: nfsVersion, Procedure: compoundProcedure, Root: true}
-	reply, err := c.roundTrip(ctx, header.Encode(slices.Concat(oncrpc.String(""), oncrpc.Words(c.client.Minor, 1, op), slices.Concat(args...))))
-	if err != nil {
-		return nil, networkError(ctx, err)
-	}
-	result, err := header.Result(reply)
+	result, err := c.procedure(ctx, compoundProcedure, slices.Concat(oncrpc.String(""), oncrpc.Words(c.client.Minor, 1, op), slices.Concat(args...)))
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +96,20 @@ func (c connection) call(ctx context.Context, op uint32, args ...[]byte) (*oncrp
 		return nil, overall
 	}
 	return d, nil
+}
+
+// procedure makes one RPC call. All its errors are of type transportError.
+func (c connection) procedure(ctx context.Context, number uint32, args []byte) ([]byte, error) {
+	header := oncrpc.Call{XID: rand.Uint32(), Program: nfsProgram, Version: nfsVersion, Procedure: number, Root: true}
+	reply, err := c.roundTrip(ctx, header.Encode(args))
+	if err != nil {
+		return nil, transportError{networkError(ctx, err)}
+	}
+	result, err := header.Result(reply)
+	if err != nil {
+		return nil, transportError{err}
+	}
+	return result, nil
 }
 
 func (c connection) roundTrip(ctx context.Context, message []byte) ([]byte, error) {

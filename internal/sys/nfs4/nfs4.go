@@ -23,7 +23,8 @@ import (
 const TicketLifetime = 3 * time.Second
 
 const (
-	callTimeout    = 5 * time.Second        // for all of Verify or Prepare
+	callTimeout    = 5 * time.Second        // for all of Ping or Prepare
+	verifyTimeout  = 10 * time.Second       // for all calls of Verify
 	cleanUpTimeout = 250 * time.Millisecond // VM starts wait for Confirm
 )
 
@@ -53,19 +54,6 @@ type Ticket struct {
 type Caller struct {
 	// Dial connects to a server. If nil, TCP is used, from a privileged port where possible.
 	Dial func(ctx context.Context, server netip.AddrPort) (net.Conn, error)
-}
-
-// Verify checks that the server knows the client, and returns ErrUnknownClient if not.
-// It changes nothing on the server.
-func (c Caller) Verify(ctx context.Context, client Client) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	conn, err := c.connect(ctx, client)
-	if err != nil {
-		return err
-	}
-	defer conn.close()
-	return conn.verify(ctx)
 }
 
 // Prepare registers an unconfirmed successor of the client. It returns ErrUnknownClient
@@ -102,12 +90,12 @@ func (c Caller) Confirm(ctx context.Context, client Client, ticket Ticket) error
 		return err
 	}
 	defer conn.close()
-	session, err := conn.createSession(valid, ticket)
+	successor, err := conn.createSession(valid, ticket)
 	if err != nil {
 		return err
 	}
 	ctx, cancel = context.WithTimeout(ctx, cleanUpTimeout)
 	defer cancel()
-	_ = conn.destroy(ctx, ticket, session) // the successor holds nothing, and expires otherwise
+	_ = conn.destroy(ctx, successor) // the successor holds nothing, and expires otherwise
 	return nil
 }

@@ -57,7 +57,7 @@ func TestRelease(t *testing.T) {
 		caller := piped(0, server.Serve)
 		var decoded Ticket
 		text, err := json.Marshal(ticket)
-		if err := errors.Join(err, json.Unmarshal(text, &decoded), caller.Verify(t.Context(), testClient())); err != nil {
+		if err := errors.Join(err, json.Unmarshal(text, &decoded), askWithoutTrial(t.Context(), caller)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(TicketLifetime - time.Millisecond)
@@ -111,10 +111,11 @@ func TestSilentServer(t *testing.T) {
 	}
 }
 
-// callAll returns the errors of Verify, Prepare and Confirm.
+// callAll returns the errors of Verify, Prepare, Confirm and Ping.
 func callAll(ctx context.Context, c Caller) []error {
 	_, err := c.Prepare(ctx, testClient())
-	return []error{c.Verify(ctx, testClient()), err, c.Confirm(ctx, testClient(), Ticket{Issued: time.Now()})}
+	_, verifyErr := verify(ctx, c, owner)
+	return []error{verifyErr, err, c.Confirm(ctx, testClient(), Ticket{Issued: time.Now()}), c.Ping(ctx, testClient().Server)}
 }
 
 func TestErrorsOmitTheSourcePort(t *testing.T) {
@@ -180,7 +181,7 @@ func reply(op uint32, s status, result ...uint32) []byte {
 	return record(append([]uint32{0, 1, 0, 0, 0, 0, uint32(s), 0, 1, op, uint32(s)}, result...)...)
 }
 
-// testReplies maps a part of Verify's error to the reply that causes it.
+// testReplies maps a part of verify's error to the reply that causes it.
 func testReplies() map[string][]byte {
 	return map[string][]byte{
 		"<nil>":                 append(oncrpc.Words(8, 0, 1), record(0, 0, 0, 0, 10027, 0, 1, opExchangeID, 10027)...), // two fragments
@@ -205,7 +206,7 @@ func testReplies() map[string][]byte {
 func TestReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for want, data := range testReplies() {
-			if err := scripted(data).Verify(t.Context(), testClient()); !strings.Contains(fmt.Sprint(err), want) {
+			if err := askWithoutTrial(t.Context(), scripted(data)); !strings.Contains(fmt.Sprint(err), want) {
 				t.Errorf("got %v, want %s", err, want)
 			}
 		}
@@ -220,13 +221,14 @@ func FuzzReplies(f *testing.F) {
 	}
 	f.Add(append(reply(opExchangeID, statusNotSame), reply(opExchangeID, 0, 0, 1, 1)...))
 	f.Add(slices.Concat(reply(opCreateSession, 0, 1, 2, 3, 4), reply(opDestroySession, 0), reply(opDestroyClientID, 0)))
+	f.Add(slices.Concat(correctReplies()...))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		errs := callAll(t.Context(), scripted(data))
 		if verifyErr, confirmErr := errs[0], errs[2]; verifyErr == nil && confirmErr == nil {
 			t.Error("both Verify and Confirm accepted the reply")
 		}
 		for _, err := range errs {
-			if text := fmt.Sprint(err); len(text) > 100 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+			if text := strings.TrimPrefix(fmt.Sprint(err), ErrUnsafeServer.Error()); len(text) > 100 || strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 				t.Errorf("error %q", text)
 			}
 		}

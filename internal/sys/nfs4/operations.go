@@ -14,9 +14,11 @@ const (
 	opExchangeID      = 42
 	opCreateSession   = 43
 	opDestroySession  = 44
+	opSequence        = 53
 	opDestroyClientID = 57
 
 	flagUpdateConfirmed = 0x40000000 // EXCHGID4_FLAG_UPD_CONFIRMED_REC_A
+	flagsStateRevoked   = 0x78       // the four SEQ4_STATUS flags that end in STATE_REVOKED
 	sessionIDSize       = 16
 )
 
@@ -28,11 +30,14 @@ const (
 	statusNoEnt         status = 2
 	statusDelay         status = 10008
 	statusExpired       status = 10011
+	statusGrace         status = 10013
 	statusClientIDInUse status = 10017
 	statusMinorMismatch status = 10021
 	statusStaleClientID status = 10022
 	statusNotSame       status = 10027
+	statusBadSession    status = 10052
 	statusMisordered    status = 10063
+	statusDeadSession   status = 10078
 	statusWrongCred     status = 10082
 )
 
@@ -40,7 +45,7 @@ func (s status) Error() string {
 	switch s {
 	case statusPerm, statusClientIDInUse, statusWrongCred:
 		return "the server knows this client under other credentials, such as a Kerberos keytab"
-	case statusDelay:
+	case statusDelay, statusGrace:
 		return "the server is busy"
 	case statusMinorMismatch:
 		return "the server does not support this NFS version"
@@ -50,7 +55,7 @@ func (s status) Error() string {
 }
 
 // verify asks to update the client's record with a wrong verifier. The server must
-// refuse that, and its reason shows whether the record exists.
+// refuse that, and its reason shows whether the record exists. FreeBSD drops the client instead.
 func (c connection) verify(ctx context.Context) error {
 	switch _, err := c.exchangeID(ctx, flagUpdateConfirmed); {
 	case errors.Is(err, statusNotSame):
@@ -58,7 +63,7 @@ func (c connection) verify(ctx context.Context) error {
 	case errors.Is(err, statusNoEnt):
 		return ErrUnknownClient
 	case err == nil:
-		return errors.New("the server accepted a test that RFC 8881 requires it to refuse")
+		return errors.New("it accepted a request that RFC 8881 requires it to refuse")
 	default:
 		return err
 	}
@@ -79,27 +84,48 @@ func (c connection) exchangeID(ctx context.Context, flags uint32) (Ticket, error
 	return ticket, nil
 }
 
-// createSession confirms the ticket's record, and returns the ID of its session.
-func (c connection) createSession(ctx context.Context, ticket Ticket) ([]byte, error) {
+// session is a confirmed client record and its only session.
+type session struct {
+	clientID uint64
+	id       []byte
+}
+
+// createSession confirms the ticket's record.
+func (c connection) createSession(ctx context.Context, ticket Ticket) (session, error) {
 	const noFlags, callbackProgram, authNone = 0, 0x40000000, 0
 	// Padding; sizes of a request, a reply and a cached reply; operations; slots; no RDMA.
 	channel := oncrpc.Words(0, 4096, 4096, 4096, 8, 1, 0)
 	result, err := c.call(ctx, opCreateSession, oncrpc.Hyper(ticket.ClientID), oncrpc.Words(ticket.Sequence, noFlags),
 		channel, channel, oncrpc.Words(callbackProgram, 1, authNone))
 	if errors.Is(err, statusStaleClientID) || errors.Is(err, statusExpired) || errors.Is(err, statusMisordered) {
-		return nil, ErrStale
+		return session{}, ErrStale
 	} else if err != nil {
-		return nil, err
+		return session{}, err
 	}
-	session := result.Fixed(sessionIDSize)
-	return session, result.Err()
+	return session{clientID: ticket.ClientID, id: result.Fixed(sessionIDSize)}, result.Err()
+}
+
+// sessionIntact sends the session's n-th request, which is empty. It reports whether the server still
+// has the session and all of its client's state.
+func (c connection) sessionIntact(ctx context.Context, s session, n uint32) (bool, error) {
+	const slot, highestSlot, noCaching = 0, 0, 0
+	result, err := c.call(ctx, opSequence, s.id, oncrpc.Words(n, slot, highestSlot, noCaching))
+	switch {
+	case errors.Is(err, statusBadSession), errors.Is(err, statusDeadSession), errors.Is(err, statusExpired), errors.Is(err, statusStaleClientID):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	result.Fixed(sessionIDSize + 4*4) // the session, the request's number and three slot numbers
+	flags := result.Word()
+	return result.Err() == nil && flags&flagsStateRevoked == 0, result.Err()
 }
 
 // destroy removes the session and the record by their IDs, so it cannot hit a later client.
-func (c connection) destroy(ctx context.Context, ticket Ticket, session []byte) error {
-	if _, err := c.call(ctx, opDestroySession, session); err != nil {
+func (c connection) destroy(ctx context.Context, s session) error {
+	if _, err := c.call(ctx, opDestroySession, s.id); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, opDestroyClientID, oncrpc.Hyper(ticket.ClientID))
+	_, err := c.call(ctx, opDestroyClientID, oncrpc.Hyper(s.clientID))
 	return err
 }

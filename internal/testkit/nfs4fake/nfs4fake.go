@@ -1,5 +1,5 @@
 // Package nfs4fake models the client records of an NFS 4.1 server, after
-// fs/nfsd/nfs4state.c of Linux. It has no files, and starts no goroutines or timers.
+// fs/nfsd/nfs4state.c of Linux or after FreeBSD. It has no files, and starts no goroutines or timers.
 package nfs4fake
 
 import (
@@ -32,6 +32,8 @@ type Server struct {
 	// client, before the reply is sent. It may call the server's methods.
 	OnDrop func(owner string, verifier uint64)
 
+	freeBSD bool
+
 	mu      sync.Mutex
 	records []*record
 	lastID  uint64
@@ -40,12 +42,13 @@ type Server struct {
 type record struct {
 	id, verifier                uint64
 	owner                       string
-	root                        bool // the principal is the one that kernels use
+	root                        bool   // the principal is the one that kernels use
+	request                     uint32 // the number of the session's latest request
 	created                     time.Time
 	confirmed, session, mounted bool
 }
 
-// New returns a server without clients.
+// New returns a Linux server without clients.
 func New() *Server { return &Server{} }
 
 // Mount registers a client as a kernel does, which drops the owner's previous boot.
@@ -53,7 +56,7 @@ func New() *Server { return &Server{} }
 func (s *Server) Mount(owner string, verifier uint64) {
 	s.lock()
 	defer s.mu.Unlock()
-	if r, status := s.exchangeID(owner, verifier, true, false); status == statusOK {
+	if r, _, status := s.exchangeID(owner, verifier, true, false); status == statusOK {
 		s.createSession(r.id, 1, true)
 		r.mounted = true
 	}
@@ -65,6 +68,13 @@ func (s *Server) Holds(owner string, verifier uint64) bool {
 	defer s.mu.Unlock()
 	r := s.byOwner(owner, true)
 	return r != nil && r.verifier == verifier
+}
+
+// Clients returns the number of client records.
+func (s *Server) Clients() int {
+	s.lock()
+	defer s.mu.Unlock()
+	return len(s.records)
 }
 
 // Expire ends the client's lease.
@@ -104,8 +114,23 @@ func (s *Server) remove(gone *record) {
 	s.records = slices.DeleteFunc(s.records, func(r *record) bool { return r == gone })
 }
 
-// exchangeID follows nfsd4_exchange_id.
-func (s *Server) exchangeID(owner string, verifier uint64, root, update bool) (*record, uint32) {
+func (s *Server) add(owner string, verifier uint64, root bool) *record {
+	s.lastID++
+	r := &record{id: s.lastID, verifier: verifier, owner: owner, root: root, created: time.Now()}
+	s.records = append(s.records, r)
+	return r
+}
+
+func (s *Server) exchangeID(owner string, verifier uint64, root, update bool) (r, dropped *record, status uint32) {
+	if s.freeBSD {
+		return s.setClient(owner, verifier, root, update)
+	}
+	r, status = s.linuxExchangeID(owner, verifier, root, update)
+	return r, nil, status
+}
+
+// linuxExchangeID follows nfsd4_exchange_id.
+func (s *Server) linuxExchangeID(owner string, verifier uint64, root, update bool) (*record, uint32) {
 	switch old := s.byOwner(owner, true); {
 	case old == nil && update:
 		return nil, statusNoEnt
@@ -122,10 +147,7 @@ func (s *Server) exchangeID(owner string, verifier uint64, root, update bool) (*
 	case update:
 		return nil, statusNotSame
 	}
-	s.lastID++
-	r := &record{id: s.lastID, verifier: verifier, owner: owner, root: root, created: time.Now()}
-	s.records = append(s.records, r)
-	return r, statusOK
+	return s.add(owner, verifier, root), statusOK
 }
 
 // createSession follows nfsd4_create_session for a client's first session.
@@ -145,6 +167,19 @@ func (s *Server) createSession(id uint64, sequence uint32, root bool) (dropped *
 	s.remove(dropped)
 	r.confirmed, r.session = true, true
 	return dropped, statusOK
+}
+
+// sequence follows nfsd4_sequence for a session with one slot.
+func (s *Server) sequence(id uint64, request uint32) uint32 {
+	r := s.byID(id)
+	switch {
+	case r == nil || !r.session:
+		return statusBadSession
+	case request != r.request+1:
+		return statusMisordered
+	}
+	r.request = request
+	return statusOK
 }
 
 func (s *Server) destroySession(id uint64) uint32 {

@@ -12,6 +12,7 @@ const (
 	opExchangeID      = 42
 	opCreateSession   = 43
 	opDestroySession  = 44
+	opSequence        = 53
 	opDestroyClientID = 57
 
 	flagUpdateConfirmed = 0x40000000
@@ -19,7 +20,7 @@ const (
 	channelSize         = 7 * 4
 )
 
-// Serve answers calls until the connection ends or carries anything but a COMPOUND
+// Serve answers calls until the connection ends or carries anything but NULL or a COMPOUND
 // of one operation. It closes the connection.
 func (s *Server) Serve(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
@@ -36,11 +37,14 @@ func (s *Server) Serve(conn net.Conn) {
 
 func (s *Server) answer(d *oncrpc.Decoder) []byte {
 	accepted := oncrpc.Words(d.Word(), 1, 0, 0, 0, 0)
-	isCompound := bytes.Equal(d.Fixed(20), oncrpc.Words(0, 2, 100003, 4, 1))
+	isNFS4, procedure := bytes.Equal(d.Fixed(16), oncrpc.Words(0, 2, 100003, 4)), d.Word()
 	root := isRoot(d.Word(), oncrpc.NewDecoder(d.Opaque()))
 	_, _ = d.Word(), d.Opaque() // the verifier
+	if isNFS4 && procedure == 0 && d.Err() == nil {
+		return accepted
+	}
 	tag, minor, count, op := oncrpc.String(string(d.Opaque())), d.Word(), d.Word(), d.Word()
-	if !isCompound || count != 1 || d.Err() != nil {
+	if !isNFS4 || procedure != 1 || count != 1 || d.Err() != nil {
 		return nil
 	}
 	if minor != 1 && minor != 2 {
@@ -70,7 +74,7 @@ func (s *Server) execute(op uint32, args *oncrpc.Decoder, root bool) (status uin
 			return statusBadXDR, nil, nil
 		}
 		var r *record
-		if r, status = s.exchangeID(owner, verifier, root, flags&flagUpdateConfirmed != 0); status == statusOK {
+		if r, dropped, status = s.exchangeID(owner, verifier, root, flags&flagUpdateConfirmed != 0); status == statusOK {
 			name := oncrpc.String("fake") // the server's owner and scope
 			result = slices.Concat(oncrpc.Hyper(r.id), oncrpc.Words(1, flagNoPNFS, 0), oncrpc.Hyper(0), name, name, oncrpc.Words(0))
 		}
@@ -81,6 +85,11 @@ func (s *Server) execute(op uint32, args *oncrpc.Decoder, root bool) (status uin
 		}
 		if dropped, status = s.createSession(id, sequence, root); status == statusOK {
 			result = slices.Concat(oncrpc.Hyper(id), oncrpc.Hyper(0), oncrpc.Words(sequence, 0), channels)
+		}
+	case opSequence:
+		id, _, request := args.Hyper(), args.Hyper(), args.Word()
+		if status = s.sequence(id, request); status == statusOK {
+			result = slices.Concat(oncrpc.Hyper(id), oncrpc.Hyper(0), oncrpc.Words(request, 0, 0, 0, 0))
 		}
 	case opDestroySession:
 		status = s.destroySession(args.Hyper())

@@ -42,6 +42,9 @@ type nfsMount struct {
 
 func newNFSServer(c *Cluster) *nfsServer {
 	s := &nfsServer{Server: nfs4fake.New(), c: c}
+	if c.s.FreeBSD {
+		s.Server = nfs4fake.NewFreeBSD()
+	}
 	s.OnDrop = s.dropped
 	return s
 }

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -186,4 +187,25 @@ func TestLocksOfNonVoterAreReleased(t *testing.T) {
 		h.PowerOff(false)
 		c.Recovered(30*time.Second, h.N())
 	}})
+}
+
+// FreeBSD drops a client that it is asked about, which the server reports as a violation of P11.
+func TestNFSTestSparesHostsOnFreeBSD(t *testing.T) {
+	runOnNFS(t, sim.Scenario{FreeBSD: true, Datastores: []sim.Datastore{{Store: 1}}, Unsettled: true}, func(s nfsSite) {
+		s.Sleep(30 * time.Second)
+		calls := s.Count(sim.NFSCall)
+		var status json.RawMessage
+		if err := s.Ask(s.Master(), "/v1/status?fresh=true", &status); err != nil || !strings.Contains(string(status), "locks stay for up to 105 s") {
+			s.Broken("the status does not state the wait: %v: %s", err, status)
+		}
+		s.victim.KillAgent()
+		s.victim.StartAgent()
+		s.Sleep(10 * time.Second)
+		s.victim.PowerOff(false)
+		s.Recovered(2*time.Minute, s.victim.N())
+		s.nothingReleased()
+		if n := s.Count(sim.NFSCall) - calls; n > 0 {
+			s.Broken("%d calls after the server failed the test", n)
+		}
+	})
 }

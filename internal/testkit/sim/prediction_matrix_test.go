@@ -184,6 +184,7 @@ func survivorSituations() (all []situation) {
 	add(condition{"its watchdog relies on a different store", onlyWatchdog, differentStore}, true, haven.No)
 	add(condition{name: "the master has a different store", fault: func(c *sim.Cluster, _ *sim.Host) { differentStore(c, c.Master()) }}, false, haven.No)
 	add(condition{name: "a survivor has a different store", fault: func(c *sim.Cluster, h *sim.Host) { differentStore(c, otherThan(c, h)) }}, false, haven.No)
+	add(condition{name: "the NFS server runs FreeBSD", setUp: func(s *sim.Scenario) { s.NFS, s.FreeBSD, s.Leases = true, true, 2*time.Minute }}, false, haven.Yes)
 	nfs3 := func(s *sim.Scenario) { s.NFS, s.Leases, s.Config = true, sim.NoLease, sim.WithLockRelease }
 	add(condition{name: "lock_release works", setUp: nfs3}, false, haven.Yes)
 	add(condition{"lock_release is broken", nfs3, onOthers(func(c *sim.Cluster, h *sim.Host) { c.BreakLockRelease(h, true) })}, false, haven.No)

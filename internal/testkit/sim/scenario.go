@@ -61,6 +61,8 @@ type Scenario struct {
 	// gives the name by which it knows a host.
 	NFS      bool
 	HostName func(*Host) string
+	// FreeBSD makes that server drop every client that it is asked about.
+	FreeBSD bool
 	// Certificates is how long those of the hosts last; as by default when zero.
 	Certificates time.Duration
 	// SparePaths gives hypervisors that many other addresses, each on a network with faults of its own.

@@ -95,9 +95,11 @@ func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 
 // Releasable returns a host's NFS mounts whose identity was verified in its registered boot, and is no
 // other host's (P11). A later test may have failed: a host often loses its storage before it dies.
+// Mounts of unsafe servers are left out.
 func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
+	unsafe := s.UnsafeServers("")
 	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool {
-		return m.Owner == "" || sharedWith(s, host, m.Owner) != ""
+		return m.Owner == "" || sharedWith(s, host, m.Owner) != "" || ledger.WhyUnsafe(unsafe, m.Server) != ""
 	})
 }
 

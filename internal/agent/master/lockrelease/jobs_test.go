@@ -40,6 +40,9 @@ func TestWhichClientsAreReleased(t *testing.T) {
 		"verified":              {func(_, _ *ledger.LockTests) {}, "", true},
 		"the last test failed":  {func(own, _ *ledger.LockTests) { own.Mounts[0].Problem = "no answer" }, "no answer", true},
 		"only this host passed": {func(_, other *ledger.LockTests) { other.Mounts = nil }, "no other host", true},
+		"another host found the server unsafe": {func(_, other *ledger.LockTests) {
+			other.Boot, other.Unsafe = "b0", []ledger.UnsafeServer{{Server: server, Why: "it failed"}}
+		}, "it failed", false},
 		"never verified": {func(own, _ *ledger.LockTests) {
 			own.Mounts = []ledger.NFSMount{{Point: "/a", Server: server, Problem: "unknown"}}
 		}, "unknown", false},

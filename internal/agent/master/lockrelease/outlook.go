@@ -19,6 +19,8 @@ type Outlook struct {
 	MayWork bool
 	// DependsOnMaster is set if it passed on only some of those.
 	DependsOnMaster bool
+	// UnsafeServer is set if the cause is an NFS server that failed the safety test.
+	UnsafeServer bool
 	// Why and Advice are for a release that is not verified. Advice may be empty.
 	Why, Advice string
 }
@@ -33,6 +35,9 @@ func untested(s *ledger.State) Outlook {
 // NFSOutlook says whether the built-in release would end a host's locks on one of its NFS mounts.
 func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Outlook {
 	if !c.NFS {
+		if len(s.UnsafeServers("")) > 0 { // Switching it on may not help.
+			return Outlook{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}
+		}
 		return Outlook{Why: "restart.release_nfs_locks is off", Advice: "Set restart.release_nfs_locks to true."}
 	}
 	mounts := s.Hosts[host].CurrentLockTests().Mounts
@@ -41,11 +46,17 @@ func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) O
 		return untested(s)
 	}
 	m := mounts[i]
+	unsafe := ledger.WhyUnsafe(s.UnsafeServers(""), m.Server)
 	switch other := sharedWith(s, host, m.Owner); {
 	case other != "":
 		return Outlook{
 			Failed: true, Shared: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),
 			Advice: "Give one of them another host name, and reboot it.",
+		}
+	case unsafe != "":
+		return Outlook{
+			Failed: true, UnsafeServer: true, Why: unsafe,
+			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false'; docs/nfs.md has the alternatives.",
 		}
 	case m.Problem != "":
 		return Outlook{Failed: true, Why: m.Problem}
