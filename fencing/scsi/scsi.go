@@ -20,6 +20,9 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
+// ErrNoReservation is returned for a LUN that nobody has reserved. It comes with fencing.ErrUnfit.
+var ErrNoReservation = errors.New("no reservation")
+
 // Runner runs a program once, with a time limit.
 type Runner interface {
 	Run(ctx context.Context, args []string, input string) (stdout, stderr []byte, err error)
@@ -153,7 +156,8 @@ func (d *Driver) checkReserved(ctx context.Context) error {
 			return fmt.Errorf("read the reservation of %s: %w", device, err)
 		}
 		if !reservation.MatchString(out) {
-			return fmt.Errorf("%w: %s has no reservation, so every host can write to it; run the fence agent's on action on each host", fencing.ErrUnfit, device)
+			return fmt.Errorf("%w: %s has %w, so every host can write to it; suspend the VMs that use it, run the fence agent's on action on each host, and resume them",
+				fencing.ErrUnfit, device, ErrNoReservation)
 		}
 	}
 	return nil

@@ -2,12 +2,14 @@ package system
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/netip"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -23,22 +25,65 @@ import (
 // maxHelperAnswer bounds the size of a helper's response.
 const maxHelperAnswer = 1 << 20
 
+// listVMsTimeout is longer than a helper waits for libvirt.
+const listVMsTimeout = 3 * time.Second
+
 // NewHelperProbe returns a probe that asks helpers over HTTP, or nil if none are configured.
 func NewHelperProbe(live *config.Live, stack netx.Stack, secrets *config.Secrets, credentials *pki.Credentials) detect.HelperProbe {
 	h := live.Current().Helper
 	if h.Port == 0 {
 		return nil
 	}
-	dial := dialHelper(live, stack)
-	transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
-	if !h.Plain {
-		transport.DialTLSContext = dial.TLS(credentials.Roots)
-	}
-	c := &http.Client{Transport: netx.WithConnectTimeout(transport), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := newHelperClient(live, stack, credentials.Roots)
 	password := secrets.File(h.PasswordFile)
 	return func(ctx context.Context, id haven.HostID) (haven.Tri, string) {
 		return askHelper(ctx, c, live.Current(), password, id)
 	}
+}
+
+func newHelperClient(live *config.Live, stack netx.Stack, roots func() *x509.CertPool) *http.Client {
+	dial := dialHelper(live, stack)
+	transport := &http.Transport{DialContext: dial, MaxIdleConnsPerHost: 1, IdleConnTimeout: 10 * time.Second, ResponseHeaderTimeout: 3 * time.Second}
+	if !live.Current().Helper.Plain {
+		transport.DialTLSContext = dial.TLS(roots)
+	}
+	return &http.Client{Transport: netx.WithConnectTimeout(transport), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+// othersWithVMs returns the other hosts whose helpers list a running or paused VM. It needs no agent.
+// A host that gives no list is left out, as it must be when the whole cluster starts.
+func (r Real) othersWithVMs(ctx context.Context) (hosts []string, err error) {
+	cfg := r.Config
+	if cfg.Helper.Port == 0 {
+		return nil, nil
+	}
+	var roots *x509.CertPool
+	if !cfg.Helper.Plain {
+		if roots, err = pki.Roots(cfg.API.CAFile); err != nil {
+			return nil, err
+		}
+	}
+	c := newHelperClient(config.NewLive(cfg), netx.Real{}, func() *x509.CertPool { return roots })
+	defer c.CloseIdleConnections()
+	password := r.cachedSecrets().File(cfg.Helper.PasswordFile)
+	ctx, cancel := context.WithTimeout(ctx, listVMsTimeout)
+	defer cancel()
+	hypervisors := cfg.Hypervisors()
+	replies := make([]reply, len(hypervisors))
+	var asking sync.WaitGroup
+	for i, id := range hypervisors {
+		if id != r.Host {
+			asking.Go(func() { replies[i] = get(ctx, c, cfg, password, cfg.Hosts[id], "/") })
+		}
+	}
+	asking.Wait()
+	for i, id := range hypervisors {
+		var list struct{ Count int }
+		if json.Unmarshal(replies[i].body, &list) == nil && list.Count > 0 {
+			hosts = append(hosts, string(id))
+		}
+	}
+	return hosts, nil
 }
 
 // dialHelper connects to a host's first address by any of its paths.

@@ -2,11 +2,14 @@ package system
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/scsi"
 	"github.com/haven-ha/haven/internal/agent/power"
 	"github.com/haven-ha/haven/internal/agent/vms"
 	"github.com/haven-ha/haven/internal/handover"
@@ -18,7 +21,31 @@ func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[hav
 	return vms.Unfencer{
 		Devices: append(slices.Concat(fences[r.Host]...), storage[r.Host]...), Boot: boot, Log: r.Log,
 		DoneFile: filepath.Join(filepath.Dir(handover.WatchdogFile), "unfenced"), DomainDir: "/run/libvirt/qemu",
+		Harmless: r.checkFirstReservation,
 	}
+}
+
+// checkFirstReservation returns an error if a LUN has no reservation while other hosts run VMs, as
+// after an array has lost it. The on command of fence_scsi and fence_mpath would reserve the LUN,
+// which then rejects the writes of every host without a key.
+func (r Real) checkFirstReservation(ctx context.Context, d power.Device) error {
+	if _, reserves := r.Config.Hosts[r.Host].Fencing.Devices[d.Name].Command.Reservation(); !reserves {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, d.SessionLimit())
+	defer cancel()
+	unreserved := power.ExamineDriver(limited, d.Driver)
+	if !errors.Is(unreserved, scsi.ErrNoReservation) {
+		return nil // The on command reports a LUN that cannot be used.
+	}
+	hosts, err := r.othersWithVMs(ctx)
+	if err != nil {
+		return fmt.Errorf("find out whether other hosts run VMs: %w", err)
+	}
+	if len(hosts) > 0 {
+		return fmt.Errorf("this host was not registered, because that could cut off the VMs on %s: %w", strings.Join(hosts, ", "), unreserved)
+	}
+	return nil
 }
 
 // Unfence restores this host's storage access without an agent, for the time before libvirt starts.

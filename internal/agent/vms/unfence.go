@@ -30,6 +30,8 @@ type Unfencer struct {
 	// DomainDir has a pid file for each running VM. libvirt itself need not be up yet.
 	DomainDir string
 	Log       *slog.Logger
+	// Harmless returns an error if a device's on command would cut other hosts' VMs off.
+	Harmless func(context.Context, power.Device) error
 }
 
 // Run switches the devices on, unless that was done in this boot.
@@ -61,6 +63,9 @@ func (u Unfencer) Run(ctx context.Context) error {
 }
 
 func (u Unfencer) unfence(ctx context.Context, d power.Device) error {
+	if err := u.Harmless(ctx, d); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, d.SessionLimit())
 	defer cancel()
 	running, err := u.running()

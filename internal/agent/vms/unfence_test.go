@@ -72,6 +72,7 @@ func TestUnfence(t *testing.T) {
 	u := vms.Unfencer{
 		Devices:  []power.Device{{Name: "scsi", Driver: scsi, OnAtBoot: true}, {Name: "outlet", Driver: outlet}},
 		DoneFile: filepath.Join(dir, "run", "unfenced"), DomainDir: dir, Log: slog.New(slog.DiscardHandler),
+		Harmless: func(context.Context, power.Device) error { return nil },
 	}
 	run := func(boot haven.BootID, commands int, fails string) {
 		t.Helper()
