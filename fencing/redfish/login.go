@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
 	"time"
 
@@ -56,7 +57,7 @@ func (d *Driver) run(ctx context.Context, password string, f func(context.Contex
 		s.close()
 		s.commanded = false
 		err := f(ctx, s)
-		if err == nil || s.commanded || s.status != http.StatusUnauthorized && s.status != http.StatusForbidden {
+		if err == nil || s.commanded || !s.mayBeDropped() {
 			return s, err
 		}
 		if s.status == http.StatusForbidden { // That may also be about the resource, with the session intact.
@@ -69,6 +70,12 @@ func (d *Driver) run(ctx context.Context, password string, f func(context.Contex
 		return s, err
 	}
 	return s, f(ctx, s)
+}
+
+// mayBeDropped reports whether the last answer may mean that the BMC no longer has the session. A BMC that
+// refuses a logout may also have a status of its own for an expired token.
+func (s *session) mayBeDropped() bool {
+	return s.status == http.StatusUnauthorized || s.status == http.StatusForbidden || s.undeletable && s.status != 0
 }
 
 // login opens a session. With basic authentication there is nothing to send.
@@ -111,7 +118,7 @@ func (s *session) open(ctx context.Context) error {
 		return err
 	}
 	s.token, s.location = res.header.Get("X-Auth-Token"), sessionPath(res, path)
-	if s.token == "" || len(s.token) > tokenMax || s.location == "" {
+	if s.token == "" || len(s.token) > tokenMax {
 		return fmt.Errorf("%w: the BMC returned no session; try basic authentication", fencing.ErrUnsupported)
 	}
 	return nil
@@ -129,11 +136,18 @@ func sessionPath(res *answer, collection string) string {
 		refs = append(refs, strings.TrimSuffix(collection, "/")+"/"+url.PathEscape(body.ID))
 	}
 	for _, ref := range refs {
-		if path, err := localPath(ref); err == nil {
+		if path, err := localPath(ref); err == nil && isSession(path, collection) {
 			return path
 		}
 	}
 	return ""
+}
+
+// isSession reports whether a path is a member of the given collection, or of another one named Sessions.
+// The logout sends DELETE to it, which must never reach an account, a volume or everybody's sessions.
+func isSession(member, collection string) bool {
+	parent := path.Dir(path.Clean(member))
+	return parent == path.Clean(collection) || strings.EqualFold(path.Base(parent), "Sessions")
 }
 
 // release keeps or deletes a session after a call. The connection is never kept, so that an answer can only
@@ -153,13 +167,22 @@ func (d *Driver) release(s *session) {
 	}
 }
 
-// logout deletes a session. It returns false if the BMC did not answer or was busy.
+// logout deletes a session. It returns false if the BMC may still have it. The next call then uses that
+// session, so that the periodic tests do not take one after another until none is left.
 func (d *Driver) logout(ctx context.Context, s *session) bool {
 	defer s.close()
+	if s.location == "" {
+		s.undeletable = true
+		return false
+	}
 	begun := time.Now()
 	_, err := s.request(ctx, request{method: http.MethodDelete, path: s.location})
 	d.mu.Lock()
 	d.slowLogout = time.Since(begun) >= slot.Slow
 	d.mu.Unlock()
-	return s.status == http.StatusUnauthorized || s.status != 0 && !errors.Is(err, fencing.ErrBusy)
+	if err == nil || s.status == http.StatusUnauthorized {
+		return true
+	}
+	s.undeletable = s.status != 0 && !errors.Is(err, fencing.ErrBusy)
+	return false
 }

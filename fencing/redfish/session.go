@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"path"
 	"strconv"
 	"time"
 
@@ -45,9 +46,10 @@ type session struct {
 	token    string // of the session, or empty
 	location string // of the session, for its deletion
 
-	slowLogin bool
-	status    int  // of the last answer
-	commanded bool // a command may have been sent in this call
+	slowLogin   bool
+	undeletable bool // the BMC refused the logout, or named no path for it
+	status      int  // of the last answer
+	commanded   bool // a command may have been sent in this call
 
 	conn   net.Conn
 	wire   *io.LimitedReader
@@ -136,6 +138,9 @@ func (s *session) redirect(q request, res *answer) (string, error) {
 	p, err := localPath(u.EscapedPath())
 	if err != nil {
 		return "", fmt.Errorf("%w: it redirects to a path that is not a Redfish resource", fencing.ErrUnsupported)
+	}
+	if q.method == http.MethodDelete && !isSession(p, path.Dir(path.Clean(q.path))) {
+		return "", fmt.Errorf("%w: it redirects a logout to a resource that is not a session", fencing.ErrUnsupported)
 	}
 	return p, nil
 }

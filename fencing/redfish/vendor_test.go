@@ -42,6 +42,8 @@ type vendorBMC struct {
 	onlyID                        bool // a login returns neither Location nor @odata.id
 	loginTakes, logoutTakes       time.Duration
 	tls                           *tls.Config
+	// front, if set, gets each request in place of the BMC.
+	front http.HandlerFunc
 
 	mu                sync.Mutex
 	off               bool
@@ -59,6 +61,9 @@ func (b *vendorBMC) start(t *testing.T, change func(*redfish.Config)) *redfish.D
 	t.Helper()
 	pipe := redfishtest.NewPipe()
 	server := &http.Server{Handler: b, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)}
+	if b.front != nil {
+		server.Handler = b.front
+	}
 	if b.tls != nil {
 		go func() { _ = server.Serve(tls.NewListener(pipe, b.tls)) }()
 	} else {
