@@ -250,12 +250,21 @@ func (s *store) identify(d *blockio.Device, write bool) (header, error) {
 	return h, h.fits(g)
 }
 
+// blankAfterHeader is how many of the unused bytes after the header are checked. Some formats begin there
+// and may leave the first 4 KiB as they are: Linux RAID and bcache at 4 KiB, and ZFS at 16 KiB.
+const blankAfterHeader = 16 << 10
+
+// readHeader returns the store's header, or ErrForeign if the device has been formatted for another use.
 func readHeader(d *blockio.Device) (header, error) {
-	p := blockio.Buffer(headerSize)
+	p := blockio.Buffer(headerSize + blankAfterHeader)
 	if err := d.ReadAt(p, 0); err != nil {
 		return header{}, fmt.Errorf("read header: %w", err)
 	}
-	return parse(p)
+	h, err := parse(p[:headerSize])
+	if err == nil && !blank(p[headerSize:]) {
+		return header{}, fmt.Errorf("other data follows the store's header, so the device may have been put to another use: %w", storagebeat.ErrForeign)
+	}
+	return h, err
 }
 
 // buffer returns n octets for one transfer.
