@@ -199,9 +199,11 @@ func (d *Driver) checkSource(ctx context.Context, monitors []netip.AddrPort) err
 }
 
 // Examine checks that the user may change the blocklist, by removing an entry that no
-// client can have.
+// client can have. Its address is reserved for documentation: with a host's address, a
+// monitor that ignored the port would end that host's cut.
 func (d *Driver) Examine(ctx context.Context) error {
-	if _, err := d.run(ctx, "osd blocklist rm "+entity(d.cfg.Addresses[0], 1)); err != nil {
+	nobody := netip.AddrFrom4([4]byte{192, 0, 2, 0})
+	if _, err := d.run(ctx, "osd blocklist rm "+entity(nobody, 1)); err != nil {
 		return fmt.Errorf("test a change of the Ceph blocklist: %w", err)
 	}
 	return nil

@@ -167,3 +167,21 @@ func TestHostWithoutCephConf(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+// recording is a ceph program that keeps its arguments and input.
+type recording struct{ commands string }
+
+func (r *recording) Run(_ context.Context, args []string, input string) (stdout, stderr []byte, err error) {
+	r.commands += strings.Join(args, " ") + "\n" + input
+	return []byte(listing(0)), nil, nil
+}
+
+func TestPermissionTestNamesNoHost(t *testing.T) {
+	program := &recording{}
+	if err := newDriver(t, program, "10.0.0.1", "10.0.0.1").Examine(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if sent := program.commands; !strings.Contains(sent, "blocklist rm") || strings.Contains(sent, "10.0.0.") || strings.Contains(sent, "fd00:") {
+		t.Errorf("the test ran %q, want a removal that names no host", sent)
+	}
+}
