@@ -319,6 +319,8 @@ func TestPrograms(t *testing.T) {
 	for more, want := range map[string]string{
 		`arguments: ["{action}"], exit_on: 11, exit_off: 11`:          "exit code 11 of device bmc means both on and off",
 		`arguments: ["{action}"]`:                                     "exit code 2 of device bmc means off, but programs also return it on errors",
+		`style: fence-agents, words: {"off": kill, status: kill}`:     "the status action of device bmc would fence running hosts",
+		`style: fence-agents, words: {test: Reboot}`:                  "the test action of device bmc would fence running hosts",
 		`arguments: ["off"]`:                                          "no argument of device bmc has {action} in it",
 		`exit_off: 11`:                                                "no argument of device bmc has {action} in it",
 		`arguments: ["{action}"], exit_off: 11, options: {plug: "1"}`: "options are for fence agents",

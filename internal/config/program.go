@@ -105,6 +105,10 @@ func (p program) fault() fault {
 		return fault{"exit_off", fmt.Sprintf("exit code %d of device %s means both on and off", c.ExitOff, p.name), "give each a code of its own"}
 	case c.Words.Off == "" && c.Words.Blink == "":
 		return fault{"words.off", fmt.Sprintf("device %s has no off action, so it cannot fence", p.name), "set words.off to the program's name for it, or remove the device from the levels"}
+	case c.Words.fences(c.Words.Status):
+		return p.harmfulTest("status")
+	case c.Words.fences(c.Words.Test):
+		return p.harmfulTest("test")
 	case c.OnAtBoot && c.Proves != ProvesStorage:
 		return fault{"on_at_boot", fmt.Sprintf("device %s is switched on by its own host, so it cannot be one that cuts the power", p.name), "add proves: storage, or remove on_at_boot"}
 	case c.OffTimeout > 0 && c.OffLimit() == 0:
@@ -138,6 +142,20 @@ func (p program) fault() fault {
 		}
 	}
 	return fault{}
+}
+
+// fences reports whether an action powers a host off or reboots it. Fence agents ignore its case.
+func (w Words) fences(action string) bool {
+	return action != "" && (action == w.Off || slices.Contains([]string{"off", "reboot"}, strings.ToLower(action)))
+}
+
+// harmfulTest returns the fault of an action that is run for healthy hosts and would fence them.
+func (p program) harmfulTest(action string) fault {
+	return fault{
+		"words." + action,
+		fmt.Sprintf("the %s action of device %s would fence running hosts each time the device is tested", action, p.name),
+		`name an action that changes nothing, or set it to ""`,
+	}
 }
 
 // agentFault is the first thing that is wrong with what a fence agent is told.
