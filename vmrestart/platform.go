@@ -144,6 +144,8 @@ var (
 	ErrNotSent error = notSent{}
 	// ErrUnknownHost means that the manager has no host of a name, or several.
 	ErrUnknownHost = errors.New("unknown host")
+	// ErrLoginRefused means that the manager refused the credentials. More attempts may lock the account.
+	ErrLoginRefused = errors.New("login refused")
 )
 
 type notSent struct{}

@@ -1,11 +1,14 @@
 package nova
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // session is the result of a login. It is never changed.
@@ -42,6 +45,12 @@ func (c *Client) adopt(ctx context.Context, s *session) {
 	}
 }
 
+// SameLogin reports whether another client sends the same credentials to the same Keystone.
+func (c *Client) SameLogin(other vmrestart.Platform) bool {
+	o, ok := other.(*Client)
+	return ok && c.account.tokensURL == o.account.tokensURL && bytes.Equal(c.account.login, o.account.login)
+}
+
 type tokenReply struct {
 	Token struct {
 		Project struct{ ID string }
@@ -70,6 +79,9 @@ func (c *Client) login(ctx context.Context) (*session, error) {
 		// The status is hidden from callers, who would take a 404 for a deleted server.
 		if reply.Status == http.StatusTooManyRequests {
 			return nil, err
+		}
+		if reply.Status == http.StatusUnauthorized {
+			return nil, fmt.Errorf("%w: %s", vmrestart.ErrLoginRefused, err.Error())
 		}
 		return nil, errors.New(err.Error())
 	}

@@ -2,6 +2,7 @@ package platform
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/takeover"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 const (
@@ -40,6 +42,9 @@ func (p *Manager) Problems() (all []client.ReadinessProblem) {
 			"Upgrade all hosts, and remove those that are gone"))
 	case s == nil:
 		return append(all, problem(client.CauseStarting, client.LevelPending, "", title+" has not been checked yet", ""))
+	case errors.Is(s.err, vmrestart.ErrLoginRefused):
+		return append(all, problem(client.CausePlatformLogin, client.LevelBlocking, "", fmt.Sprintf("%s cannot be used: %v", title, s.err),
+			"Correct the credentials or the account. Unchanged credentials are tested only every 15 minutes, because failed logins can lock the account"))
 	case s.err != nil:
 		return append(all, problem(client.CausePlatformLogin, client.LevelBlocking, "", fmt.Sprintf("%s cannot be used: %v", title, s.err),
 			"Check that its API is up, and the address and credentials in the platform section"))

@@ -18,6 +18,8 @@ const (
 	// checkEvery is the pause between checks of the manager, and recheckAfter that after an error.
 	checkEvery   = time.Minute
 	recheckAfter = 15 * time.Second
+	// afterRefusal is the pause before refused credentials are tried again, because failed logins lock accounts.
+	afterRefusal = 15 * time.Minute
 	// listEvery is how often a host whose guests are the same is listed again, for their metadata.
 	listEvery = 5 * time.Minute
 	// listsAtOnce is how many hosts are listed in one round.
@@ -32,6 +34,7 @@ type survey struct {
 	cfg  *config.Config
 
 	checked  time.Time
+	client   vmrestart.Platform // that made the check
 	err      error
 	problems []vmrestart.PlatformProblem
 	hosts    map[haven.HostID]listing
@@ -50,6 +53,23 @@ type listing struct {
 }
 
 func (s *survey) troubled() bool { return s != nil && s.err != nil }
+
+// loginComparer is a manager's client that logs in to an account.
+type loginComparer interface {
+	SameLogin(other vmrestart.Platform) bool
+}
+
+// checkDue reports whether the manager is to be checked now, with these settings and this client.
+func (s *survey) checkDue(now time.Time, cfg *config.Config, client vmrestart.Platform) bool {
+	pause := checkEvery
+	if s.troubled() {
+		pause = recheckAfter
+	}
+	if last, ok := s.client.(loginComparer); ok && errors.Is(s.err, vmrestart.ErrLoginRefused) && last.SameLogin(client) {
+		pause = afterRefusal
+	}
+	return s.cfg != cfg || now.Sub(s.checked) >= pause
+}
 
 // RunSurvey keeps the client current on every host, so that a new master needs no disk. On the
 // master it also checks the manager and lists the guests.
@@ -91,8 +111,8 @@ func (p *Manager) refresh(ctx context.Context, term *consensus.Leadership, cfg *
 	if last := p.current(); last != nil {
 		next = *last
 	}
-	if age := time.Since(next.checked); next.cfg != cfg || age >= checkEvery || age >= recheckAfter && next.troubled() {
-		next.cfg = cfg
+	if client := p.opened.Load().client; next.checkDue(time.Now(), cfg, client) {
+		next.cfg, next.client = cfg, client
 		next.problems, next.err = p.check(ctx, cfg)
 		next.checked = time.Now()
 	}
