@@ -292,7 +292,7 @@ func checkMachine(kind BMCKind) error {
 	if _, err := os.Stat("/dev/fuse"); err != nil {
 		errs = append(errs, err)
 	}
-	tools := []string{"ip", "nft", "nsenter", "libvirtd", "virsh", "qemu-system-x86_64"}
+	tools := []string{"ip", "nft", "nsenter", libvirtd, virtlogd, "virsh", "qemu-system-x86_64"}
 	if kind == BMCSim {
 		tools = append(tools, "ipmi_sim")
 	}

@@ -4,6 +4,9 @@
 // of their own, and their shared storage can hang, fail or slow down, one host at
 // a time.
 //
+// As on a stock host, QEMU runs as its own user, and libvirt gives a VM's images to that user
+// while the VM runs. Other files that QEMU opens must be readable for everybody.
+//
 // It needs root, /dev/fuse, cgroup v2 and the packages of packages.txt. All that
 // it makes carries the lab's prefix and is taken away by [Lab.Close], by a guard
 // process when the owner dies, or by [Down]. Only what libvirt has found out about

@@ -16,18 +16,14 @@ import (
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// What libvirtd needs to live in a namespace: no security driver, no cgroups, no
-// private /dev, no log daemon, no ownership games on FUSE.
-const qemuConf = `security_driver = "none"
-user = "root"
-group = "root"
-dynamic_ownership = 0
-remember_owner = 0
-namespaces = [ ]
+// qemuConf has the exceptions to the distribution's qemu.conf, which sets nothing. So QEMU runs
+// as its own user, with dynamic ownership, seccomp, a private /dev and virtlogd.
+const qemuConf = `# AppArmor profiles belong to the kernel, which all hosts share: a VM that stops on one host
+# would unload the profile of its copy on another. This leaves dynamic ownership on.
+security_driver = "none"
+# A power cut kills the host's cgroup and a hang freezes it, so QEMU must not be moved out of it.
 cgroup_controllers = [ ]
-seccomp_sandbox = 0
-stdio_handler = "file"
-lock_manager = "nop"
+# Newer versions of libvirt lift the limit on core files, which a container may not allow.
 max_core = 0
 `
 
@@ -197,7 +193,8 @@ func (s *spec) setUpHost(h HostInfo) error {
 		// The machine's /sys shows its own network cards, and the cgroups.
 		func() error { return unix.Unmount("/sys", unix.MNT_DETACH) },
 		func() error { return unix.Mount("sysfs", "/sys", "sysfs", 0, "") },
-		func() error { return unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=755,size=64m") },
+		// QEMU may create sockets in /run, because /tmp and /var/tmp are not the host's own.
+		func() error { return unix.Mount("tmpfs", "/run", "tmpfs", 0, "mode=777,size=64m") },
 		func() error { return s.bindDisk(h.Name) },
 		func() error { return bind(s.mount(h.Name), HostStorePath) },
 		func() error { return s.bindSecondStore(h.Name) },

@@ -128,6 +128,11 @@ func (l *Lab) build(ctx context.Context, c Config) error {
 // makeFiles makes the state directory's content and starts the guard.
 func (l *Lab) makeFiles(persist bool) error {
 	s := l.spec
+	if s.OwnDir { // QEMU's user must reach the emulators and other files that tests put there.
+		if err := os.Chmod(s.Dir, 0o711); err != nil {
+			return err
+		}
+	}
 	dirs := []string{s.file("bin"), s.file("mnt"), s.file("ctl"), s.file("log"), s.file("hosts"), s.file("bmc"), s.guestDir()}
 	for _, which := range s.storages() {
 		dirs = append(dirs, s.export()+which)

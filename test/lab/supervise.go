@@ -19,6 +19,7 @@ import (
 
 const (
 	libvirtd = "libvirtd"
+	virtlogd = "virtlogd"
 
 	defaultRestartAfter = 100 * time.Millisecond
 	defaultStopTimeout  = 10 * time.Second // at a shutdown
@@ -89,7 +90,9 @@ func supervise(ctx context.Context, logDir string, programs []Program) error {
 	}
 	go serveRequests(l, calls) // ends with the host
 
-	for _, p := range programs {
+	// With --daemon, the command returns as soon as virtlogd listens.
+	logDaemon := Program{Name: virtlogd, Args: []string{virtlogd, "--daemon"}, Early: true}
+	for _, p := range append([]Program{logDaemon}, programs...) {
 		if err := s.runEarly(p); err != nil {
 			return err
 		}

@@ -27,6 +27,7 @@ func (s *site) startGuest(name string) {
 	s.t.Helper()
 	s.hosts[name].write("/root/db1.xml", guest)
 	s.hosts[name].run("truncate -s 1M /mnt/nfs1/db1.img; virsh define /root/db1.xml; virsh start db1")
+	s.hosts[name].run("test $(stat -c %U /mnt/nfs1/db1.img) = libvirt-qemu") // Dynamic ownership is on.
 }
 
 // TestInstall does what docs/install.md says.

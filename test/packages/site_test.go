@@ -18,14 +18,13 @@ import (
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// qemuConf lets libvirt start QEMU inside the machines' namespaces.
-const qemuConf = `security_driver = "none"
-user = "root"
-group = "root"
-namespaces = [ ]
+// qemuExceptions is appended to the distribution's qemu.conf.
+const qemuExceptions = `
+# AppArmor profiles belong to the kernel, which all machines share: a VM that stops on one
+# would unload the profile of its copy on another. This leaves dynamic ownership on.
+security_driver = "none"
+# The machine is itself in a cgroup, to which no controllers are delegated.
 cgroup_controllers = [ ]
-seccomp_sandbox = 0
-remember_owner = 0
 `
 
 const bmcPassword = "first-secret"
@@ -80,7 +79,7 @@ func (s *site) addBareHost(n int) *machine {
 	t.Helper()
 	m := newMachine(t, name)
 	s.mountStorage(m)
-	m.write("/etc/libvirt/qemu.conf", qemuConf)
+	m.run("cat >>/etc/libvirt/qemu.conf <<'EOF'" + qemuExceptions + "EOF")
 	m.run(fmt.Sprintf("echo 10.0.0.1%d %s >>/etc/hosts", n, name)) // libvirt looks its name up during a migration.
 	// libvirt refuses to migrate between hosts with the same UUID.
 	m.run(fmt.Sprintf(`echo 'host_uuid = "5a17c39e-4108-4db2-866f-20e4731cd9%02d"' >>/etc/libvirt/libvirtd.conf`, n))

@@ -95,10 +95,13 @@ func (s *site) startCeph() *cephtest.Cluster {
 		}
 	})
 	s.ok(ceph.MakePool(s.t.Context(), "beats"))
+	// QEMU reads the key as its own user.
+	s.ok(os.Chmod(ceph.Dir, 0o711))
+	s.ok(os.Chmod(filepath.Join(ceph.Dir, "client.admin.keyring"), 0o644))
 	conf, err := os.ReadFile(ceph.Conf())
 	s.ok(err)
 	for _, h := range s.lab.Hosts() {
-		s.ok(os.WriteFile(filepath.Join(h.ConfigDir, "ceph.conf"), conf, 0o600))
+		s.ok(os.WriteFile(filepath.Join(h.ConfigDir, "ceph.conf"), conf, 0o644)) // QEMU reads it too.
 	}
 	return ceph
 }

@@ -98,10 +98,10 @@ func TestMigrationSpeed(t *testing.T) {
 func (s *site) enableQEMUTLS() {
 	s.t.Helper()
 	dir := filepath.Join(s.lab.Dir(), "qemu-tls")
-	s.ok(os.Mkdir(dir, 0o700))
+	s.ok(os.Mkdir(dir, 0o755))
 	write := func(name, kind string, der []byte, err error) {
 		s.ok(err)
-		s.ok(os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600))
+		s.ok(os.WriteFile(filepath.Join(dir, name), pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o644)) // QEMU reads them as its own user.
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	s.ok(err)

@@ -27,7 +27,7 @@ func (s *site) traveller(h *lab.Host) traveller {
 	s.t.Helper()
 	noise := make([]byte, 32<<20)
 	_, _ = rand.Read(noise)
-	s.ok(os.WriteFile(filepath.Join(s.lab.ExportDir(), "noise.rom"), noise, 0o600))
+	s.ok(os.WriteFile(filepath.Join(s.lab.ExportDir(), "noise.rom"), noise, 0o644))
 	g := s.guest(h, lab.GuestConfig{Name: "traveller", Devices: `<interface type='user'><model type='virtio'/><rom file='` + lab.HostStorePath + `/noise.rom'/></interface>`})
 	s.protected(h, g)
 	return traveller{s, g}

@@ -186,9 +186,13 @@ func TestLabTakenTap(t *testing.T) {
 	d.kill()
 	d.socket = filepath.Join(d.dir, "libvirt-sock")
 	d.write("system.conf", fmt.Sprintf("auth_unix_rw = \"none\"\nunix_sock_dir = %q\n", d.dir))
-	d.write("qemu.conf", "security_driver = \"none\"\nuser = \"root\"\ngroup = \"root\"\nstdio_handler = \"file\"\nnamespaces = []\ncgroup_controllers = []\n")
+	d.write("qemu.conf", qemuConf)
+	if err := os.Chmod(d.dir, 0o711); err != nil { // QEMU's user must reach the images.
+		t.Fatal(err)
+	}
 	d.cmd = exec.Command("sh", "-ec", `mount --make-rprivate /
 		for dir in /run /etc/libvirt /var/lib /var/log /var/cache; do mount -t tmpfs none $dir; done
+		umount --lazy /sys # With it go the cgroups of the machine.
 		mount -t sysfs none /sys
 		{ cat /etc/passwd; echo libvirt-qemu:x:64055:64055::/:/usr/sbin/nologin; } >passwd
 		{ cat /etc/group; echo libvirt-qemu:x:64055:; echo kvm:x:64056:; } >group

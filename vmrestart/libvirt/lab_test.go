@@ -24,6 +24,15 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
+// qemuConf has the exceptions to the distribution's qemu.conf, which sets nothing.
+const qemuConf = `# A test must not load AppArmor profiles into the kernel of the machine that runs it.
+security_driver = "none"
+# No service manager runs virtlogd, and one that libvirtd starts would outlive the test.
+stdio_handler = "file"
+# Newer versions of libvirt lift the limit on core files, which needs privileges.
+max_core = 0
+`
+
 // daemon is a real libvirtd with configuration, state and sockets of its own.
 type daemon struct {
 	t      *testing.T
@@ -52,9 +61,7 @@ func startDaemon(t *testing.T) *daemon {
 	}
 	host := fmt.Sprintf("%08x-1111-4222-8333-%012x", time.Now().UnixNano()&0xffffffff, os.Getpid())
 	d.write("config/libvirt/libvirtd.conf", "auth_unix_rw = \"none\"\nunix_sock_rw_perms = \"0700\"\nkeepalive_interval = -1\nhost_uuid = \""+host+"\"\n")
-	d.write("config/libvirt/qemu.conf", strings.Join([]string{
-		`security_driver = "none"`, `seccomp_sandbox = 0`, `stdio_handler = "file"`, `lock_manager = "nop"`, `max_core = 0`,
-	}, "\n")+"\n")
+	d.write("config/libvirt/qemu.conf", qemuConf)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	d.run(path)
 	t.Cleanup(d.kill)

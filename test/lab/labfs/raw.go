@@ -2,6 +2,7 @@ package labfs
 
 import (
 	"context"
+	"strings"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fs"
@@ -301,6 +302,26 @@ func (n *node) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, s
 func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
 	inode, h, options, errno := n.LoopbackNode.Create(ctx, name, flags&^syscall.O_DIRECT, mode, out)
 	return inode, n.hidden(h), options, errno
+}
+
+// trustedPrefix begins the extended attributes that NFS does not have. libvirt uses them to
+// count the users of an image. Without them, any VM that stops gives its images to root.
+const trustedPrefix = "trusted."
+
+// Getxattr reads an extended attribute, unless it is a trusted one.
+func (n *node) Getxattr(ctx context.Context, attr string, dest []byte) (uint32, syscall.Errno) {
+	if strings.HasPrefix(attr, trustedPrefix) {
+		return 0, syscall.ENOTSUP
+	}
+	return n.LoopbackNode.Getxattr(ctx, attr, dest)
+}
+
+// Setxattr writes an extended attribute, unless it is a trusted one.
+func (n *node) Setxattr(ctx context.Context, attr string, data []byte, flags uint32) syscall.Errno {
+	if strings.HasPrefix(attr, trustedPrefix) {
+		return syscall.ENOTSUP
+	}
+	return n.LoopbackNode.Setxattr(ctx, attr, data, flags)
 }
 
 func (n *node) hidden(h fs.FileHandle) fs.FileHandle {
