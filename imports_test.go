@@ -99,6 +99,7 @@ var ranks = map[string]int{
 	"internal/diskid":                 2, // do two VMs write to the same disk?
 	"internal/usage":                  2, // measured CPU and memory use
 	"internal/departures":             2, // outgoing migrations, for the agent and the helper
+	"internal/sys/imagelock":          2, // keeps libvirt from taking an image from a running VM
 	"internal/sys/imagechain":         2, // overlays and backing files of disk images
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master
@@ -175,7 +176,7 @@ var domains = []string{"cluster", "detector", "election", "fencing", "storagebea
 
 // domainsMay lists what a domain package and its adapters may import of ours,
 // besides the shared nouns and, for adapters, their own domain.
-var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileform", "internal/sys/fileid", "internal/sys/imagechain", "internal/sys/localnet", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
+var domainsMay = []string{"internal/plain", "internal/diskid", "internal/sys/blockio", "internal/sys/fileform", "internal/sys/fileid", "internal/sys/imagechain", "internal/sys/imagelock", "internal/sys/localnet", "internal/netx", "internal/obs", "internal/obs/redact", "internal/netx/tlsmux"}
 
 // owners says which packages may import a library, or anything below it.
 var owners = map[string][]string{

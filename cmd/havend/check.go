@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/sys/service"
 	buildversion "github.com/haven-ha/haven/internal/version"
 )
@@ -18,6 +19,7 @@ func realParts(cfg *config.Config, name, bootID string, log *slog.Logger) (syste
 	return system.Real{
 		Config: cfg, Host: host, BootIDFile: bootID, Version: buildversion.Of(version), Log: log.With("self", host),
 		StoreChild: []string{"/proc/self/exe", storeChild}, LockChild: []string{"/proc/self/exe", lockChild},
+		Images:        imagelock.NewChildren("/proc/self/exe", imageChild),
 		FenceLauncher: []string{"/proc/self/exe", fenceLauncher}, ConfigOptions: service.ConfigOptions(),
 	}, err
 }

@@ -33,6 +33,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/handover"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/sys/logind"
 	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/internal/sys/stdflag"
@@ -78,6 +79,9 @@ func run(args []string, stdout, stderr io.Writer) int {
 	if len(args) > 0 && args[0] == lockChild {
 		return exitCode(diagnose.LockChildMain(os.Stdin, stdout), stderr)
 	}
+	if len(args) > 0 && args[0] == imageChild {
+		return exitCode(imagelock.Files{}.ChildMain(context.Background(), args[1:], os.Stdin, stdout), stderr)
+	}
 	if len(args) == 3 && args[0] == libvirtHook {
 		return runHook(args[1], args[2], os.Stdin, stderr)
 	}
@@ -108,6 +112,9 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	drop := flags.String("drop-hosts", "", "remove these comma-separated `hosts` from this host's copy of the settings after all voters are lost; stop the agent first")
 	allow := flags.String("allow-start", "", "override the start guard for the next start of the VM with this `UUID` on this host, and exit; needs no agent or master, and is audited")
 	reason := flags.String("reason", "", "with --allow-start: `text` for the audit log")
+	var destroy *string // An empty name must not start the agent.
+	flags.Func("destroy-copy", "destroy this host's copy of the VM with this `name` or UUID, and exit; unlike with virsh, another copy keeps access to the disks; needs no agent or master",
+		func(vm string) error { destroy = &vm; return nil })
 	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs")
 	examine := flags.Bool("examine", false, "inspect this host without a running agent, print the results as JSON, and exit; used by 'haven doctor'")
 	showVersion := flags.Bool("version", false, "print the version and exit")
@@ -122,6 +129,8 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 		return exitCode(system.BootGate(*gate, libvirt.SystemBootFiles(), stdout), stderr)
 	case *allow != "" || *reason != "":
 		return exitCode(allowStart(*path, *allow, *reason, stdout), stderr)
+	case destroy != nil:
+		return exitCode(destroyCopy(*path, *destroy, stdout), stderr)
 	case *removable:
 		return exitCode(removableFrom(*path), stderr)
 	case *check:

@@ -195,7 +195,7 @@ func wrap(text string, n int, on bool) string {
 func wrapWords(text string, n int) []string {
 	words := strings.Fields(text)
 	for i := 1; i < len(words); i++ {
-		if strings.HasSuffix(words[i-1], ":") && slices.Contains([]string{"haven", "virsh", "systemctl"}, words[i]) {
+		if strings.HasSuffix(words[i-1], ":") && slices.Contains([]string{"haven", "havend", "virsh", "systemctl"}, words[i]) {
 			if command := strings.Join(words[i:], " "); utf8.RuneCountInString(command) <= n {
 				return append(words[:i], command)
 			}

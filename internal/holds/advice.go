@@ -7,6 +7,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
+// destroyCopy stops one of two users of a disk. "virsh destroy" would give the image to root,
+// and the other one would lose access to it.
+const destroyCopy = "havend --destroy-copy {vm}"
+
 // Advice is what an operator should do. If it has a command, its text leads up to that.
 type Advice struct{ Text, Command string }
 
@@ -26,7 +30,7 @@ func (a Advice) For(host haven.HostID, vm string) Advice {
 	if a.Text == "" || host == "" && strings.Contains(a.Command, "{host}") || vm == "" && strings.Contains(a.Command, "{vm}") {
 		return Advice{details, "haven status"}
 	}
-	if strings.HasPrefix(strings.TrimPrefix(vm, "'"), "-") { // It would be taken for a flag.
+	if strings.HasPrefix(strings.TrimPrefix(vm, "'"), "-") && a.Command != destroyCopy { // It would be taken for a flag.
 		a.Command = strings.ReplaceAll(a.Command, "{vm}", "-- {vm}")
 	}
 	fill := strings.NewReplacer("{host}", cmp.Or(string(host), "its host"), "{vm}", cmp.Or(vm, "the VM")).Replace
@@ -58,7 +62,7 @@ func (a Advice) Step() string {
 			return s[1]
 		}
 	}
-	if strings.HasPrefix(a.Command, "virsh ") {
+	if strings.HasPrefix(a.Command, "virsh ") || strings.HasPrefix(a.Command, strings.TrimSuffix(destroyCopy, "{vm}")) {
 		return StepVirsh
 	}
 	return StepInspect
@@ -88,7 +92,7 @@ func RepairHost() Advice { return Advice{"Repair {host} or power it off. " + det
 
 // StopWriter is for a second VM on {host} that writes to a disk.
 func StopWriter() Advice {
-	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", "virsh destroy {vm}"}
+	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", destroyCopy}
 }
 
 // ChangeAddress is the way to give a host another first address.

@@ -144,9 +144,9 @@ var table = map[string]Row{
 	},
 	haven.HoldRest: {
 		Title:  "a migration left a stale paused copy",
-		Ends:   "'virsh destroy' of the paused copy; never 'virsh resume'",
-		Advice: Advice{"Never resume that copy. To remove it, run on {host}", "virsh destroy {vm}"},
-		Manual: Manual{"VM", "A manual migration left a stale paused copy on the old host.", "Run `virsh destroy` on that copy. **Never resume it.**"},
+		Ends:   "'havend --destroy-copy' for the paused copy; never 'virsh resume'",
+		Advice: Advice{"Never resume that copy. To remove it, run on {host}", destroyCopy},
+		Manual: Manual{"VM", "A manual migration left a stale paused copy on the old host.", "Run `havend --destroy-copy VM` there. **Never resume it.**"},
 	},
 	haven.HoldNeedsOperator: {
 		Title:  "Haven cannot go on without an operator",
@@ -218,8 +218,8 @@ var table = map[string]Row{
 	haven.HoldRunsTwice: {
 		Title:  "the VM is running twice",
 		Ends:   "an operator who stops the wrong copy",
-		Advice: Advice{"Stop the wrong copy now, then check the VM's file systems. On the host with that copy, run", "virsh destroy {vm}"},
-		Manual: Manual{"VM", "It runs on two hosts, or [another VM writes to its disk](disk-writers.md). Haven never kills either copy.", "**Run `virsh destroy` on the wrong one now.** Then check its file systems."},
+		Advice: Advice{"Stop the wrong copy now, then check the VM's file systems. On the host with that copy, run", destroyCopy},
+		Manual: Manual{"VM", "It runs on two hosts, or [another VM writes to its disk](disk-writers.md). Haven never kills either copy.", "**Run `havend --destroy-copy VM` on the wrong one's host now.** Then check its file systems."},
 	},
 	haven.HoldStartAfter: {
 		Title:  "waiting for other VMs to start",
@@ -255,10 +255,10 @@ var table = map[string]Row{
 	},
 	haven.HoldPaused: {
 		Title:  "the VM is paused unexpectedly",
-		Ends:   "'virsh resume', or 'virsh destroy' and 'virsh start'",
+		Ends:   "'virsh resume', or 'havend --destroy-copy' and 'virsh start'",
 		Advice: Advice{details, showVM},
-		Before: Before{"migration-interrupted", "{detail} is paused by an interrupted migration and may run outside the cluster, so it would not be restarted", "If it ran nowhere else, resume it with virsh on {host}; otherwise destroy it there"},
-		Manual: Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Inspect it. Run `virsh resume`, or `virsh destroy` and `virsh start`."},
+		Before: Before{"migration-interrupted", "{detail} is paused by an interrupted migration and may run outside the cluster, so it would not be restarted", "If it ran nowhere else, resume it with virsh on {host}; otherwise remove it there with 'havend --destroy-copy'"},
+		Manual: Manual{"VM", "It is paused after a guest crash, a QEMU error or an interrupted job or migration.", "Inspect it. Run `virsh resume`, or `havend --destroy-copy VM` and, if it runs nowhere else, `virsh start`."},
 	},
 	haven.HoldIdentity: {
 		Title:  "a fence device may belong to another host",

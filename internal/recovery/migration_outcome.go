@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // checkTarget looks for a freed VM on its migration's target, which alone can know because the
@@ -159,7 +160,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.wake(time.Millisecond)
 	case stays && mg.thirdHost(vm) != "": // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
 		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
-			"it is paused on %s, and %s has a copy too; destroy the one that did not run last", mig.From, mg.thirdHost(vm))})
+			"it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s", mig.From, mg.thirdHost(vm), plain.ShellWord(vm.Name))})
 	case stays && to.has == haven.No && s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "shutdown" && to.info.Reason != "crashed": // It never ran there.
 		mg.requestLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter):

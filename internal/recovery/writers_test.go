@@ -73,7 +73,7 @@ func (w *writerWorld) wantHold(reason string, writer haven.VMID) {
 	if h := w.web.Hold; h.Reason != reason || h.Writer != writer || runs == (reason == haven.HoldDiskInUse) {
 		w.t.Fatalf("web runs: %t, with hold %+v; want %q for %q", runs, h, reason, writer)
 	}
-	if ivs := Interventions(w.state, w.input(), w.cfg); writer != "" && (len(ivs) != 1 || ivs[0].Advice.Command != "virsh destroy "+string(writer)) {
+	if ivs := Interventions(w.state, w.input(), w.cfg); writer != "" && (len(ivs) != 1 || ivs[0].Advice.Command != "havend --destroy-copy "+string(writer)) {
 		w.t.Fatalf("interventions: %+v", ivs)
 	}
 }
@@ -212,7 +212,7 @@ func TestOperatorStartIsRefusedWhileDiskInUse(t *testing.T) {
 	w.kill("a")
 	for _, reports := range []bool{true, false} {
 		w.hosts["c"].network = reports
-		if err := CheckStart(w.state, w.input(), w.cfg, w.web); err == nil || !strings.HasSuffix(err.Error(), "run on c: virsh destroy "+string(other)) {
+		if err := CheckStart(w.state, w.input(), w.cfg, w.web); err == nil || !strings.HasSuffix(err.Error(), "run on c: havend --destroy-copy "+string(other)) {
 			t.Errorf("its host reports: %t; got %v", reports, err)
 		}
 	}

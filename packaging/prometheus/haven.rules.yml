@@ -12,7 +12,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A VM is running twice
-          description: Stop the wrong copy by hand now; Haven stops neither. "haven status" names the VM and the hosts.
+          description: Stop the wrong copy now with "havend --destroy-copy VM" on its host; Haven stops neither. "haven status" names the VM and the hosts.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds
 
       - alert: HavenVMsDown

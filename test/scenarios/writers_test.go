@@ -35,9 +35,17 @@ func TestRecreatedVM(t *testing.T) {
 	s.virsh(old, "start", "db")
 	s.vm(time.Minute, db, "to run twice", func(v client.VM) bool { return v.Hold.Reason == haven.HoldRunsTwice })
 	s.alarmed(time.Minute, "runs-twice", home)
-	s.prints(old, "run on "+old.Name+": virsh destroy "+uuid, "status")
+	s.prints(old, "run on "+old.Name+": havend --destroy-copy "+uuid, "status")
 	s.prints(old, uuid, "vm", "uri", "db")
-	s.virsh(old, "destroy", uuid)
+	s.keepsOwner(db, func() {
+		// An impatient operator presses Ctrl-C while libvirt cleans up.
+		s.shellOn(old, "timeout --preserve-status -s INT 5 "+binaries+"/havend --destroy-copy "+uuid)
+	})
+	for _, vm := range []string{uuid, "db", "no-such-vm", ""} {
+		if _, err := old.Exec(t.Context(), binaries+"/havend", "--destroy-copy", vm); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+			t.Errorf("havend --destroy-copy %q without such a copy: %v", vm, err)
+		}
+	}
 	s.virsh(old, "undefine", uuid)
 	s.vm(time.Minute, db, "to run alone", runsUnheld)
 
@@ -48,7 +56,7 @@ func TestRecreatedVM(t *testing.T) {
 	s.virshWith(old, "create", strings.NewReplacer(db.UUID, rescue, "<name>db", "<name>rescue", db.DiskPath(), "/run/link.img").Replace(db.XML))
 	s.crashQEMU(home, db)
 	s.vm(time.Minute, db, "to wait for its disk", func(v client.VM) bool { return v.Hold.Reason == haven.HoldDiskInUse })
-	s.prints(old, "run on "+old.Name+": virsh destroy "+rescue, "status")
+	s.prints(old, "run on "+old.Name+": havend --destroy-copy "+rescue, "status")
 	s.prints(old, "in use by rescue on "+old.Name, "vms", db.UUID)
 
 	// An edit of the waiting VM replaces the ledger's definition, and must not end the hold.

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-const programs = `(?:haven|virsh|systemctl) [a-z]`
+const programs = `(?:(?:haven|virsh|systemctl) [a-z]|havend --destroy-copy )`
 
 // command matches a command in quotes, or one that follows a colon, begins a line or a column, and
 // ends with its clause.
@@ -18,9 +18,9 @@ type Command struct {
 	Quoted bool
 }
 
-// Commands returns the commands of haven, virsh and systemctl in a message.
+// Commands returns the commands of haven, virsh and systemctl in a message, and "havend --destroy-copy".
 func Commands(text string) (all []Command) {
-	if !strings.Contains(text, "haven ") && !strings.Contains(text, "virsh ") && !strings.Contains(text, "systemctl ") {
+	if !strings.Contains(text, "haven ") && !strings.Contains(text, "havend ") && !strings.Contains(text, "virsh ") && !strings.Contains(text, "systemctl ") {
 		return nil // The pattern is slow.
 	}
 	for _, m := range command.FindAllStringSubmatch(text, -1) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/sys/imagelock"
 )
 
 // Options are what a Client needs to know of its host.
@@ -58,8 +59,11 @@ type Options struct {
 	// what Poll repeats; 0 means 10 s. Reading one costs
 	// 0.4 ms of libvirtd's time, which matters when hundreds are polled.
 	DefinitionAge time.Duration
-	Net           netx.Stack
-	Log           *slog.Logger
+	// Images tests and takes locks on images. Nil does so in this process, and
+	// if ProcRoot is set, below the root directory of its first process.
+	Images ImageLocks
+	Net    netx.Stack
+	Log    *slog.Logger
 }
 
 func (o Options) withDefaults() Options {
@@ -74,6 +78,12 @@ func (o Options) withDefaults() Options {
 	set(&o.DefinitionAge, 10*time.Second)
 	if o.URI == "" {
 		o.URI = string(lv.QEMUSystem)
+	}
+	if o.Images == nil {
+		o.Images = imagelock.Files{}
+		if o.ProcRoot != "" {
+			o.Images = imagelock.Files{Root: o.ProcRoot + "/1/root"}
+		}
 	}
 	if o.ProcRoot == "" {
 		o.ProcRoot = "/proc"

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -262,7 +263,8 @@ func (c *Client) Resume(ctx context.Context, id haven.VMID) error {
 
 // Discard ends a paused VM at once: the copy that a failed migration left at its
 // target, which never ran. A VM that is not there is success. One that runs is
-// ErrAlreadyRunning and stays as it is.
+// ErrAlreadyRunning and stays as it is. As with DestroyCopy, the VM at the source
+// keeps access to its files.
 func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 	const op = "discard copy of VM"
 	err := c.onPaused(ctx, op, id, func(state lv.DomainState) error {
@@ -270,7 +272,16 @@ func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 			return nil
 		}
 		return &Error{Op: op, Kind: ErrAlreadyRunning}
-	}, func(l *lv.Libvirt, d lv.Domain) error { return l.DomainDestroyFlags(d, lv.DomainDestroyDefault) })
+	}, func(l *lv.Libvirt, d lv.Domain) error {
+		return c.destroyKeepingFiles(ctx, l, d, func() error {
+			// Locking took time, in which it may have been resumed, or the caller may have left.
+			state, _, err := l.DomainGetState(d, 0)
+			if err == nil && lv.DomainState(state) == lv.DomainRunning {
+				return &Error{Op: op, Kind: ErrAlreadyRunning}
+			}
+			return cmp.Or(err, ctx.Err())
+		})
+	})
 	if errors.Is(err, haven.ErrNotFound) {
 		return nil
 	}

@@ -133,7 +133,12 @@ const relaySocket = lab.HostRunDir + "/migrate/target.sock"
 // a shared block device: nothing but the order of things keeps a second copy off.
 func newMove(t *testing.T) *move {
 	t.Helper()
-	l, err := lab.New(t.Context(), lab.Config{Hosts: 2, NoLocks: true})
+	return newMoveIn(t, lab.Config{Hosts: 2, NoLocks: true})
+}
+
+func newMoveIn(t *testing.T, config lab.Config) *move {
+	t.Helper()
+	l, err := lab.New(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -342,7 +347,7 @@ func TestMigrateAborted(t *testing.T) {
 }
 
 // P1: the target has the VM, and its word is lost. libvirt lets the VM go on at the
-// source; the copy at the target never runs.
+// source; the copy at the target never runs, and its end leaves the VM its disk.
 func TestMigrateAnswerLost(t *testing.T) {
 	m := newMove(t)
 	m.relay.stopAt(targetHasIt)
@@ -362,9 +367,7 @@ func TestMigrateAnswerLost(t *testing.T) {
 	} else {
 		t.Log(e.err)
 	}
-	if err := m.c2.Discard(t.Context(), m.id); err != nil {
-		t.Fatal(err)
-	}
+	m.keepsOwner(func() { m.ok(m.c2.Discard(t.Context(), m.id)) })
 	if e := <-m.begin(MigrateOptions{Tunnel: true}); e.err != nil || !e.resume {
 		t.Fatalf("Migrate() = %+v", e)
 	}

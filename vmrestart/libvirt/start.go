@@ -89,7 +89,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 
 // Destroy ends the VM at once, as pulling its plug would. Its success does not
 // prove the VM gone: on hung storage a write of it may still be in flight. Ask
-// Gone.
+// Gone. If another VM may use its disks, call DestroyCopy instead.
 func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 	const op = "destroy VM"
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
@@ -175,6 +175,9 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		d, err = prepare(ctx, l, p.ID, xml, o.AsideDir)
 	}
 	if err != nil {
+		return nil, err
+	}
+	if err := c.refuseLocked(ctx, l, xml); err != nil {
 		return nil, err
 	}
 	saved, err := c.keepSavedIfAny(ctx, l, d, p, o.AsideDir)

@@ -49,6 +49,8 @@ type Real struct {
 	StoreChild []string
 	// LockChild starts the child process of doctor's lock test; see [diagnose.LockChildMain].
 	LockChild []string
+	// Images tests and takes locks on VM images, in child processes.
+	Images libvirt.ImageLocks
 	// FenceLauncher starts the programs of fence devices; see command.Launch.
 	FenceLauncher []string
 	Version       string
@@ -200,7 +202,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 // openHost opens what only a hypervisor has.
 func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) error {
 	cfg := r.Config
-	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: libvirt.MostStarts, Net: netx.Real{}, Log: r.Log})
+	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Host: r.Host, Boot: d.Boot, Starts: libvirt.MostStarts, Images: r.Images, Net: netx.Real{}, Log: r.Log})
 	*closers = append(*closers, func() error { virt.Close(); return nil })
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp

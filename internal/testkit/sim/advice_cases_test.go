@@ -104,16 +104,16 @@ func vmAdvice() []adviceCase {
 		{name: "I/O error", shows: []any{haven.HoldIOError}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "io-error") }, run: "virsh resume {vm}"},
 		{name: "guest hangs", shows: []any{haven.HoldGuestHung}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "watchdog") }, run: "virsh reset {vm}; virsh resume {vm}"},
 		{name: "paused", shows: []any{haven.HoldPaused}, fault: func(d *desk) { d.h.Machine.Pause(d.vm(), "api-error") }, run: "virsh resume {vm}"},
-		{name: "runs twice", shows: []any{haven.HoldRunsTwice}, fault: func(d *desk) { d.expected = "P1"; d.UserStart(d.at, d.h.N()) }, run: "virsh destroy {vm}"},
+		{name: "runs twice", shows: []any{haven.HoldRunsTwice}, fault: func(d *desk) { d.expected = "P1"; d.UserStart(d.at, d.h.N()) }, run: "havend --destroy-copy {vm}"},
 		{
 			name: "stale copy", shows: []any{haven.HoldRest},
 			fault: func(d *desk) {
 				d.h.Machine.Pause(d.vm(), "migration")
 				d.expected = "P1"
 				d.UserStart(d.at, d.h.N())
-			}, run: "virsh destroy {vm}",
+			}, run: "havend --destroy-copy {vm}",
 		},
-		{name: "disk in use", shows: []any{haven.HoldDiskInUse}, setUp: withDatastore, fault: secondWriter, run: "virsh destroy " + string(sim.VMID(9))},
+		{name: "disk in use", shows: []any{haven.HoldDiskInUse}, setUp: withDatastore, fault: secondWriter, run: "havend --destroy-copy " + string(sim.VMID(9))},
 		{
 			name: "libvirt hangs elsewhere", shows: []any{haven.HoldMaybeElsewhere, client.CauseLibvirtDown},
 			fault: func(d *desk) { d.at.HangLibvirt(true); d.Sleep(20 * time.Second); switchHostOff(d) }, repair: repairAll,

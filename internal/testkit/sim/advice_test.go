@@ -213,6 +213,8 @@ func (d *desk) follow(line string, terminal bool) {
 	switch {
 	case line == "systemctl start havend":
 		d.h.StartAgent()
+	case strings.HasPrefix(line, "havend --destroy-copy "):
+		d.virsh("destroy", words[2])
 	case words[0] == "virsh":
 		d.virsh(words[1], words[2])
 	default:
