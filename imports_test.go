@@ -202,7 +202,7 @@ var owners = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":                  {"test/lab/labfs", "test/lab/labdog"},
 	"golang.org/x/term":                             {"internal/cli", "cmd/havend"},
 	"golang.org/x/time/rate":                        {"internal/netx/ratelimit"},
-	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/localnet", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
+	"golang.org/x/sys/unix":                         {"internal/netx/ether", "internal/netx/pace", "internal/sys/blockio", "internal/sys/diskspace", "internal/sys/fileid", "internal/sys/imagelock", "internal/sys/localnet", "internal/agent/vms/firmware", "storagebeat", "internal/agent/system", "internal/agent/diagnose", "internal/agent/keyring", "internal/sys/service", "fencing/watchdog", "test/lab", "test/lab/labfs"},
 	// In tests anywhere; in other code only there.
 	"pgregory.net/rapid":                 {"test/property"},
 	"github.com/anishathalye/porcupine":  {"internal/testkit/sim"},

@@ -23,7 +23,7 @@ const qemuExceptions = `
 # AppArmor profiles belong to the kernel, which all machines share: a VM that stops on one
 # would unload the profile of its copy on another. This leaves dynamic ownership on.
 security_driver = "none"
-# The machine is itself in a cgroup, to which no controllers are delegated.
+# The machine sees only a nested cgroup v2, which has no controllers if the real host uses v1.
 cgroup_controllers = [ ]
 `
 
