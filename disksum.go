@@ -40,6 +40,9 @@ type DefinitionSource struct {
 	StoredSHA string `json:"stored_sha,omitempty"`
 	// LiveOnly lists the drives in which the VM had other images than its persistent definition.
 	LiveOnly []StoredDrive `json:"live_only,omitempty"`
+	// AbandonedSum is the checksum of the persistent definition's disks, if the VM had left them by a
+	// snapshot or a block commit before it migrated to that host.
+	AbandonedSum DiskSum `json:"abandoned_sum,omitempty" level:"5"`
 	// Unused lists images that looked newer than the VM's disks although it did not write to them,
 	// such as an overlay that was merged and not deleted.
 	Unused []ImageVersion `json:"unused,omitempty"`

@@ -111,6 +111,8 @@ type Inventory struct {
 	Known   []VMID `json:"known,omitempty"`
 	// Writers are the writable disks of the active VMs, as far as they have been identified.
 	Writers []DiskWriter `json:"writers,omitempty"`
+	// BackingFiles are the images below those VMs' disks, which they only read.
+	BackingFiles []DiskWriter `json:"backing_files,omitempty"`
 }
 
 // Find returns the VM manager's entry for id.
@@ -126,6 +128,7 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 // Equal says whether two inventories tell the same, in the same order.
 func (inv Inventory) Equal(o Inventory) bool {
 	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why && slices.Equal(inv.Writers, o.Writers) &&
+		slices.Equal(inv.BackingFiles, o.BackingFiles) &&
 		inv.Dormant == o.Dormant && slices.Equal(inv.Known, o.Known) && slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
 }
 

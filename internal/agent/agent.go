@@ -112,6 +112,7 @@ type shared struct {
 	ev       *evidence.Store
 	watch    *inventory.Watcher
 	writers  *inventory.Writers // nil without Deps.WritableDisks
+	backing  *inventory.Writers // nil without Deps.BackingFiles
 	executor *vmrestart.Executor
 
 	net       *multipath.Stack // for all traffic between agents

@@ -95,6 +95,8 @@ type Deps struct {
 	GuestNetworks netwatch.Host
 	// WritableDisks identifies the disks to which a VM writes. Optional.
 	WritableDisks vms.WritableDisksFunc
+	// BackingFiles identifies the images below the disks of an active VM. Optional.
+	BackingFiles vms.BackingFilesFunc
 	// Firmware reads the UEFI variables and TPM state of VMs. Optional.
 	Firmware vms.Firmware
 	// Histories reads and restores snapshot and checkpoint metadata. Optional.

@@ -104,6 +104,9 @@ func (a *Agent) assemble() {
 	if a.d.WritableDisks != nil {
 		a.writers = a.watch.TrackWriters(a.vms.Orders.WritableDisks)
 	}
+	if a.writers != nil && a.d.BackingFiles != nil {
+		a.backing = a.watch.TrackBackingFiles(a.vms.Orders.BackingFiles)
+	}
 	a.guard = a.newStartGuard()
 	a.readmit = a.newReadmit()
 	a.keyring = a.newKeyring()

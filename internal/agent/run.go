@@ -151,6 +151,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 		if a.writers != nil {
 			part("writable disks", infallible(a.writers.Run))
 		}
+		if a.backing != nil {
+			part("backing files", infallible(a.backing.Run))
+		}
 		if a.d.Histories != nil {
 			part("snapshot metadata", infallible(a.vms.Migrations.RunHistorySync))
 		}

@@ -143,8 +143,11 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	s.noteNetworkMove(vm)
 	vm.movedTo(c.Host, c.At)
 	vm.endOutage(c.Host, c.At)
-	s.runsOn(vm, c.Host)
 	s.markStale(vm, vm.Owner, c.Host)
+	if c.OtherDisks {
+		vm.StaleOn = without(vm.StaleOn, vm.LastHost)
+	}
+	s.runsOn(vm, c.Host)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOwned, c.Host, c.Boot, c.Epoch+1
 	s.arrived(vm, "")
 	vm.Desired, vm.Migrating, vm.Freed, vm.Hold, vm.Incident, vm.Queued = DesiredRunning, false, nil, haven.Hold{}, "", time.Time{}

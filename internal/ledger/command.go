@@ -131,6 +131,9 @@ type MoveVM struct {
 	Dark []DarkHost `json:"dark,omitempty" level:"3"`
 	// Live is set when a migration by hand brought the VM, and with it its firmware state.
 	Live bool `json:"live,omitempty" level:"4"`
+	// OtherDisks is set when it was started by hand with other disks than it last had. The definition
+	// on its previous host may then be the right one, and is not set aside (P10).
+	OtherDisks bool `json:"other_disks,omitempty" level:"5"`
 }
 
 // FreeVM records that the owner's agent says that a VM is gone though its user

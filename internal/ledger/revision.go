@@ -155,6 +155,7 @@ func (s *State) arrived(vm *VM, storedSHA string) {
 		return
 	}
 	source.SHA, source.StoredSHA, source.LiveOnly = "", storedSHA, nil
+	source.AbandonedSum = 0
 	outdated := r.Outdated && !r.OldAccepted
 	if r.Seen.Boot != vm.OwnerBoot {
 		r.Seen.Host, r.Seen.Boot, r.Seen.Uptime = vm.Owner, vm.OwnerBoot, 0

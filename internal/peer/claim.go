@@ -30,6 +30,30 @@ type ClaimAnswer struct {
 	Refusal string `json:"refusal,omitempty"`
 	// Firmware is the encrypted state that the host must restore first.
 	Firmware []byte `json:"firmware,omitempty"`
+	// Last is nil for an unprotected VM, and from an older master.
+	Last *LastRun `json:"last,omitempty"`
+}
+
+// LastRun is what the master knows of a VM's newest state. The claimant refuses a start from an older
+// one (P10).
+type LastRun struct {
+	// Host is where the VM ran last.
+	Host haven.HostID `json:"host"`
+	// MemoryOutdated is set if the VM has run since the claimant can have saved its memory.
+	MemoryOutdated bool `json:"memory_outdated,omitempty"`
+	// Disks is the checksum of the VM's newest known disks, or 0. Definition is the ledger's, which
+	// may have older ones.
+	Disks      haven.DiskSum     `json:"disks,omitempty"`
+	Definition ledger.Definition `json:"definition,omitzero"`
+	// SameDisks is set if the claim has those disks, possibly under other names.
+	SameDisks bool `json:"same_disks,omitempty"`
+	// Confirmed is set if the VM's last host or an operator confirms that there are no newer disks.
+	Confirmed bool `json:"confirmed,omitempty"`
+	// Home is set if changes to the claimant's own definition count.
+	Home bool `json:"home,omitempty"`
+	// Abandoned and Unused are as in [haven.DefinitionSource].
+	Abandoned haven.DiskSum        `json:"abandoned,omitempty"`
+	Unused    []haven.ImageVersion `json:"unused,omitempty"`
 }
 
 // GuardReport has the state of a host's start guard, and the checksum of its list of protected VMs.

@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// CheckClaim returns why a start by hand could make a second writer, and what to do. departed says
-// that the VM last left the claimant by a migration.
+// CheckClaim returns why a start by hand could make a second writer or damage a clone, and what to do.
+// departed says that the VM last left the claimant by a migration.
 //
 // It uses only what the master knows already. libvirt lists no VMs while a hook runs, so two hosts
 // that start a VM at once would wait for each other's inventory.
@@ -34,7 +34,7 @@ func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed 
 	if hold := m.restarts.disks.conflict(s, writer); hold.Reason != "" {
 		return fmt.Errorf("%s. Stop that VM first, or mark the disk as shareable in both VMs", hold.Detail)
 	}
-	return nil
+	return m.writers.checkNoClones(s, writer)
 }
 
 // otherHost returns a host other than the claimant that has a VM according to the ledger, a report

@@ -201,8 +201,14 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	delete(vl.pausedSince, vm.ID)
-	vl.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)})
-	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: fmt.Sprintf("%s is %s running on %s", vm.Name, since, to) + ledger.ExplainDark(said.dark)})
+	move := ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)}
+	text := fmt.Sprintf("%s is %s running on %s", vm.Name, since, to)
+	if !move.Live && hasOtherDisks(vm, vl.inventories.lastAnswer(to)) {
+		move.OtherDisks = true
+		text += fmt.Sprintf(", with other disks than it had on %s", vm.LastHost)
+	}
+	vl.propose(move)
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: text + ledger.ExplainDark(said.dark)})
 }
 
 // leftByMigration reports whether a host has only the paused copy of an unfinished migration. Haven's own

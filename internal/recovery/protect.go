@@ -127,9 +127,17 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 }
 
 // lostLiveChanges reports whether a VM has ended although it is to run. libvirt has then dropped
-// what was changed live only, such as a switch to a new disk, and the restart needs that.
+// what was changed live only, such as a switch to a new disk, and the restart needs that. It is also
+// true of a stopped VM whose persistent definition has disks that the VM had abandoned.
 func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
-	return vm.Desired == ledger.DesiredRunning && !info.State.Present()
+	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Passenger
+	return (vm.Desired == ledger.DesiredRunning || abandoned) && !info.State.Present()
+}
+
+// foundOnArrival reports whether the owner's persistent definition has had the disks with this checksum
+// since the VM arrived there. Otherwise a user has chosen them for the next boot.
+func foundOnArrival(vm *ledger.VM, sum haven.DiskSum) bool {
+	return vm != nil && (vm.Facts.Source.StoredSHA == "" || vm.Facts.Source.AbandonedSum == sum)
 }
 
 // toldWithin is how long after a host registered its agent knows which VMs are its own.
@@ -243,6 +251,9 @@ func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
 		return // nothing new
 	case vm != nil:
 		passenger = passenger && vm.Passenger
+	}
+	if !foundOnArrival(s.VMs[act.VM], d.Facts.Source.AbandonedSum) {
+		d.Facts.Source.AbandonedSum = 0
 	}
 	pr.protectVM(s, act.Record(d, passenger))
 }

@@ -17,6 +17,13 @@ func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	return runsElsewhere && s.LeftDefinition(vm, host) || neverArrived(s, vm, host)
 }
 
+// hasOtherDisks reports whether a host runs a VM with other disks than it was last seen with.
+func hasOtherDisks(vm *ledger.VM, inv haven.Inventory) bool {
+	info, _ := inv.Find(vm.ID)
+	last := vm.Revision.Seen.Sum
+	return info.DiskSum != 0 && last != 0 && info.DiskSum != last
+}
+
 // clearStale records which of the definitions that a VM left behind are gone.
 func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() {

@@ -118,13 +118,13 @@ func (g *diskGuard) claim(s *ledger.State, vm *ledger.VM) bool {
 	return true
 }
 
-// checkDisksFree returns an error if another VM writes to a disk of a stopped VM.
+// checkDisksFree returns an error if another VM writes to a disk of a stopped VM, or is based on one.
 func checkDisksFree(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	m := dryRun(s, in, cfg)
 	m.writers.step(s)
 	hold := m.restarts.disks.conflict(s, vm)
 	if hold.Reason == "" {
-		return nil
+		return m.writers.checkNoClones(s, vm)
 	}
 	return fmt.Errorf("%s; stop that VM first, or detach the disk from it. If it is the wrong one, run on %s: %s", hold.Detail, hold.WriterHost, writerIntervention(hold).Advice.Command)
 }

@@ -3,6 +3,8 @@ package libvirt
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 
 	lv "github.com/digitalocean/go-libvirt"
@@ -50,4 +52,10 @@ func (c *Client) FirmwarePathsIn(xml []byte) (nvram, tpmDir string, err error) {
 	}
 	nvram, err = c.opts.nvramPath(&d)
 	return nvram, c.opts.tpmPath(&d), err
+}
+
+// HasSavedMemory reports whether a domain has a managed-save image, without a call to libvirt.
+func (c *Client) HasSavedMemory(name string) bool {
+	_, err := os.Stat(filepath.Join(c.opts.SaveDir, name+".save"))
+	return err == nil
 }

@@ -27,7 +27,7 @@ func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableD
 		return nil, fmt.Errorf("parse definition: %w", err)
 	}
 	var all []haven.WritableDisk
-	for _, d := range disksAndUnits(cmp.Or(def.Devices, &libvirtxml.DomainDeviceList{})) {
+	for _, d := range storageDevices(&def) {
 		if layerName(d.Source) == "" || d.ReadOnly != nil || d.Transient != nil || d.Device == "cdrom" {
 			continue
 		}
@@ -49,14 +49,27 @@ func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableD
 	return all, nil
 }
 
-// disksAndUnits returns a VM's disks, and its passed-through iSCSI units in the same form.
-func disksAndUnits(devices *libvirtxml.DomainDeviceList) []libvirtxml.DomainDisk {
+// storageDevices returns a VM's disks and, in the same form, its passed-through iSCSI units, its
+// persistent memory, and UEFI variables that are not in a file.
+func storageDevices(def *libvirtxml.Domain) []libvirtxml.DomainDisk {
+	devices := cmp.Or(def.Devices, &libvirtxml.DomainDeviceList{})
 	disks := devices.Disks
 	for _, h := range devices.Hostdevs {
 		if s := h.SubsysSCSI; s != nil && s.Source != nil && s.Source.ISCSI != nil {
 			unit := &libvirtxml.DomainDiskSourceNetwork{Protocol: "iscsi", Name: s.Source.ISCSI.Name, Hosts: s.Source.ISCSI.Host}
 			disks = append(disks, libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{Network: unit}, ReadOnly: s.ReadOnly, Shareable: s.Shareable})
 		}
+	}
+	for _, m := range devices.Memorydevs {
+		readOnly := m.Access == "private" || m.Target != nil && m.Target.ReadOnly != nil
+		if m.Source != nil && !readOnly {
+			file := &libvirtxml.DomainDiskSourceFile{File: m.Source.Path}
+			disks = append(disks, libvirtxml.DomainDisk{Source: &libvirtxml.DomainDiskSource{File: file}})
+		}
+	}
+	// A file of UEFI variables is usually local, and other hosts get a copy of it.
+	if boot := def.OS; boot != nil && boot.NVRam != nil && boot.NVRam.Source != nil && boot.NVRam.Source.File == nil {
+		disks = append(disks, libvirtxml.DomainDisk{Source: boot.NVRam.Source})
 	}
 	return disks
 }

@@ -38,6 +38,10 @@ func TestWritableDisks(t *testing.T) {
 	network := func(protocol, name, host string) string {
 		return "<disk type='network'>" + source(protocol, name, host) + "</disk>"
 	}
+	memory := func(model, access, target string) string {
+		return "<memory model='" + model + "' access='" + access + "'><source><path>/p/v</path></source><target>" + target + "</target></memory>"
+	}
+	const dimm = "<memory model='dimm'><source><nodemask>0</nodemask></source></memory>"
 	const one, two, base = "<host name='one'/>", "<host name='two'/>", "<backingStore type='file'><source file='/p/v'/></backingStore>"
 	const never, oneHost, anyHost = 0, 1, 2
 	for name, tt := range map[string]struct {
@@ -54,6 +58,11 @@ func TestWritableDisks(t *testing.T) {
 		"transient disks":      {a: file("/p/v", "<transient/>"), b: file("/p/v", "<transient/>"), conflict: never},
 		"shareable":            {a: file("/p/v", "<shareable/>"), b: file("/p/v", "<shareable/>"), conflict: never},
 		"shareable for one":    {a: file("/p/v", "<shareable/>"), b: file("/p/v", ""), conflict: anyHost},
+		"NVDIMM":               {a: memory("nvdimm", "shared", ""), b: memory("nvdimm", "shared", ""), conflict: anyHost},
+		"virtio-pmem and disk": {a: memory("virtio-pmem", "shared", ""), b: file("/mnt/v", ""), conflict: anyHost},
+		"private NVDIMM":       {a: memory("nvdimm", "private", ""), b: file("/p/v", ""), conflict: never},
+		"read-only NVDIMM":     {a: memory("nvdimm", "shared", "<readonly/>"), b: file("/p/v", ""), conflict: never},
+		"plain memory":         {a: dimm, b: dimm, conflict: never},
 		"LUN":                  {a: block("/dev/sdx"), b: block("/dev/mapper/lun"), conflict: anyHost},
 		"local device":         {a: block("/dev/null"), b: block("/dev/null"), conflict: oneHost},
 		"two local devices":    {a: block("/dev/null"), b: block("/dev/zero"), conflict: never},
@@ -96,5 +105,18 @@ func TestWritableDisks(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestUEFIVariablesCountAsADiskUnlessInAFile(t *testing.T) {
+	for nvram, want := range map[string]int{
+		"<nvram>/p/v</nvram>":                                                     0,
+		"<nvram type='file'><source file='/p/v'/></nvram>":                        0,
+		"<nvram type='network'><source protocol='iscsi' name='iqn.x/1'/></nvram>": 1,
+	} {
+		disks, err := Needs{}.WritableDisks(t.Context(), []byte("<domain><os>"+nvram+"</os></domain>"))
+		if err != nil || len(disks) != want {
+			t.Errorf("%s: %v, %v; want %d disks", nvram, disks, err, want)
+		}
 	}
 }

@@ -40,6 +40,7 @@ type Watcher struct {
 	boot haven.BootID
 
 	writers *Writers // nil unless TrackWriters was called
+	backing *Writers // nil unless TrackBackingFiles was called
 	usage   atomic.Pointer[usage.Report]
 
 	mu      sync.Mutex
@@ -108,6 +109,9 @@ func (w *Watcher) read(ctx context.Context, list func(context.Context) (haven.In
 	inv.VMs = w.keepMigrated(inv.VMs)
 	if w.writers != nil {
 		inv.Writers = w.writers.follow(inv, begun)
+	}
+	if w.backing != nil {
+		inv.BackingFiles = w.backing.follow(inv, begun)
 	}
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		w.Set(inv, begun)

@@ -21,11 +21,11 @@ const (
 	identifyWait = 500 * time.Millisecond
 )
 
-// IdentifyFunc returns the disks to which a VM on this host writes, by the end of ctx.
+// IdentifyFunc returns the writable disks or the backing files of a VM on this host, by the end of ctx.
 type IdentifyFunc func(ctx context.Context, vm haven.VMID) ([]haven.WritableDisk, error)
 
-// Writers keeps the writable disks of this host's active VMs. It identifies them in the
-// background, so that hung storage does not delay the inventory.
+// Writers keeps the writable disks, or the backing files, of this host's active VMs. It identifies
+// them in the background, so that hung storage does not delay the inventory.
 type Writers struct {
 	identify IdentifyFunc
 	wake     chan struct{}
@@ -39,6 +39,7 @@ type Writers struct {
 
 type writerRecord struct {
 	definition string // its digest
+	source     string // changes with the backing chains
 	disks      []haven.WritableDisk
 	due        time.Time // zero until the first attempt with this definition has ended
 }
@@ -46,8 +47,18 @@ type writerRecord struct {
 // TrackWriters makes inventories list writable disks. Call it before the watcher is used, and run
 // the result.
 func (w *Watcher) TrackWriters(identify IdentifyFunc) *Writers {
-	w.writers = &Writers{identify: identify, wake: make(chan struct{}, 1), vms: map[haven.VMID]*writerRecord{}, progress: make(chan struct{})}
+	w.writers = newWriters(identify)
 	return w.writers
+}
+
+// TrackBackingFiles is like TrackWriters for backing files.
+func (w *Watcher) TrackBackingFiles(identify IdentifyFunc) *Writers {
+	w.backing = newWriters(identify)
+	return w.backing
+}
+
+func newWriters(identify IdentifyFunc) *Writers {
+	return &Writers{identify: identify, wake: make(chan struct{}, 1), vms: map[haven.VMID]*writerRecord{}, progress: make(chan struct{})}
 }
 
 // RefreshWithWriters is Refresh, but waits up to identifyWait for the disks of VMs that have just
@@ -75,10 +86,10 @@ func (ws *Writers) follow(inv haven.Inventory, readAt time.Time) []haven.DiskWri
 		}
 		active++
 		old := ws.vms[info.ID]
-		if old != nil && old.definition == info.DefinitionSHA {
+		if old != nil && old.definition == info.DefinitionSHA && old.source == info.SourceSHA {
 			continue
 		}
-		if ws.vms[info.ID] = (&writerRecord{definition: info.DefinitionSHA}); old != nil {
+		if ws.vms[info.ID] = (&writerRecord{definition: info.DefinitionSHA, source: info.SourceSHA}); old != nil {
 			ws.vms[info.ID].disks = old.disks
 		}
 		select {

@@ -38,7 +38,9 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 	if err != nil && !q.Override { // An override starts the VM anyway, and the stored copy is the best there is.
 		return peer.ClaimAnswer{Refusal: fmt.Sprintf("its UEFI variables and TPM state are not available: %v. Try again, or start it on its last host", err)}, nil
 	}
-	return peer.ClaimAnswer{Firmware: firmware}, nil
+	answer := peer.ClaimAnswer{Firmware: firmware}
+	sv.view(m, func(s *ledger.State, in recovery.Input, _ recovery.Config) { answer.Last = lastRun(s, in, q.Claim) })
+	return answer, nil
 }
 
 // acquire takes a lock that is a channel with one place.

@@ -37,7 +37,7 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 	if s.VM == libvirt.HookTestVM {
 		return errors.New(libvirt.HookTestReply)
 	}
-	if g.d.Hook == nil || g.mode() == config.GuardOff || g.d.Orders.CallsLibvirtFor(s.VM) {
+	if g.d.Hook == nil || g.mode() == config.GuardOff || g.ordered(s) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
@@ -68,6 +68,9 @@ func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	case answer.Refusal != "":
 		return errors.New(answer.Refusal)
 	case err == nil:
+		if err := g.checkCurrent(ctx, s, answer.Last); err != nil {
+			return err
+		}
 		return g.placeFirmware(ctx, s, q, answer.Firmware)
 	}
 	g.d.Log.Warn("cannot check a start with the master", "vm", s.Name, "error", err)

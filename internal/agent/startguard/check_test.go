@@ -19,7 +19,7 @@ import (
 
 type orders struct{ Orders }
 
-func (orders) CallsLibvirtFor(id haven.VMID) bool { return id == "ordered" }
+func (orders) CallsLibvirtFor(id haven.VMID) ([]byte, bool) { return nil, id == "ordered" }
 func (orders) WritableDisksOf(context.Context, []byte) ([]haven.WritableDisk, error) {
 	return nil, nil
 }
@@ -48,6 +48,7 @@ func newGuard(mode config.GuardMode) *Guard {
 func TestCheck(t *testing.T) {
 	const enforce, warn = config.GuardEnforce, config.GuardWarn
 	sealed := sealedFirmware(t)
+	otherDisk := []byte("<domain><devices><disk><source file='/srv/old.img'/></disk></devices></domain>")
 	for name, tt := range map[string]struct {
 		mode  config.GuardMode
 		start hook.Start
@@ -67,12 +68,15 @@ func TestCheck(t *testing.T) {
 		"older master":       {warn, hook.Start{VM: "db"}, "en", false, true},
 		"unprotected":        {enforce, hook.Start{VM: "other"}, "h", false, false},
 		"Haven's own":        {enforce, hook.Start{VM: "ordered"}, "", false, false},
+		"ordered, old disk":  {enforce, hook.Start{VM: "ordered", XML: otherDisk}, "n", true, false},
+		"ordered, but saved": {enforce, hook.Start{VM: "ordered", Name: "saved"}, "n", true, false},
 		"override":           {enforce, hook.Start{VM: "db", Override: true}, "n", false, false},
 		"off":                {config.GuardOff, hook.Start{VM: "db"}, "", false, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g, calls, warned, began := newGuard(tt.mode), 0, false, time.Now()
 			g.d.Hook.PlaceFirmware = func(context.Context, []byte, firmware.State) error { return nil }
+			g.d.Hook.HasSavedMemory = func(name string) bool { return name == "saved" }
 			g.d.Publish = func(recovery.Notice) { warned = true }
 			g.d.Peers.Claim.Serve = func(ctx context.Context, _ haven.HostID, _ peer.ClaimRequest) (a peer.ClaimAnswer, err error) {
 				switch calls++; tt.answers[min(calls, len(tt.answers))-1] {

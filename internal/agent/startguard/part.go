@@ -27,6 +27,8 @@ type Host struct {
 	// Test returns why libvirt's starts do not reach this agent. It may repeat its last result, unless
 	// fresh is set.
 	Test func(ctx context.Context, fresh bool) error
+	// HasSavedMemory reports whether a VM has a managed-save image here, without asking libvirt.
+	HasSavedMemory func(name string) bool
 
 	// The rest is optional.
 	Listener net.Listener
@@ -37,8 +39,9 @@ type Host struct {
 
 // Orders is the part of the agent that starts VMs.
 type Orders interface {
-	CallsLibvirtFor(haven.VMID) bool
+	CallsLibvirtFor(haven.VMID) (xml []byte, ok bool)
 	WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error)
+	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error
 	FirmwareKeys() firmware.Keys
 }
 

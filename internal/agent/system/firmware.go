@@ -29,7 +29,7 @@ func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.
 	store := &firmware.Store{Files: files}
 	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Probe, Log: r.Log}}
 	d.Needs, d.Firmware, d.Starts = h, realFirmware{store, hyp.Client}, h
-	d.WritableDisks = h.writableDisks
+	d.WritableDisks, d.BackingFiles = h.writableDisks, h.backingFiles
 	d.Histories = hyp
 }
 
@@ -51,6 +51,10 @@ func (h liveHost) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 
 func (h liveHost) writableDisks(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
 	return h.currentNeeds().WritableDisks(ctx, xml)
+}
+
+func (h liveHost) backingFiles(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
+	return h.currentNeeds().BackingFiles(ctx, id)
 }
 
 func (h liveHost) Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck {

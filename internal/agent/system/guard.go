@@ -31,7 +31,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	saved, _ := dir.Load() // If it is lost, the master sends the list again.
 	test := &hookTest{virt: virt, deaf: deaf}
 	d.Guard = &startguard.Host{
-		Saved: saved, Listener: listener, Drain: dir.Drain, Test: test.run,
+		Saved: saved, Listener: listener, Drain: dir.Drain, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
 		Save: func(s hook.Saved) error {
 			if s.Socket = socket; deaf != nil {
 				s.Mode = config.GuardOff // Otherwise the hook would refuse failovers.

@@ -39,26 +39,28 @@ func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	if q.Start != nil && q.Start.CheckDisks != nil && od.d.Revisions != nil {
 		starter = &checkedStart{Starter: starter, d: od.d, request: q}
 	}
-	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, od})
+	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, q.XML, od})
 }
 
 // ownStart lets the start guard recognise a start that the master has ordered and confirmed.
 type ownStart struct {
 	vmrestart.Starter
 	vm     haven.VMID
+	xml    []byte
 	orders *Orders
 }
 
 func (s ownStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
-	s.orders.calling.Store(s.vm, true)
+	s.orders.calling.Store(s.vm, s.xml)
 	defer s.orders.calling.Delete(s.vm)
 	return s.Starter.Start(ctx)
 }
 
-// CallsLibvirtFor reports whether this agent is starting a VM at this moment.
-func (od *Orders) CallsLibvirtFor(id haven.VMID) bool {
-	_, ok := od.calling.Load(id)
-	return ok
+// CallsLibvirtFor reports whether this agent is starting a VM at this moment, and from which definition.
+func (od *Orders) CallsLibvirtFor(id haven.VMID) (xml []byte, ok bool) {
+	value, _ := od.calling.Load(id)
+	xml, ok = value.([]byte)
+	return xml, ok
 }
 
 // ConfirmOrder asks the current master whether an order is still valid, right before the VM starts.

@@ -31,6 +31,7 @@ import (
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	WritableDisks WritableDisksFunc // optional
+	BackingFiles  BackingFilesFunc  // optional
 
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.
@@ -85,7 +86,7 @@ type Orders struct {
 	d           *Deps
 	definitions *Definitions
 
-	calling sync.Map // VM IDs; see CallsLibvirtFor
+	calling sync.Map // definitions by VM ID; see CallsLibvirtFor
 	tested  atomic.Pointer[testedDisks]
 }
 

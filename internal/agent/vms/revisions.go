@@ -17,6 +17,17 @@ type Revisions interface {
 	Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error)
 	SaveStored(ctx context.Context, id haven.VMID) error
 	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck) error
+	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error
+}
+
+// CheckHandStart returns why a definition that a user is starting is outdated. Its advice ends with the
+// command start.
+func (od *Orders) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
+	if od.d.Revisions == nil {
+		return nil
+	}
+	defer od.d.DiskProbe.Reads.Used()
+	return od.d.Revisions.CheckHandStart(ctx, xml, last, start)
 }
 
 // describeSource tells what a definition of a VM on this host is made from.

@@ -31,3 +31,17 @@ func (od *Orders) WritableDisksOf(ctx context.Context, xml []byte) ([]haven.Writ
 	defer od.d.DiskProbe.Reads.Used()
 	return od.d.WritableDisks(ctx, xml)
 }
+
+// BackingFilesFunc identifies the images below the disks of an active VM on this host.
+type BackingFilesFunc func(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error)
+
+// BackingFiles identifies the images below the disks of an active VM on this host, and logs a failure.
+func (od *Orders) BackingFiles(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
+	defer od.d.DiskProbe.Reads.Used()
+	files, err := od.d.BackingFiles(ctx, id)
+	if err != nil {
+		od.d.Throttle.Warn(ctx, od.d.Log, "backing/"+string(id), "cannot identify a VM's backing files, so a start of its template may pass; check libvirt and its storage",
+			"vm", od.d.Inventory.Name(id), "error", err)
+	}
+	return files, err
+}

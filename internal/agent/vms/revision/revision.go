@@ -80,6 +80,7 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 		s.Unused = append(s.Unused, haven.ImageVersion{Path: file})
 	}
 	s.DiskSum, s.SHA, s.Uptime = libvirt.DiskSum(drives), source.SHA, h.Uptime()
+	s.AbandonedSum = abandonedSum(source.Stored, drives)
 	return s, compareStored(&s, source.Stored, drives)
 }
 

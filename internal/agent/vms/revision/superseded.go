@@ -79,22 +79,30 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 	return slices.DeleteFunc(found, func(n newerImage) bool { return slices.Contains(own, n.Path) }), nil
 }
 
-// CheckDisks returns an error that wraps [vmrestart.ErrSuperseded] if the storage suggests that the VM
-// has switched to other images than its definition names.
-func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck) error {
+// unexplainedImages returns the newer images of a definition, except those that the VM is known not to use.
+func (h Host) unexplainedImages(ctx context.Context, xml []byte, unused []haven.ImageVersion) ([]newerImage, error) {
 	drives, err := libvirt.Drives(xml)
 	if err != nil {
-		return fmt.Errorf("read definition: %w", err)
+		return nil, fmt.Errorf("read definition: %w", err)
 	}
 	found, err := h.newerImages(ctx, drives)
 	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(found, func(n newerImage) bool {
+		named := n.Format == "" && !n.backing && bytes.Contains(xml, []byte(n.Path)) // such as its UEFI variables
+		return named || slices.Contains(unused, n.version()) || slices.Contains(unused, haven.ImageVersion{Path: n.Path})
+	}), nil
+}
+
+// CheckDisks returns an error that wraps [vmrestart.ErrSuperseded] if the storage suggests that the VM
+// has switched to other images than its definition names.
+func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck) error {
+	found, err := h.unexplainedImages(ctx, xml, check.Unused)
+	if err != nil {
 		return err
 	}
-	found = slices.DeleteFunc(found, func(n newerImage) bool {
-		named := n.Format == "" && !n.backing && bytes.Contains(xml, []byte(n.Path)) // such as its UEFI variables
-		return named || slices.Contains(check.Unused, n.version()) || slices.Contains(check.Unused, haven.ImageVersion{Path: n.Path})
-	})
-	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.stores(ctx, o.VM, drives) {
+	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.stores(ctx, o.VM, diskSum(xml)) {
 		// libvirt would have recorded the end of a block commit. One that was interrupted leaves the overlay valid.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
 	}
@@ -111,21 +119,29 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 }
 
 // stores reports whether this host's persistent definition of a VM has these disks.
-func (h Host) stores(ctx context.Context, id haven.VMID, drives []libvirt.Drive) bool {
+func (h Host) stores(ctx context.Context, id haven.VMID, disks haven.DiskSum) bool {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	source, err := h.Hypervisor.Source(ctx, id)
-	return err == nil && diskSum(source.Stored) == libvirt.DiskSum(drives)
+	return err == nil && diskSum(source.Stored) == disks
 }
 
-// saveWith saves a definition that has the first of the newer images of each drive.
+// saveWith saves the result of withImages.
 func (h Host) saveWith(xml []byte, found []newerImage) (path string, err error) {
-	for _, n := range slices.CompactFunc(slices.Clone(found), func(a, b newerImage) bool { return a.target == b.target }) {
-		if xml, err = libvirt.WithTopLayer(xml, n.target, layerOf(n.Image, n.backing)); err != nil {
-			return "", err
-		}
+	if xml, err = withImages(xml, found); err != nil {
+		return "", err
 	}
 	return h.Hypervisor.SaveDefinition(xml)
+}
+
+// withImages returns a definition that has the first of the newer images of each drive.
+func withImages(xml []byte, found []newerImage) (_ []byte, err error) {
+	for _, n := range slices.CompactFunc(slices.Clone(found), func(a, b newerImage) bool { return a.target == b.target }) {
+		if xml, err = libvirt.WithTopLayer(xml, n.target, layerOf(n.Image, n.backing)); err != nil {
+			return nil, err
+		}
+	}
+	return xml, nil
 }
 
 // layerOf describes an image for a definition. Without a known format it assumes what libvirt does.

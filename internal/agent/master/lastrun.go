@@ -1,0 +1,58 @@
+package master
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// lastRun returns what a claimant must compare its start with (P10), or nil for an unprotected VM.
+func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
+	vm := s.VMs[c.VM]
+	if vm == nil || vm.Passenger {
+		return nil
+	}
+	r, source := vm.Revision, vm.Facts.Source
+	last := &peer.LastRun{Host: cmp.Or(r.Seen.Host, vm.LastHost, vm.Owner)}
+	// The target of an order may have run the VM, and changed its disks, without a report.
+	ordered := vm.Phase != ledger.PhaseOwned && vm.Order != nil && vm.Order.Epoch == vm.Epoch && vm.Order.Status != haven.OrderStarted
+	// A user may have copied the latest image to a host on which the VM has left nothing.
+	copied := vm.Saved() && !s.LeftDefinition(vm, c.Host)
+	last.MemoryOutdated = last.Host != c.Host && !copied || ordered && vm.Owner != c.Host
+	if source.DiskSum == 0 {
+		return last
+	}
+	home := cmp.Or(r.From, r.Host, last.Host)
+	last.Definition, last.Disks, last.Unused = vm.Definition, source.DiskSum, source.Unused
+	last.Home, last.Abandoned = home == c.Host, source.AbandonedSum
+	if r.Outdated && !r.OldAccepted {
+		last.Disks = r.Seen.Sum
+	}
+	stored := storedOn(in.Hosts[home], vm.ID)
+	edited := source.StoredSHA != "" && stored.DefinitionSHA != source.StoredSHA
+	if stored.DiskSum != 0 && stored.DiskSum != source.AbandonedSum && (edited || vm.Desired == ledger.DesiredStopped) {
+		last.Disks = stored.DiskSum // The ledger is about to get that definition.
+	}
+	last.Confirmed = r.OldAccepted || !ordered && (last.Home || stored.DiskSum == last.Disks)
+	last.SameDisks = last.Disks == source.DiskSum && sameDisks(c.Writes, vm.Facts.Needs.Writes)
+	return last
+}
+
+// storedOn returns a host's current report of a VM that is defined there and inactive, or nothing.
+func storedOn(host recovery.HostView, id haven.VMID) haven.VMInfo {
+	info, _ := host.Inventory.Find(id)
+	if !host.Connected || !info.Persistent || host.Inventory.Has(id) != haven.No {
+		return haven.VMInfo{}
+	}
+	return info
+}
+
+// sameDisks reports whether two hosts have identified the same disks, whatever they call them.
+func sameDisks(a, b []haven.WritableDisk) bool {
+	return len(a) > 0 && slices.EqualFunc(a, b, func(a, b haven.WritableDisk) bool { return diskid.Same(a.ID, b.ID, false) })
+}

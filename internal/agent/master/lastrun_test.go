@@ -1,0 +1,49 @@
+package master
+
+import (
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// A VM with the disks 1 was stopped on host a.
+func TestLastRunHasTheNewestKnownState(t *testing.T) {
+	type result struct {
+		disks                haven.DiskSum
+		confirmed, oldMemory bool
+	}
+	nothing := func(*ledger.VM) {}
+	for name, tt := range map[string]struct {
+		claimant haven.HostID
+		reported haven.DiskSum // 0 if a does not report
+		change   func(*ledger.VM)
+		want     result
+	}{
+		"on its last host":        {"a", 1, nothing, result{1, true, false}},
+		"elsewhere":               {"b", 1, nothing, result{1, true, true}},
+		"its last host is silent": {"b", 0, nothing, result{1, false, true}},
+		"just edited":             {"b", 2, nothing, result{2, true, true}},
+		"abandoned disks":         {"b", 2, func(vm *ledger.VM) { vm.Facts.Source.AbandonedSum = 2 }, result{1, false, true}},
+		"a change in a heartbeat": {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.Seen.Sum = true, 3 }, result{3, false, true}},
+		"old disks accepted":      {"b", 0, func(vm *ledger.VM) { vm.Revision.Outdated, vm.Revision.OldAccepted = true, true }, result{1, true, true}},
+		"memory copied":           {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch = 1 }, result{1, true, false}},
+		"saved on both hosts":     {"b", 1, func(vm *ledger.VM) { vm.Save.Epoch, vm.StaleOn = 1, []haven.HostID{"b"} }, result{1, true, true}},
+		"recorded before level 4": {"b", 1, func(vm *ledger.VM) { vm.Facts.Source.DiskSum = 0 }, result{0, false, true}},
+		"an order without a result": {"a", 1, func(vm *ledger.VM) {
+			vm.Phase, vm.Owner, vm.Order = ledger.PhaseFreed, "b", &ledger.OrderRecord{Order: haven.Order{Epoch: 1}}
+		}, result{1, false, true}},
+	} {
+		vm := &ledger.VM{ID: "db", Epoch: 1, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped, Owner: "a", LastHost: "a"}
+		vm.Facts.Source.DiskSum = 1
+		tt.change(vm)
+		s := &ledger.State{Level: ledger.Newest, VMs: map[haven.VMID]*ledger.VM{"db": vm}}
+		inv := haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: "db", State: haven.VMShutOff, Persistent: true, DiskSum: tt.reported}}}
+		in := recovery.Input{Hosts: map[haven.HostID]recovery.HostView{"a": {Connected: tt.reported != 0, Inventory: inv}}}
+		last := lastRun(s, in, ledger.Claim{VM: "db", Host: tt.claimant})
+		if got := (result{last.Disks, last.Confirmed, last.MemoryOutdated}); got != tt.want {
+			t.Errorf("%s: %+v, want %+v", name, got, tt.want)
+		}
+	}
+}

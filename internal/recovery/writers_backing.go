@@ -1,0 +1,53 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// checkNoClones returns an error if a VM would write to a backing file of another one (P10). Failovers
+// are not checked: that VM was writing there already, so holding it would save nothing.
+func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
+	var reported diskid.Index[haven.HostID]
+	for _, id := range wt.hostIDs {
+		reported.Set(id, id, wt.latest(id).BackingFiles, wt.now)
+	}
+	var recorded diskid.Index[haven.VMID]
+	for _, id := range wt.vmIDs {
+		if other := s.VMs[id]; wt.unreported(s, other) {
+			recorded.Set(id, other.LastHost, readDisks(other), wt.now)
+		}
+	}
+	for _, disk := range vm.Facts.Needs.Writes {
+		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: vm.ID, Disk: disk}, Host: vm.LastHost}
+		clones := slices.DeleteFunc(reported.Conflicts(w), func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
+		if clones = append(clones, recorded.Conflicts(w)...); len(clones) > 0 {
+			return fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
+				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull'", disk.Name, wt.describe(s, clones[0]))
+		}
+	}
+	return nil
+}
+
+// unreported reports whether a VM runs or is about to, while no current report has its disks.
+func (wt *writerTracker) unreported(s *ledger.State, vm *ledger.VM) bool {
+	return s.ClaimOn(vm.ID).Host != "" || vm.Desired == ledger.DesiredRunning && (vm.Phase != ledger.PhaseOwned || !wt.in.Hosts[vm.Owner].Connected)
+}
+
+// readDisks returns the images that a VM needs and does not write to. The ledger does not distinguish
+// backing files from read-only disks, so a writer that declares its disk shareable is no conflict.
+func readDisks(vm *ledger.VM) (all []haven.DiskWriter) {
+	for _, need := range vm.Facts.Needs.Host {
+		written := slices.ContainsFunc(vm.Facts.Needs.Writes, func(w haven.WritableDisk) bool { return w.Name == need.Name })
+		if need.Kind == haven.NeedDisk && !written {
+			id, _, _ := strings.Cut(need.Value, "?") // A description of its storage pool may follow.
+			all = append(all, haven.DiskWriter{VM: vm.ID, Disk: haven.WritableDisk{Name: need.Name, ID: id, Shareable: true}})
+		}
+	}
+	return all
+}

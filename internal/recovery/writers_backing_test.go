@@ -1,0 +1,39 @@
+package recovery
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+)
+
+func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
+	base := haven.WritableDisk{Name: "/srv/base.img", ID: "f1:nfs4:8::i:j"}
+	const refused = "is a backing file of web on a"
+	for name, tt := range map[string]struct {
+		reported, silent, stopped bool
+		want                      string
+	}{
+		"in a report":          {reported: true, want: refused},
+		"only in the ledger":   {silent: true, want: refused},
+		"a read-only disk":     {want: "<nil>"},
+		"the clone is stopped": {silent: true, stopped: true, want: "<nil>"},
+	} {
+		w := newWriterWorld(t, diskOnNFS)
+		if tt.stopped {
+			w.stopWeb()
+		}
+		w.web.Facts.Needs.Host = []haven.Need{{Kind: haven.NeedDisk, Name: base.Name, Value: base.ID + "?pool=p"}}
+		in := w.input()
+		view := in.Hosts["a"]
+		view.Connected = !tt.silent
+		if tt.reported {
+			view.Inventory.BackingFiles = []haven.DiskWriter{{VM: w.web.ID, Disk: base}}
+		}
+		in.Hosts["a"] = view
+		if err := CheckClaim(w.state, in, w.cfg, w.claimOf("template", "c", base), false); !strings.Contains(fmt.Sprint(err), tt.want) {
+			t.Errorf("%s: %v, want %s", name, err, tt.want)
+		}
+	}
+}

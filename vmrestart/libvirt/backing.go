@@ -1,0 +1,29 @@
+package libvirt
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/haven-ha/haven"
+)
+
+// BackingFiles identifies the images below the disks of an active VM on this host, including those
+// that libvirt found in image headers. It fails when libvirt or the storage does not answer.
+func (n Needs) BackingFiles(ctx context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
+	live, err := n.Client.activeDefinition(ctx, id)
+	if live == nil {
+		return nil, err
+	}
+	var all []haven.WritableDisk
+	for i := range live.Devices.Disks {
+		layers, _, _ := namedLayers(&live.Devices.Disks[i])
+		for _, image := range layers[1:] {
+			disks, err := n.identifyImage(ctx, image)
+			if err != nil {
+				return nil, fmt.Errorf("identify backing file %s: %w", layerName(image), err)
+			}
+			all = append(all, disks...)
+		}
+	}
+	return all, nil
+}
