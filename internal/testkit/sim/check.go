@@ -42,6 +42,7 @@ type checker struct {
 
 	copied  map[haven.VMID]bool // VMs that had a block copy
 	unheard map[haven.VMID]int  // how many of these Haven need not know; see followCopy
+	guarded map[haven.VMID]bool // P10 covers the latest start by hand; see noteGuardedStart
 
 	// What the world was like, by samples.
 	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
@@ -101,7 +102,7 @@ func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
 		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
-		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{},
+		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{}, guarded: map[haven.VMID]bool{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
 		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},

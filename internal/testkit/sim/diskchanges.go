@@ -89,11 +89,12 @@ func (c *Cluster) reportsDisks(n int) (owned bool) {
 	return false
 }
 
-// outdatedStart checks a start from another image than the VM wrote to last (P10). A restored ledger has
+// outdatedStart checks a start from an old image or from old memory (P10). A restored ledger has
 // forgotten block copies.
 func (k *checker) outdatedStart(e Event) {
 	inWindow := k.unheard[e.VM] > 0 || k.copied[e.VM] && k.ordered[e.VM].Term.Generation > 1
-	if e.Order.Name == string(world.ByOrder) && !inWindow {
+	covered := e.Order.Name == string(world.ByOrder) || e.Order.Name == string(world.ByUser) && k.guarded[e.VM]
+	if covered && !inWindow {
 		k.broken("P10", "%s", e.Text)
 	}
 }

@@ -407,6 +407,8 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Probe = diskProbe{device{c.stores[0], l}}
 		if len(c.datastores) > 0 {
 			attachRequirements(vms, &d)
+		} else if c.s.HandStarts {
+			attachDiskIdentities(h.Machine, &d)
 		}
 		d.Reset = func() error { return h.resetItself(l) }
 		if c.s.Dogs {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,8 +24,9 @@ func (l *life) guardHost() *startguard.Host {
 		return nil
 	}
 	return &startguard.Host{
-		Saved: h.guardState(),
-		Test:  func(context.Context, bool) error { return nil },
+		Saved:          h.guardState(),
+		HasSavedMemory: h.Machine.HasSavedMemory,
+		Test:           func(context.Context, bool) error { return nil },
 		Save: func(s hook.Saved) error {
 			if l.dead() {
 				return errGone
@@ -71,7 +73,13 @@ func (c *Cluster) GuardedStart(h *Host, n int) error {
 func (c *Cluster) startThrough(check world.Hook, h *Host, n int, xml []byte) error {
 	c.vms.started(n, 1)
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("asks libvirt to start vm%d", n)})
-	err := h.Machine.HookedStart(VMID(n), xml, check)
+	err := h.Machine.HookedStart(VMID(n), xml, func(vm haven.VMInfo, xml []byte) error {
+		err := check(vm, xml)
+		if err == nil {
+			c.noteGuardedStart(h, vm.ID)
+		}
+		return err
+	})
 	if err != nil {
 		c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("cannot start vm%d: %v", n, err)})
 	}
@@ -97,6 +105,7 @@ func (c *Cluster) startByHandUntil(until time.Duration) {
 	u := &handStarter{c: c, until: until, r: rand.New(rand.NewPCG(c.s.Seed, 1<<41)), lapsed: map[haven.VMID]bool{}}
 	c.On(u.react)
 	u.next()
+	c.wg.Go(u.startFromOldState)
 }
 
 func (u *handStarter) next() {
@@ -139,19 +148,31 @@ func (u *handStarter) draw(n int, after time.Duration) {
 	c := u.c
 	for range 1 + u.r.IntN(3)/2 {
 		h := c.anyHypervisor(u.r)
-		check := func(vm haven.VMInfo, xml []byte) error {
-			covered := u.covered(h, n)
-			if err := h.hook(vm, xml); err != nil || covered && u.covered(h, n) {
-				return err
-			}
-			return errors.New("its user gives up, because the guard cannot know of it")
-		}
 		c.After(after, func() {
-			if c.Now() < u.until && !c.ended.Load() && u.covered(h, n) {
-				_ = c.startThrough(check, h, n, c.definition(n)) // The world checks the outcome.
+			// The user first tries what the host has, however old that is.
+			if u.start(h, n, nil) {
+				u.start(h, n, c.definition(n))
 			}
 		})
 	}
+}
+
+// start starts a VM by hand. It first defines the VM, unless xml is nil. It reports whether the start
+// failed for lack of the right definition.
+func (u *handStarter) start(h *Host, n int, xml []byte) bool {
+	c := u.c
+	check := func(vm haven.VMInfo, xml []byte) error {
+		covered := u.covered(h, n)
+		if err := h.hook(vm, xml); err != nil || covered && u.covered(h, n) {
+			return err
+		}
+		return errors.New("its user gives up, because the guard cannot know of it")
+	}
+	if c.Now() >= u.until || c.ended.Load() || !u.covered(h, n) {
+		return false
+	}
+	err := c.startThrough(check, h, n, xml) // The world checks the outcome.
+	return errors.Is(err, haven.ErrNotFound) || strings.Contains(fmt.Sprint(err), "its definition here")
 }
 
 // covered reports whether the guard must prevent a second copy. It need not for a VM that is not

@@ -259,6 +259,9 @@ func (h *Hypervisor) SetAside(ctx context.Context, id haven.VMID) error {
 	if v.info.State.Present() {
 		return errors.New("it is active")
 	}
+	if slices.Contains(h.m.kept, id) {
+		return libvirt.ErrKept
+	}
 	delete(h.m.vms, id)
 	h.m.aside = append(h.m.aside, id)
 	h.m.tell(SetAside, v, "", "definition of %s is set aside on %s", v.info.Name, h.m.id)

@@ -26,7 +26,8 @@ const (
 	Copy          DiskChange = "copy"                     // to a new image; the old one stays, and shows nothing of that
 )
 
-// OutdatedStart is the event of a VM that starts from another image than it wrote to last.
+// OutdatedStart is the event of a VM that starts from another image than it wrote to last, or
+// from memory that is older than its disks.
 const OutdatedStart Kind = "outdated-start"
 
 // image is a file on shared storage. One that is not recorded is a raw image that was never replaced.

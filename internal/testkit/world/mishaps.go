@@ -75,7 +75,7 @@ func (m *Machine) use(id haven.VMID, state haven.VMState, do func(*vm)) bool {
 // UserSave ends a VM with a managed save, and says whether it did.
 func (m *Machine) UserSave(id haven.VMID) bool {
 	return m.use(id, haven.VMRunning, func(v *vm) {
-		v.info.ManagedSave = true
+		v.info.ManagedSave, v.savedInRun = true, m.w.starts[id]
 		m.end(v, "saved")
 	})
 }

@@ -34,6 +34,7 @@ type World struct {
 	images     map[string]image      // by path
 	newest     map[haven.VMID]string // the image with the newest data of each VM that has changed its disk
 	writes     int64                 // the storage's clock
+	lastRun    map[haven.VMID]Event  // each VM's latest VMRuns
 }
 
 // Kind says what an event is about.
@@ -88,7 +89,7 @@ func New(onEvent func(string)) *World {
 func Observed(observe func(Event)) *World {
 	return &World{
 		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]staleLock{}, users: map[string][]*Machine{}, observe: observe,
-		images: map[string]image{}, newest: map[haven.VMID]string{},
+		images: map[string]image{}, newest: map[haven.VMID]string{}, lastRun: map[haven.VMID]Event{},
 	}
 }
 
@@ -96,6 +97,9 @@ func (m *Machine) tell(kind Kind, v *vm, how How, format string, args ...any) {
 	e := Event{Kind: kind, Machine: m.id, Boot: m.boot, How: how, Text: fmt.Sprintf(format, args...)}
 	if v != nil {
 		e.VM = v.info.ID
+	}
+	if kind == VMRuns {
+		m.w.lastRun[e.VM] = e
 	}
 	m.w.observe(e)
 }
@@ -123,8 +127,9 @@ type Machine struct {
 	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}
-	strands     bool     // see Strand
-	cut         []string // see CutOff
+	strands     bool         // see Strand
+	cut         []string     // see CutOff
+	kept        []haven.VMID // see KeepDefinition
 }
 
 type vm struct {
@@ -134,6 +139,8 @@ type vm struct {
 	activity  uint64 // see Hypervisor.Activity
 	overtaken bool   // the VM has run elsewhere since this copy was started
 	stranded  bool   // paused by a migration that is no more
+	// savedInRun is how often the VM had been started when its memory was saved.
+	savedInRun int
 }
 
 // define puts a VM on a machine. The world is locked.
@@ -285,6 +292,7 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 
 // run starts a VM and checks the truth. The world is locked.
 func (m *Machine) run(v *vm, how How) {
+	m.checkMemory(v, how)
 	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
 	delete(m.w.locked, v.info.ID) // A VM that runs has taken over the locks on its disks.
 	m.w.starts[v.info.ID]++

@@ -1,0 +1,57 @@
+package world
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+)
+
+// LastRun returns where a VM last began to run, and how.
+func (w *World) LastRun(id haven.VMID) (haven.HostID, How) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.lastRun[id].Machine, w.lastRun[id].How
+}
+
+// checkMemory records it when a VM resumes memory that was saved before its last run. The world is locked.
+func (m *Machine) checkMemory(v *vm, how How) {
+	if v.info.ManagedSave && v.savedInRun != m.w.starts[v.info.ID] {
+		m.tell(OutdatedStart, v, how, "%s resumes saved memory on %s, but has run since", v.info.Name, m.id)
+	}
+}
+
+// HasSavedMemory reports whether a VM has a managed-save image on the machine.
+func (m *Machine) HasSavedMemory(name string) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	for _, v := range m.vms {
+		if v.info.Name == name && v.info.ManagedSave {
+			return true
+		}
+	}
+	return false
+}
+
+// KeepDefinition makes attempts to set a VM's definition aside fail, or succeed again.
+func (m *Machine) KeepDefinition(id haven.VMID, keep bool) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.kept = slices.DeleteFunc(m.kept, func(kept haven.VMID) bool { return kept == id })
+	if keep {
+		m.kept = append(m.kept, id)
+	}
+}
+
+// BackingFiles returns the images below the first disk of a VM that is active on the machine, nearest first.
+func (m *Machine) BackingFiles(id haven.VMID) (files []string) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	v := m.vms[id]
+	if v == nil || !v.info.State.Present() || len(v.disks) == 0 {
+		return nil
+	}
+	for file := m.w.images[v.disks[0]].backing; file != ""; file = m.w.images[file].backing {
+		files = append(files, file)
+	}
+	return files
+}
