@@ -107,8 +107,8 @@ func TestNoStartByHandFromOldState(t *testing.T) {
 	})
 
 	t.Log("other disks on purpose")
-	s.stopByHand(failed, home)
 	s.defineAgain(failed, other)
+	s.stopByHand(failed, home)
 	override := regexp.MustCompile(`havend --allow-start \S+`).FindString(s.refused(other, "on purpose", "start", "failed"))
 	s.shellOn(other, binaries+"/"+override+" && virsh start failed")
 	s.runsFrom(failed, 4, failed.DiskPath())
