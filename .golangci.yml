@@ -2,7 +2,7 @@
 version: "2"
 
 run:
-  build-tags: [lab, kernels, scsi, openstack]
+  build-tags: [lab, kernels, scsi, openstack, database]
   timeout: 15m
   allow-parallel-runners: true
 

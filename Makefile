@@ -67,7 +67,7 @@ clean: ## remove what was built
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps simrace pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos kernels nfslocks ceph cephlab scsi openstack
+LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos database kernels nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
@@ -82,7 +82,7 @@ $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 race clusters simrace: compiler
 simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios startraces: packages build
-libvirttest chaos cephlab scsi openstack footprint phases outages migrations: packages
+libvirttest chaos database cephlab scsi openstack footprint phases outages migrations: packages
 packagehosts releasetest: package
 packagetest installtest ansibletest: packagehosts
 

@@ -59,6 +59,12 @@ chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"
 	go_test -tags lab -timeout 6h -v -run '^TestChaos' ./test/scenarios
 	;;
+database) # PostgreSQL in a Debian guest, through failovers, migrations and a snapshot.
+	.ci/install test/database/packages.txt
+	HAVEN_DATABASE_IMAGE=$(test/database/image.sh)
+	export HAVEN_DATABASE_IMAGE
+	go_test -tags lab,database -timeout 40m -v -run '^TestDatabase' ./test/scenarios | .ci/require-pass TestDatabaseKeepsAcknowledgedRows
+	;;
 kernels) kernel_test -skip "$NFS_LOCK_TESTS" ;; # Failovers between real kernels on kernel NFS.
 nfslocks) kernel_test -run "$NFS_LOCK_TESTS" ;; # The built-in lock release, on the same machines.
 ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
