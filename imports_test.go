@@ -104,6 +104,7 @@ var ranks = map[string]int{
 	"internal/agent/vms/firmware":     2, // UEFI variables and TPM state
 	"internal/agent/vms/firmwaresync": 8, // sends them to the master
 	"internal/agent/vms/historysync":  8, // snapshot and checkpoint metadata
+	"internal/agent/vms/diskhealth":   4, // finds disks whose requests keep failing
 	"internal/agent/vms/storagewatch": 4, // tests the storage of VMs
 	"internal/agent/vms/vmstart":      8, // prepares a host for a VM
 	"internal/agent/vms/revision":     8, // finds newer disks and definitions

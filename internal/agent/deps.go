@@ -24,6 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/selffence"
 	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/flight"
@@ -89,6 +90,8 @@ type Deps struct {
 	Needs vms.Needs
 	// VMStorage tests the storage that holds the disks of VMs. The agent runs it. Optional.
 	VMStorage *storagewatch.Watcher
+	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it. Optional.
+	DiskHealth *diskhealth.Monitor
 	// Usage reads the CPU and memory counters of the host and its VMs. Optional.
 	Usage func(context.Context) (usage.Counters, error)
 	// GuestNetworks reads and probes the guests' networks. Optional.

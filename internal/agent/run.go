@@ -171,6 +171,9 @@ func (a *Agent) runVMParts(part func(name string, run func(context.Context) erro
 	if a.d.VMStorage != nil {
 		part("storage tests", infallible(a.d.VMStorage.Run))
 	}
+	if a.d.DiskHealth != nil {
+		part("disk health checks", infallible(a.d.DiskHealth.Run))
+	}
 	if a.d.Guests != nil {
 		part("guests", infallible(a.vms.Health.RunConditions))
 		part("guest health checks", infallible(a.vms.Health.RunGuestChecks))

@@ -176,8 +176,8 @@ type VM struct {
 	// whether Haven moves it.
 	NetworkProblem  string `json:"network_problem,omitempty"`
 	NetworkResponse string `json:"network_response,omitempty"`
-	// StorageProblem is set while the storage of its disks does not work on its own host, so that it
-	// is not healthy whatever its State. StorageRemedy says what to do.
+	// StorageProblem is set while the storage of its disks does not work on its own host, or its disk
+	// requests keep failing. It is then not healthy, whatever its State. StorageRemedy says what to do.
 	StorageProblem string `json:"storage_problem,omitempty"`
 	StorageRemedy  string `json:"storage_remedy,omitempty"`
 	// FirmwareSaved is when its UEFI variables and TPM state were last replicated.

@@ -205,6 +205,8 @@ func vmKinds() []Kind {
 			KindAutostartLost, ClassVM, Warning, false, "The autostart of {subject} stays off",
 			"If 'haven vms' shows it on no other host, run on {host}: virsh autostart {vm} && virsh start {vm}",
 		},
+		{"vm-disk-errors", ClassVM, Critical, true, "Disk requests of VMs on {host} are failing", seeStatus},
+		{"vm-disk-errors-over", ClassVM, Info, false, "The disk errors of VMs on {host} have ended", "Check the file systems of those guests."},
 		{"vm-network-lost", ClassVM, Critical, true, "VMs on {host} are cut off from their network", checkUplink},
 		{"host-network-lost", ClassVM, Warning, true, "A guest network is down on {host}", checkUplink},
 		{"host-network-back", ClassVM, Info, false, "The guest networks of {host} work again", ""},

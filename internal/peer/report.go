@@ -48,6 +48,8 @@ type Report struct {
 	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// Ready holds the results of the readiness checks that the master requested.
 	Ready []VMReady `json:"ready,omitempty"`
+	// DiskFaults are the disks of VMs here whose requests keep failing, sorted by VM.
+	DiskFaults []haven.DiskFault `json:"disk_faults,omitempty"`
 	// HungGuests are VMs that run here while their guests hang.
 	HungGuests []haven.VMID        `json:"hung_guests,omitempty"`
 	Orders     []haven.OrderReport `json:"orders,omitempty"`

@@ -73,6 +73,8 @@ type HostView struct {
 	// HungGuests are VMs that run on the host while their guests hang, as far as it can
 	// tell. Only those are looked at whose policies ask for it.
 	HungGuests []haven.VMID
+	// DiskFaults are the disks of its VMs whose requests keep failing, sorted by VM.
+	DiskFaults []haven.DiskFault
 	// Refuses says why the agent takes no orders now; empty when it does.
 	Refuses string
 	Orders  []haven.OrderReport

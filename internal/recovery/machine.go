@@ -48,6 +48,7 @@ type Machine struct {
 
 	alerts        *alerter
 	networkAlerts *networkAlerter
+	diskAlerts    *diskAlerter
 }
 
 // New returns a machine for a master that has just been elected.
@@ -55,6 +56,7 @@ func New(cfg Config) *Machine {
 	sc := newStepContext(cfg)
 	m := &Machine{stepContext: sc, inventories: newInventoryCache(sc), fencing: newFencer(sc), alerts: newAlerter(sc)}
 	m.networkAlerts = &networkAlerter{stepContext: sc, open: map[haven.HostID]*networkAlert{}}
+	m.diskAlerts = &diskAlerter{stepContext: sc, open: map[haven.HostID]*diskAlert{}}
 	m.cuts = newCutter(sc, m.fencing, m.inventories)
 	m.locations = newVMLocator(sc, m.inventories)
 	m.claims = &claimTracker{stepContext: sc, inventories: m.inventories, locations: m.locations, seen: map[haven.VMID]seenClaim{}}
@@ -121,6 +123,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.alerts.watchDisarm(s)
 	m.alerts.watchFirmware(s)
 	m.networkAlerts.step(s)
+	m.diskAlerts.step(s)
 	m.prune(s)
 	return m.out
 }

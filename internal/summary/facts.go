@@ -25,7 +25,7 @@ type Facts struct {
 	Holds   []haven.Hold
 	Actions []client.ActionRequired
 	Names   plain.Names
-	// Troubled are the VMs that crashed recently or were left saved. Only OfCluster needs them.
+	// Troubled are the VMs that have failing disks, crashed recently or were left saved. Only OfCluster needs them.
 	Troubled []client.VM
 	// Host returns a host's view, or the zero value.
 	Host func(haven.HostID) client.Host

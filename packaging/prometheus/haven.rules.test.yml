@@ -470,6 +470,22 @@ tests:
               description: Check the uplinks of the hosts. "haven status" names the VMs.
               runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/guest-networks.md#what-is-checked'
 
+  - name: the disk requests of a VM fail for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'haven_vms_with_disk_errors{job="haven",instance="kvm-01"}', values: '0x5 1x9 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: HavenVMDiskErrors, exp_alerts: []}
+      - {eval_time: 20m, alertname: HavenVMDiskErrors, exp_alerts: []}
+      - eval_time: 10m
+        alertname: HavenVMDiskErrors
+        exp_alerts:
+          - exp_labels: {severity: critical, job: haven, instance: kvm-01}
+            exp_annotations:
+              summary: 'The disk requests of VMs keep failing'
+              description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#failing-disk-requests'
+
   - name: a data disk fills
     interval: 1m
     input_series:

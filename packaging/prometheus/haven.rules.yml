@@ -141,6 +141,15 @@ groups:
           description: Check the uplinks of the hosts. "haven status" names the VMs.
           runbook_url: https://github.com/haven-ha/haven/blob/main/docs/guest-networks.md#what-is-checked
 
+      - alert: HavenVMDiskErrors
+        expr: haven_vms_with_disk_errors > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The disk requests of VMs keep failing'
+          description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
+          runbook_url: https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#failing-disk-requests
+
       - alert: HavenDataDiskLow
         expr: haven_data_disk_low == 1 unless haven_data_disk_full == 1
         for: 1m

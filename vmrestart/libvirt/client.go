@@ -132,6 +132,9 @@ type Client struct {
 	polled atomic.Pointer[polled] // nil: the next Poll reads everything
 	// listened is when somebody was last found to listen on the socket; see Dormant.
 	listened atomic.Pointer[time.Time]
+	// counting is the domain that has not answered a query of DiskRequests, or nil.
+	counting   atomic.Pointer[lv.Domain]
+	diskErrors diskErrorLog
 
 	inventory, jobs, probe, control *pool
 	// leisure is for what takes long, and what nobody's start waits for.
@@ -222,6 +225,16 @@ func (c *Client) hint() {
 	}
 }
 
+// handleEvent turns an event into a hint. I/O errors and resets are only counted: they change no
+// inventory, and a guest can cause any number of them.
+func (c *Client) handleEvent(procedure uint32, body []byte) {
+	if procedure == procIOErrorEv || procedure == procRebootEv {
+		c.diskErrors.record(procedure, body)
+		return
+	}
+	c.hint()
+}
+
 // Run keeps a connection for events until ctx or the client ends.
 func (c *Client) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -248,16 +261,16 @@ func (c *Client) Run(ctx context.Context) {
 	}
 }
 
-// registerEvents asks for the events that change an inventory.
+// registerEvents asks for the events that change an inventory, and for those of TakeDiskErrors.
 func registerEvents(l *lv.Libvirt) error {
 	if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(lv.DomainEventIDLifecycle), nil); err != nil {
 		return err
 	}
 	for _, id := range []lv.DomainEventID{
 		lv.DomainEventIDDeviceAdded, lv.DomainEventIDDeviceRemoved, lv.DomainEventIDBlockJob2,
-		lv.DomainEventIDDiskChange, lv.DomainEventIDTrayChange,
+		lv.DomainEventIDDiskChange, lv.DomainEventIDTrayChange, lv.DomainEventIDIoError, lv.DomainEventIDReboot,
 	} {
-		// If libvirt refuses one of these, its state files still show the change.
+		// If libvirt refuses one of these, the others still work, and its state files show changed devices.
 		if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(id), nil); err != nil && !fromLibvirt(err) {
 			return err
 		}
@@ -267,7 +280,7 @@ func registerEvents(l *lv.Libvirt) error {
 
 // listen is one connection for events, from its dial to its end.
 func (c *Client) listen(ctx context.Context) error {
-	s, err := c.opts.connect(ctx, c.opts.ConnectLimit, c.hint)
+	s, err := c.opts.connect(ctx, c.opts.ConnectLimit, c.handleEvent)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,8 @@ const (
 	typeMessage   = 2
 	typeReply     = 1
 	statusError   = 1
+	procRebootEv  = 319 // REMOTE_PROC_DOMAIN_EVENT_CALLBACK_REBOOT
+	procIOErrorEv = 322 // REMOTE_PROC_DOMAIN_EVENT_CALLBACK_IO_ERROR
 	procClosedEv  = 362 // REMOTE_PROC_CONNECT_EVENT_CONNECTION_CLOSED
 
 	// errorHeadLen covers the first two words of an error: its code and its origin.
@@ -32,13 +34,16 @@ const (
 	originRPC    = 7 // VIR_FROM_RPC
 )
 
+// eventHandler gets each event of a connection. It must not block.
+type eventHandler func(procedure uint32, body []byte)
+
 // guard is the net.Conn given to the client library. The library would crash on
 // a packet shorter than its header and would spin on an error that calls itself
-// temporary; the guard lets neither through. It also sees events go
-// by, which makes the library's event streams, and their deadlock, unnecessary.
+// temporary; the guard lets neither through. It also takes the events
+// out, which makes the library's event streams, and their deadlock, unnecessary.
 type guard struct {
 	net.Conn
-	onEvent func()
+	onEvent eventHandler
 
 	head []byte // of the packet being read, what the library has not taken yet
 	left int    // payload of that packet still to come
@@ -50,7 +55,7 @@ type guard struct {
 	deadOnce sync.Once
 }
 
-func newGuard(conn net.Conn, onEvent func()) *guard {
+func newGuard(conn net.Conn, onEvent eventHandler) *guard {
 	return &guard{Conn: conn, onEvent: onEvent, dead: make(chan struct{})}
 }
 
@@ -59,7 +64,7 @@ func (g *guard) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	if len(g.head) == 0 && g.left == 0 {
+	for len(g.head) == 0 && g.left == 0 {
 		if err := g.next(); err != nil {
 			return 0, g.end()
 		}
@@ -94,10 +99,21 @@ func (g *guard) next() error {
 	case event && word(3) == procClosedEv:
 		return errors.New("the daemon behind the proxy has closed its connection")
 	case event && g.onEvent != nil:
-		g.onEvent()
+		return g.takeEvent(word(3))
 	case word(4) == typeReply && word(6) == statusError && g.left >= errorHeadLen:
 		return g.readErrorHead()
 	}
+	return nil
+}
+
+// takeEvent passes an event to the handler instead of the library.
+func (g *guard) takeEvent(procedure uint32) error {
+	body := make([]byte, g.left)
+	g.head, g.left = nil, 0
+	if _, err := io.ReadFull(g.Conn, body); err != nil {
+		return err
+	}
+	g.onEvent(procedure, body)
 	return nil
 }
 
@@ -143,7 +159,7 @@ func (s *session) alive() bool {
 }
 
 // connect dials and opens within limit, whatever libvirtd does.
-func (o *Options) connect(ctx context.Context, limit time.Duration, onEvent func()) (*session, error) {
+func (o *Options) connect(ctx context.Context, limit time.Duration, onEvent eventHandler) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	conn, err := o.dial(ctx)

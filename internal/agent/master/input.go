@@ -89,7 +89,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 	if rep != nil {
 		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
-		v.Usage = rep.Usage
+		v.Usage, v.DiskFaults = rep.Usage, rep.DiskFaults
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
 				v.Hung = store.Store

@@ -32,6 +32,9 @@ import (
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
+	// DiskFaults returns the disks of local VMs whose requests keep failing.
+	DiskFaults func() []haven.DiskFault
+
 	Boot haven.BootID
 	// returns the time since boot, including suspension
 	Boottime    func() time.Duration

@@ -195,6 +195,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Settings = rp.d.Settings.State()
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
+	rep.DiskFaults = rp.d.DiskFaults()
 	rp.number(rep)
 	if !rp.Registered() {
 		rep.Departed, _ = rp.d.Inventory.Departed()

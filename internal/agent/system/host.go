@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/keyring"
 	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/config"
@@ -207,6 +208,7 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp
 	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
+	d.DiskHealth = diskhealth.Open(virt, diskhealth.In(cfg.DataDir), d.Boot, r.Log)
 	d.Usage = usageReader(virt)
 	d.Dormant = virt.Dormant
 	dir := cfg.DataDir

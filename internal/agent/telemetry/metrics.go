@@ -31,6 +31,7 @@ func (mt *Metrics) Register(m *prom.Metrics) {
 	mt.d.Planner.RegisterCapacityMetrics(m)
 	mt.measureReadiness(m)
 	mt.measureGuestNetworks(m)
+	mt.measureDiskFaults(m)
 }
 
 // measureSelf registers the metrics about this agent.

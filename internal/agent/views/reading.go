@@ -123,7 +123,8 @@ func (r *reading) summarise(st *client.Status) {
 		}
 	}
 	slices.SortFunc(incidents, newestFirst)
-	r.facts.Troubled = r.troubledVMs()
+	failing := reportDiskFaults(st, r.vw.FailingVMs(r.s))
+	r.facts.Troubled = append(failing, r.troubledVMs()...)
 	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Summaries = all[:min(len(all), maxSummaries)]
 	st.SummariesOmitted = len(all) - len(st.Summaries)

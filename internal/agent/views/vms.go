@@ -54,6 +54,7 @@ func (vw *Views) VMs() []client.VM {
 			out = append(out, v)
 		}
 		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
+		addDiskFaults(out, vw.FailingVMs(s))
 		for i := range out {
 			out[i].HoldText = holdText(s, out[i].Hold)
 		}

@@ -250,6 +250,7 @@ type disk struct {
 	guard       hook.Saved
 	wiped       int
 	departed    haven.Departures
+	diskErrors  savedDiskErrors
 	stamp       lastalive.Stamp
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/membership"
+	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
 	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -401,6 +402,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		vms := hypervisor{l, h.Machine.Hypervisor()}
 		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
 		d.Mover = vms
+		d.DiskHealth = diskhealth.Open(h.Machine.Hypervisor(), diskHistories{l}, l.boot, d.Log)
 		d.GuestNetworks = guestPort{l}
 		d.Revisions = revision.Host{ID: h.ID, Hypervisor: vms, Images: vmDisks{c.pool, l}, Uptime: d.Boottime, Log: d.Log}
 		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }

@@ -130,12 +130,14 @@ type Machine struct {
 	strands     bool         // see Strand
 	cut         []string     // see CutOff
 	kept        []haven.VMID // see KeepDefinition
+	runs        int          // counts the starts of VMs
 }
 
 type vm struct {
 	info      haven.VMInfo
 	xml       []byte
 	disks     []string
+	guestDisk guestDisk
 	activity  uint64 // see Hypervisor.Activity
 	overtaken bool   // the VM has run elsewhere since this copy was started
 	stranded  bool   // paused by a migration that is no more
@@ -293,6 +295,8 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 // run starts a VM and checks the truth. The world is locked.
 func (m *Machine) run(v *vm, how How) {
 	m.checkMemory(v, how)
+	m.runs++
+	v.guestDisk = guestDisk{run: m.runs}
 	v.info.State, v.info.Reason, v.info.ManagedSave, v.overtaken = haven.VMRunning, "booted", false, false
 	delete(m.w.locked, v.info.ID) // A VM that runs has taken over the locks on its disks.
 	m.w.starts[v.info.ID]++

@@ -1,0 +1,119 @@
+package libvirt
+
+import (
+	"encoding/binary"
+	"sync"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+)
+
+// Limits on what is kept between two calls of TakeDiskErrors.
+const (
+	maxErrorVMs   = 4096
+	maxErrorDisks = 64 // of one VM
+)
+
+// diskErrorLog counts I/O error events. Older versions of QEMU send one for each failed request, so
+// an event must cost no more than an increment.
+type diskErrorLog struct {
+	mu  sync.Mutex
+	vms map[lv.UUID]*vmErrors
+}
+
+// vmErrors has the events of one VM since its last start or reset.
+type vmErrors struct {
+	run     int
+	reset   bool
+	byAlias map[string]int
+}
+
+// TakeDiskErrors returns the I/O errors since the last call, and the VMs that were reset in that
+// time. Errors from before a reset are left out. It does not call libvirt, and it returns nothing
+// without [Client.Run].
+func (c *Client) TakeDiskErrors() (errs []haven.DiskErrors, reset []haven.VMID) {
+	c.diskErrors.mu.Lock()
+	vms := c.diskErrors.vms
+	c.diskErrors.vms = nil
+	c.diskErrors.mu.Unlock()
+	for uuid, vm := range vms {
+		if vm.reset {
+			reset = append(reset, vmID(uuid))
+		}
+		for alias, count := range vm.byAlias {
+			errs = append(errs, haven.DiskErrors{VM: vmID(uuid), Run: vm.run, Alias: alias, Count: count})
+		}
+	}
+	return errs, reset
+}
+
+// record counts an I/O error event or a reboot event. It ignores one that it cannot decode.
+func (dl *diskErrorLog) record(procedure uint32, body []byte) {
+	r := xdrReader{rest: body}
+	r.number() // the callback's ID
+	r.text()   // the domain's name
+	var uuid lv.UUID
+	copy(uuid[:], r.take(len(uuid)))
+	run := r.number()
+	var alias []byte
+	if procedure == procIOErrorEv {
+		r.text() // the image's path
+		alias = r.text()
+		if r.number() == int(lv.DomainEventIoErrorPause) {
+			return // The inventory shows the pause, and QEMU repeats the request on resume.
+		}
+	}
+	if r.short {
+		return
+	}
+
+	dl.mu.Lock()
+	defer dl.mu.Unlock()
+	if dl.vms == nil {
+		dl.vms = map[lv.UUID]*vmErrors{}
+	}
+	vm := dl.vms[uuid]
+	if vm == nil && len(dl.vms) >= maxErrorVMs {
+		return
+	}
+	if vm == nil || vm.run != run {
+		vm = &vmErrors{run: run, byAlias: map[string]int{}}
+		dl.vms[uuid] = vm
+	}
+	switch {
+	case procedure == procRebootEv:
+		vm.reset = true
+		clear(vm.byAlias)
+	case len(vm.byAlias) < maxErrorDisks || vm.byAlias[string(alias)] > 0:
+		vm.byAlias[string(alias)]++
+	}
+}
+
+// xdrReader decodes the fields of an event. Past the end, it returns zero values and sets short.
+type xdrReader struct {
+	rest  []byte
+	short bool
+}
+
+func (r *xdrReader) take(n int) []byte {
+	if n < 0 || n > len(r.rest) {
+		r.rest, r.short = nil, true
+		return nil
+	}
+	field := r.rest[:n]
+	r.rest = r.rest[n:]
+	return field
+}
+
+func (r *xdrReader) number() int {
+	var field [4]byte
+	copy(field[:], r.take(len(field)))
+	return int(int32(binary.BigEndian.Uint32(field[:])))
+}
+
+func (r *xdrReader) text() []byte {
+	field := r.take(r.number())
+	r.take((4 - len(field)%4) % 4) // padding
+	return field
+}

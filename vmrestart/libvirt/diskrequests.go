@@ -1,0 +1,88 @@
+package libvirt
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+)
+
+// AttachedDisks lists the disks that a VM runs with. The result is zero if the VM is not active here.
+func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.AttachedDisks, error) {
+	const op = "list attached disks"
+	disks, err := call(ctx, c.leisure, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (none haven.AttachedDisks, _ error) {
+		d, err := lookup(l, id)
+		if lv.IsNotFound(err) {
+			return none, nil
+		}
+		if err != nil || d.ID == -1 {
+			return none, err
+		}
+		xml, err := l.DomainGetXMLDesc(d, 0)
+		if err != nil {
+			return none, err
+		}
+		byAlias, err := disksByAlias(xml)
+		return haven.AttachedDisks{Run: int(d.ID), ByAlias: byAlias}, err
+	})
+	return disks, failed(op, err)
+}
+
+func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
+	s, err := newSplicer(xml)
+	if err != nil {
+		return nil, err
+	}
+	disks := map[string]haven.AttachedDisk{}
+	for _, disk := range s.root.child("devices").all("disk") {
+		if !removableDrive(disk) {
+			source := disk.child("source")
+			disks[disk.child("alias").attr("name")] = haven.AttachedDisk{Target: targetOf(disk), Path: cmp.Or(source.attr("file"), source.attr("dev"))}
+		}
+	}
+	return disks, nil
+}
+
+// DiskRequests counts the successful requests to one disk, or to all disks if target is empty. Unlike
+// libvirt's bulk statistics, it does not ask for the size of the image, whose storage may hang.
+//
+// A query to a hung QEMU occupies a worker of libvirtd even after its connection is closed. So while
+// one is unanswered, no other VM is queried (P8). Calls must not overlap.
+func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string) (haven.DiskRequests, error) {
+	const op = "count disk requests"
+	counts, err := call(ctx, c.leisure, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
+		if earlier := c.counting.Load(); earlier != nil {
+			// libvirt answers with an error if that VM has stopped.
+			if busy, err := monitorBusy(l, *earlier); busy || err != nil && !fromLibvirt(err) {
+				return none, fmt.Errorf("%s has not answered an earlier query: %w", earlier.Name, haven.ErrUnavailable)
+			}
+		}
+		d, err := lookup(l, id)
+		if err != nil {
+			return none, err
+		}
+		busy, err := monitorBusy(l, d)
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return none, err
+		}
+		if busy {
+			return none, fmt.Errorf("%s is busy with another call: %w", d.Name, haven.ErrUnavailable)
+		}
+		c.counting.Store(&d)
+		reads, _, writes, _, _, err := l.DomainBlockStats(d, target)
+		if err == nil || fromLibvirt(err) {
+			c.counting.CompareAndSwap(&d, nil)
+		}
+		return haven.DiskRequests{Reads: reads, Writes: writes}, err
+	})
+	return counts, failed(op, err)
+}
+
+// monitorBusy reports whether a call to the domain's QEMU would have to wait. It does not call QEMU.
+func monitorBusy(l *lv.Libvirt, d lv.Domain) (bool, error) {
+	state, _, _, err := l.DomainGetControlInfo(d, 0)
+	return err == nil && state != uint32(lv.DomainControlOk), err
+}
