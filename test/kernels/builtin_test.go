@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 )
 
@@ -64,6 +65,13 @@ const builtInStep = "lock release 10.79.0.5:2049 "
 func (c *cluster) testBuiltInFailover(t *testing.T) time.Duration {
 	f := c.newFailover(t, withBuiltIn, fileName(t))
 	f.awaitPlan(t, client.LockEndRelease)
+	epoch := func(mount string) haven.Epoch {
+		return f.guests[mount].await(t, "owned", func(vm client.VM) bool { return vm.Phase == "owned" }).Epoch
+	}
+	before := map[string]haven.Epoch{}
+	for _, v := range c.mounts {
+		before[v] = epoch(v)
+	}
 	f.pollEvery = 20 * time.Millisecond
 	f.powerOff(t)
 	took := f.awaitLockEnd(t, "v4")
@@ -73,6 +81,9 @@ func (c *cluster) testBuiltInFailover(t *testing.T) time.Duration {
 	}
 	for _, v := range c.mounts {
 		f.awaitRestart(t, v)
+		if orders := epoch(v) - before[v]; orders != 1 { // One that finds the image locked is not in QEMU's log.
+			t.Errorf("%s: want one order, got %d", v, orders)
+		}
 		var log strings.Builder
 		for _, h := range c.others(f.victim) {
 			log.WriteString(h.run(t, "grep -sE 'starting up|Failed' /var/log/libvirt/qemu/%s.log || true", f.guests[v].name))
