@@ -27,16 +27,20 @@ set_up_common() {
 		systemd-hwdb-update.service systemd-journal-catalog-update.service systemd-journal-flush.service \
 		systemd-logind.service systemd-random-seed.service systemd-sysusers.service systemd-timesyncd.service \
 		getty.target getty-static.service serial-getty@ttyS0.service timers.target modprobe@.service \
+		systemd-binfmt.service systemd-update-utmp.service systemd-update-utmp-runlevel.service sys-kernel-tracing.mount \
 		e2scrub_reap.service ldconfig.service nfs-blkmap.service nfs-ganesha.service nfs-ganesha-lock.service
 }
 
-# The exports have Debian's defaults, including root_squash.
+# The exports v3 and v4 have Debian's defaults, including root_squash. On nosquash,
+# libvirt can change the owner of an image.
 set_up_server() {
-	mask libvirtd.service libvirtd.socket libvirtd-admin.socket libvirtd-ro.socket libvirt-guests.service
+	mask apparmor.service libvirtd.service libvirtd.socket libvirtd-admin.socket libvirtd-ro.socket libvirt-guests.service
 	for version in v3 v4; do
 		install -d -o libvirt-qemu -g libvirt-qemu /srv/$version
 		echo "/srv/$version 10.79.0.0/24(rw,sync,no_subtree_check)" >>/etc/exports
 	done
+	mkdir /srv/nosquash
+	echo "/srv/nosquash 10.79.0.0/24(rw,sync,no_subtree_check,no_root_squash)" >>/etc/exports
 	install -m 600 /lab/etc/server.key /etc/ssh/ssh_host_ed25519_key
 	install -m 644 /lab/etc/server.key.pub /etc/ssh/ssh_host_ed25519_key.pub
 	install -D -m 600 /lab/etc/authorized_keys /root/.ssh/authorized_keys
@@ -44,6 +48,7 @@ set_up_server() {
 	printf '%s\n' 'PermitRootLogin forced-commands-only' 'UsePAM no' >/etc/ssh/sshd_config.d/lab.conf
 }
 
+# qemu.conf is Debian's, so QEMU runs as its own user, confined by AppArmor.
 set_up_host() {
 	mask nfs-server.service nfsdcld.service proc-fs-nfsd.mount ssh.service
 	mkdir -p /mnt/v3 /mnt/v4 /etc/haven
@@ -54,7 +59,12 @@ set_up_host() {
 	for driver in interface nodedev nwfilter; do
 		rm -f /usr/lib/*/libvirt/connection-driver/libvirt_driver_$driver.so
 	done
-	echo 'security_driver = "none"' >>/etc/libvirt/qemu.conf
+	# Profiles are slow to compile under emulation. These two are for programs that are not
+	# installed, and the option halves the time for a VM's profile without changing its rules.
+	rm -f /etc/apparmor.d/lsb_release /etc/apparmor.d/nvidia_modprobe
+	echo 'Optimize=no-expr-simplify' >>/etc/apparmor/parser.conf
+	# The rate limit would drop AppArmor's denials from the kernel's log.
+	echo 'kernel.printk_ratelimit = 0' >/etc/sysctl.d/lab.conf
 	printf 'host_uuid = "00000000-0000-4000-8000-%012d"\n' "$number" >>/etc/libvirt/libvirtd.conf
 	cp /lab/bin/havend /lab/bin/haven-helper /usr/sbin/
 	cp /lab/units/* $units/

@@ -16,8 +16,19 @@ import (
 	"github.com/haven-ha/haven/test/lab/guestos"
 )
 
-// asQEMU runs a command as the owner of the exports. Root has no rights there.
+// asQEMU runs a command as the owner of the exports v3 and v4. Root has no rights there.
 const asQEMU = "setpriv --reuid libvirt-qemu --regid libvirt-qemu --clear-groups "
+
+// noSquash names the export with no_root_squash and its mount point. It belongs to root.
+const noSquash = "nosquash"
+
+// asOwnerOf returns the prefix for a command that creates files on a mount.
+func asOwnerOf(mount string) string {
+	if mount == noSquash {
+		return ""
+	}
+	return asQEMU
+}
 
 const domainXML = `<domain type="qemu">
   <name>%s</name>
@@ -42,18 +53,26 @@ type guest struct {
 	disk string // below /mnt on the hosts, and below /srv on the server
 }
 
-// startGuests starts one protected VM on each mount. They are removed when the test ends.
+// newGuest creates a VM's image on a mount. The VM is removed when the test ends.
+func (c *cluster) newGuest(t *testing.T, h *machine, mount, prefix string) *guest {
+	t.Helper()
+	name := prefix + "-" + mount
+	g := &guest{c: c, name: name, disk: mount + "/" + name + ".img"}
+	t.Cleanup(g.remove)
+	h.run(t, asOwnerOf(mount)+"sh -c 'umask 077; cat /lab/guest.bin >/mnt/%s; truncate -s %d /mnt/%[1]s'", g.disk, guestos.DiskSize)
+	if c.lockManager {
+		c.server.run(t, "chmod 666 /srv/%s", g.disk) // virtlockd opens it as root, which is squashed
+	}
+	return g
+}
+
+// startGuests starts one protected VM on each mount.
 func (c *cluster) startGuests(t *testing.T, h *machine, prefix string) map[string]*guest {
 	t.Helper()
 	guests := map[string]*guest{}
 	for _, v := range c.mounts {
-		g := &guest{c: c, name: prefix + "-" + v, disk: v + "/" + prefix + "-" + v + ".img"}
+		g := c.newGuest(t, h, v, prefix)
 		guests[v] = g
-		t.Cleanup(g.remove)
-		h.run(t, asQEMU+"sh -c 'umask 077; cat /lab/guest.bin >/mnt/%s; truncate -s %d /mnt/%[1]s'", g.disk, guestos.DiskSize)
-		if c.lockManager {
-			c.server.run(t, "chmod 666 /srv/%s", g.disk) // virtlockd opens it as root, which is squashed
-		}
 		h.run(t, "echo '%s' >/tmp/vm.xml; virsh -q define /tmp/vm.xml; virsh -q start %s", fmt.Sprintf(domainXML, g.name, g.disk), g.name)
 	}
 	for _, g := range guests {
@@ -115,7 +134,7 @@ type lock struct {
 func (c *cluster) holdLock(t *testing.T, h *machine, version, prefix string) lock {
 	t.Helper()
 	l := lock{server: c.server, file: fmt.Sprintf("%s/%s-%s-%[1]s.lock", version, prefix, h.name)}
-	h.run(t, "setsid "+asQEMU+"flock /mnt/%s sleep infinity </dev/null >/dev/null 2>&1 & echo -$! >>/run/lock-holders", l.file)
+	h.run(t, "setsid "+asOwnerOf(version)+"flock /mnt/%s sleep infinity </dev/null >/dev/null 2>&1 & echo -$! >>/run/lock-holders", l.file)
 	c.server.await(t, "test -e /srv/"+l.file)
 	l.inode = c.server.run(t, "stat -c %%i /srv/%s", l.file)
 	c.server.await(t, l.heldTest())

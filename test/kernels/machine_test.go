@@ -52,7 +52,7 @@ func (m *machine) qemuArgs() []string {
 		memory = "512"
 	}
 	// Without address randomisation QEMU can reuse the code that it has translated.
-	cmdline := "console=ttyS0 quiet net.ifnames=0 nokaslr norandmaps mitigations=off apparmor=0 audit=0 cryptomgr.notests " +
+	cmdline := "console=ttyS0 quiet net.ifnames=0 nokaslr norandmaps mitigations=off cryptomgr.notests " +
 		fmt.Sprintf("no_timer_check tsc=reliable systemd.default_timeout_start_sec=900 machine=%s number=%d", m.name, m.number)
 	args := []string{
 		"-name", m.name, "-nodefaults", "-display", "none", "-accel", "tcg,tb-size=512", "-cpu", "qemu64,+rdrand", "-m", memory,

@@ -47,7 +47,8 @@ func runIsolated() error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(programs) }()
-	build := loud("go", "build", "-o", programs, "../../cmd/haven", "../../cmd/havend", "../../cmd/haven-helper")
+	// Each machine copies the programs at its first boot, so they are kept small.
+	build := loud("go", "build", "-ldflags=-s -w", "-o", programs, "../../cmd/haven", "../../cmd/havend", "../../cmd/haven-helper")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if err := build.Run(); err != nil {
 		return fmt.Errorf("build the programs: %w", err)

@@ -14,9 +14,10 @@ import (
 	"github.com/haven-ha/haven/internal/doctor"
 )
 
-// The configuration files. Only the first has the built-in release.
+// The configuration files. Only the first two have the built-in release.
 const (
 	withBuiltIn    = "haven-built-in.yaml"
+	withGuard      = "haven-guard.yaml"
 	withRelease    = "haven-release.yaml"
 	withoutRelease = "haven.yaml"
 )
@@ -50,7 +51,12 @@ type failover struct {
 func (c *cluster) newFailover(t *testing.T, config, name string) *failover {
 	c.prepare(t, config)
 	_, victim := c.roles(t)
-	f := &failover{c: c, victim: victim, guests: c.startGuests(t, victim, name), locks: map[string]lock{}, lockEnds: map[string]func() time.Time{}}
+	return c.failoverOf(t, victim, c.startGuests(t, victim, name), name)
+}
+
+// failoverOf takes the locks for the failover of a host that already runs its guests.
+func (c *cluster) failoverOf(t *testing.T, victim *machine, guests map[string]*guest, name string) *failover {
+	f := &failover{c: c, victim: victim, guests: guests, locks: map[string]lock{}, lockEnds: map[string]func() time.Time{}}
 	for _, v := range c.mounts {
 		f.locks[v] = c.holdLock(t, victim, v, name)
 		for _, h := range c.others(victim) {

@@ -32,18 +32,25 @@ detection: {profile: calm, start_up_grace: 10s}
 heartbeat: {stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]}
 `
 
-// leaseConfig has longer timers than any profile. With two stores and the profile calm, the emulated
+// slowTimers are longer than those of any profile. With two stores and the profile calm, the emulated
 // machines can fill two cores. Calls then time out, and the probes and TLS handshakes that follow
-// add to the load.
-const leaseConfig = `gossip: {key_file: /etc/haven/gossip.key, probe_interval: 5s, probe_timeout: 2500ms, gossip_interval: 1s, suspicion_multiplier: 4}
+// add to the load. It ends inside the section heartbeat.
+const slowTimers = `gossip: {key_file: /etc/haven/gossip.key, probe_interval: 5s, probe_timeout: 2500ms, gossip_interval: 1s, suspicion_multiplier: 4}
 raft: {heartbeat_timeout: 10s, election_timeout: 10s, lease_timeout: 10s, commit_timeout: 2s}
 detection: {profile: calm, start_up_grace: 10s, report_interval: 3s, suspect_after: 10s, silence: 40s, round_interval: 5s, probe_timeout: 5s}
 heartbeat:
   interval: 5s
   io_timeout: 12s
   stale_after: 25s
-  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
+`
+
+const leaseConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}, {name: v3, type: dir, path: /mnt/v3/.haven}]
 restart: {release_nfs_locks: false}
+`
+
+// guardConfig has the built-in release, and the start guard as "haven init" sets it.
+const guardConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]
+restart: {start_guard: enforce}
 `
 
 // The release step is set up as docs/nfs-server.md describes.
@@ -109,7 +116,7 @@ func newClusterOf(t *testing.T, hosts int) *cluster {
 func (c *cluster) writeShare(t *testing.T, share string) {
 	check(t, os.MkdirAll(c.etc, 0o755))
 	check(t, os.Mkdir(share+"/units", 0o755))
-	local(t, ".", "cp", "boot.sh", share)
+	local(t, ".", "cp", "boot.sh", "../../packaging/libvirt-hook", share)
 	local(t, ".", "cp", "-r", os.Getenv(programsVariable), share+"/bin")
 	local(t, "../../packaging", "cp", "havend.service", "haven-helper.service", "haven-gate.service", share+"/units")
 	write := func(name, text string) { check(t, os.WriteFile(filepath.Join(share, name), []byte(text), 0o644)) }
@@ -130,6 +137,7 @@ func (c *cluster) writeShare(t *testing.T, share string) {
 	write("hosts", names.String())
 	write("guest.bin", string(guestos.Slow))
 	write("etc/"+withBuiltIn, config.String()+builtInConfig)
+	write("etc/"+withGuard, config.String()+guardConfig)
 	write("etc/"+withoutRelease, config.String()+leaseConfig)
 	write("etc/"+withRelease, config.String()+leaseConfig+releaseConfig)
 	write("etc/helper.password", "lab-helper\n")
