@@ -25,6 +25,24 @@ type mailbox struct {
 	down   atomic.Bool
 	mu     sync.Mutex
 	events []notify.Event
+	latest map[*sim.Host]*agentSender
+}
+
+// agentSender is one agent's way to a mailbox. A killed agent's goroutines run on for a moment and see
+// their calls fail. They must not report that, because a killed process sends nothing.
+type agentSender struct {
+	box  *mailbox
+	host *sim.Host
+}
+
+func (s *agentSender) Send(ctx context.Context, m notify.Message) error {
+	s.box.mu.Lock()
+	replaced := s.box.latest[s.host] != s
+	s.box.mu.Unlock()
+	if replaced || s.host.Agent() == nil {
+		return errors.New("this process is gone")
+	}
+	return s.box.Send(ctx, m)
 }
 
 func (b *mailbox) Send(_ context.Context, m notify.Message) error {
@@ -38,8 +56,15 @@ func (b *mailbox) Send(_ context.Context, m notify.Message) error {
 }
 
 func (b *mailbox) wrap(h *sim.Host, d *agent.Deps) {
+	sender := &agentSender{b, h}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.latest == nil {
+		b.latest = map[*sim.Host]*agentSender{}
+	}
+	b.latest[h] = sender
 	d.Notifier = notify.New(notify.Config{
-		Self: h.ID, Limits: notify.DefaultLimits(), Log: slog.New(slog.DiscardHandler), Targets: []notify.Target{{Name: "ops", Brief: true, Sender: b}},
+		Self: h.ID, Limits: notify.DefaultLimits(), Log: slog.New(slog.DiscardHandler), Targets: []notify.Target{{Name: "ops", Brief: true, Sender: sender}},
 	})
 }
 
