@@ -28,6 +28,10 @@ func withSecondDatastore(script func(*sim.Cluster)) sim.Scenario {
 // storageShowsWithin is how long a change of storage may take to reach the status.
 const storageShowsWithin = 12 * time.Second
 
+// slowStorageShowsWithin is the same for slow storage. Two rounds of the survey start a probe each, and
+// the third reports the result. A round takes 3.8 s, and readiness is updated every 2 s.
+const slowStorageShowsWithin = 3*3800*time.Millisecond + 2*time.Second
+
 // untilListed waits until the status has a cause at a level, or with an empty level not at all.
 func untilListed(c *sim.Cluster, limit time.Duration, cause client.Cause, level client.ProblemLevel) (st client.Status, found client.ReadinessProblem) {
 	c.Until("the cause "+string(cause)+" at the level '"+string(level)+"'", limit, func() bool {
@@ -87,7 +91,7 @@ func TestSlowStorageNeedsALongerTimeout(t *testing.T) {
 		c.Adopt()
 		c.BreakDatastore(c.At(2), 2, sim.StoreLags)
 		c.BreakDatastore(c.At(3), 2, sim.StoreLags)
-		untilListed(c, storageShowsWithin, client.CauseNoSuitableHost, client.LevelBlocking)
+		untilListed(c, slowStorageShowsWithin, client.CauseNoSuitableHost, client.LevelBlocking)
 		if _, p := untilListed(c, storageShowsWithin, client.CauseStorageUnusable, client.LevelWarning); !strings.Contains(p.Fix, "heartbeat.io_timeout") {
 			c.Broken("slow storage is reported as %+v", p)
 		}
