@@ -52,6 +52,7 @@ detection) detection ;; # Detection time and false alarms on a noisy network.
 phases) phases ;;       # The duration of each phase of a recovery in the lab. ROWS=REGEXP selects some.
 outages) outages ;;     # A loss of mains power with each proof, and a room-wide outage, in the lab.
 hbal) # Rebalancing against Ganeti's hbal, on CLUSTERS generated clusters of each size.
+	.ci/install ganeti-htools
 	go_test -timeout 1h -v ./test/hbal -args -clusters "${CLUSTERS:-50}"
 	;;
 stalls) # How long a healthy host may stall with each profile, and what a hang costs.
