@@ -6,6 +6,10 @@
 GO ?= $(or $(shell command -v go 2>/dev/null),$(wildcard /usr/local/go/bin/go),go)
 export GO := $(GO)
 
+# Programs, tests, the linter and all checkouts share one set of compiled packages.
+override GOFLAGS := -trimpath $(filter-out -trimpath,$(or $(GOFLAGS),$(shell $(GO) env GOFLAGS 2>/dev/null)))
+export GOFLAGS
+
 # Property tests draw the same cases in every run. RAPID_SEED=0 draws new ones.
 export RAPID_SEED ?= 1
 
@@ -27,14 +31,14 @@ help:
 build: ## build havend, haven and haven-helper into bin/
 	@mkdir -p $(PROGRAM_DIR)
 	@echo "build $(BINARIES:%=$(PROGRAM_DIR)/%) $(VERSION)"
-	@CGO_ENABLED=$(if $(filter ceph,$(TAGS)),1,0) $(GO) build -tags '$(TAGS)' -trimpath -buildvcs=false \
+	@CGO_ENABLED=$(if $(filter ceph,$(TAGS)),1,0) $(GO) build -tags '$(TAGS)' -buildvcs=false \
 		-ldflags '-s -w -X main.version=$(VERSION)' -o $(PROGRAM_DIR)/ $(BINARIES:%=./cmd/%)
 
 test: ## run the unit, property, CLI and compatibility tests
 	@test/unit.sh test
 
 lint: bin/golangci-lint ## lint the Go code
-	PATH="$(dir $(GO)):$$PATH" CGO_ENABLED=0 bin/golangci-lint run ./...
+	PATH="$(dir $(GO)):$$PATH" GOGC=200 CGO_ENABLED=0 bin/golangci-lint run ./...
 
 jslint: internal/tools/js/node_modules/.package-lock.json ## lint and type-check the JavaScript; needs Node.js and npm
 	@internal/tools/js/check.sh
@@ -48,8 +52,8 @@ demo: ## start five simulated hosts; ARGS=--script plays three failures
 hosts: package ## boot three hosts with systemd and the packages, and open a shell, as root
 	@test/packages/run.sh hosts
 
-simtest: build/sim.test ## run whole clusters in the simulator
-	@$(MAKE) --no-print-directory -j2 -O -o build/sim.test simtest-scripts simtest-others simtest-seeds
+simtest: ## run whole clusters in the simulator
+	@test/sim.sh simtest
 
 labcore: packages build ## run the core failovers on real libvirt, QEMU and BMCs, as root
 	@test/lab.sh labcore
@@ -66,7 +70,7 @@ clean: ## remove what was built
 # Targets that a script implements. Each script describes its own.
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
-SIM_TARGETS     := sim simtest-scripts simtest-others simtest-seeds transcript predictions twohosts sweeps simrace pairs steps configs minimise days
+SIM_TARGETS     := sim transcript predictions twohosts sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos database kernels apparmor nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
@@ -80,7 +84,6 @@ $(MEASURE_TARGETS): ; @test/measure.sh $@
 $(PACKAGE_TARGETS): ; @test/packages/run.sh $@
 
 race clusters simrace: compiler
-simtest-scripts simtest-others simtest-seeds: build/sim.test
 adapters scenarios startraces: packages build
 libvirttest chaos database cephlab scsi openstack footprint phases outages migrations: packages
 packagehosts releasetest: package
@@ -88,7 +91,7 @@ packagetest installtest ansibletest: packagehosts
 
 # Other targets
 
-.PHONY: more lab debian13 fuzz alerts browser licences shellcheck actionlint build/sim.test
+.PHONY: more lab figures debian13 fuzz alerts browser licences shellcheck actionlint build/sim.test
 
 more:
 	@$(MAKE) --no-print-directory clusters
@@ -98,6 +101,9 @@ more:
 lab:
 	@$(MAKE) --no-print-directory adapters
 	@$(MAKE) --no-print-directory scenarios
+
+figures:
+	@$(MAKE) --no-print-directory -j1 stalls scale sockets footprint migrations
 
 debian13:
 	@test/debian13/run.sh $(PARTS)
@@ -137,7 +143,7 @@ build/sim.test:
 bin/golangci-lint: internal/tools/go.mod internal/tools/go.sum
 	@mkdir -p bin
 	@echo "build $@ (this takes a minute or two)"
-	@cd internal/tools && CGO_ENABLED=0 $(GO) build -o ../../$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
+	@cd internal/tools && GOGC=400 CGO_ENABLED=0 $(GO) build -o ../../$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 	@touch $@
 
 bin/nfpm: internal/tools/nfpm/go.mod internal/tools/nfpm/go.sum

@@ -23,15 +23,16 @@ go_test() {
 	CGO_ENABLED=0 "$GO" test -count=1 "$@"
 }
 
-# The next three skip vet, because the linter runs it.
+# The next three skip vet, because the linter runs it. Only short_test may use cached results.
 short_test() {
-	go_test -short -vet=off -timeout 20m "$@"
+	CGO_ENABLED=0 "$GO" test -short -vet=off -timeout 20m "$@"
 }
 
 long_test() {
 	go_test -vet=off -timeout 90m "$@"
 }
 
+# By default, every process with the race detector sleeps for a second before it exits.
 race_test() {
-	CGO_ENABLED=1 "$GO" test -count=1 -short -vet=off -timeout 20m -race "$@"
+	GORACE=atexit_sleep_ms=0 GOGC=400 CGO_ENABLED=1 "$GO" test -count=1 -short -vet=off -timeout 20m -race "$@"
 }

@@ -38,7 +38,7 @@ seeded_go_test() {
 	*) fail "SEEDED must be yes or no, not \"$SEEDED\"" ;;
 	esac
 	# shellcheck disable=SC2086 # The flags are split into words on purpose.
-	CGO_ENABLED=0 "$GO" test -vet=off $flags "$@"
+	GOGC=400 CGO_ENABLED=0 "$GO" test -vet=off $flags "$@"
 }
 
 build() {
@@ -51,10 +51,6 @@ play() (
 	cd "$sim"
 	exec "$binary" -test.timeout 1h -schedule "$SCHEDULE" "$@"
 )
-
-simtest() {
-	play -test.short -test.timeout 20m "$@"
-}
 
 # seeds COUNT TEST... prints a job for each test with each of COUNT seeds from FIRST.
 seeds() {
@@ -94,12 +90,13 @@ need_seed() {
 
 case ${1:-} in
 build | job) "$@" ;;
-simtest-scripts) simtest -test.run '^TestScripts$' ;;
-simtest-seeds)
+simtest) # The short form of every test but the sweeps. The two longest start first.
+	build
 	seeded_go_test -count=1 ./internal/testkit/seeded
-	simtest -test.run '^TestSeeds$'
+	others=$("$binary" -test.list . | grep -E '^(Test|Fuzz|Example)' | grep -vE "$SWEEPS|^Test(Scripts|Seeds)\$")
+	# shellcheck disable=SC2086 # The list is split into words on purpose.
+	printf '%s -test.short -test.timeout 20m\n' TestScripts TestSeeds $others | run_jobs
 	;;
-simtest-others) simtest -test.skip "$SWEEPS|^TestScripts\$|^TestSeeds\$" ;;
 sim) # SEEDS clusters with random faults, starting at seed FIRST.
 	build
 	seeds "$SEEDS" "${TEST:-TestSeeds}" | run_jobs

@@ -4,13 +4,15 @@
 set -eu
 . test/common.sh
 
-# These run agents or child processes against the real clock, so they never run beside
-# CPU-bound tests.
+# These run "go" or scripts. Go's test cache cannot see what those read.
+UNCACHED='./test/cli . ./test/contract ./test/compat ./test/overlay ./internal/hook'
+# These run agents or child processes against the real clock. With the race detector or at
+# full length, they run after the CPU-bound tests.
 REALTIME=${REALTIME-./test/cli ./internal/agent/... ./internal/testkit/demo ./storagebeat ./fencing/ipmi}
 # These have targets of their own.
 SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test/upgrade}
 # These start no goroutines, and the race detector makes them ten times slower.
-PURE=${PURE-. ./detector ./internal/recovery ./test/docs ./test/compat ./test/mutants}
+PURE=${PURE-. ./detector ./internal/recovery/... ./internal/failover/... ./internal/summary ./test/docs ./test/compat ./test/wording ./test/mutants}
 
 # plant_bugs FLAG... runs the tests against the bugs in test/mutants.
 plant_bugs() {
@@ -23,6 +25,11 @@ except() {
 	echo "$included" | grep -vxF "$excluded"
 }
 
+# compile PATTERN... fills the build cache, so that the compiler does not compete with running tests.
+compile() {
+	GOGC=400 CGO_ENABLED=0 "$GO" list -export -test -deps "$@" >/dev/null
+}
+
 # unit_packages prints the packages that can run in parallel.
 unit_packages() {
 	if [ -n "${UNIT:-}" ]; then
@@ -33,11 +40,15 @@ unit_packages() {
 }
 
 case ${1:-} in
-test)
-	unit=$(unit_packages)
-	short_test $unit
-	short_test $REALTIME
-	short_test -run '^TestPowerCut$' ./internal/testkit/minicluster
+test) # Many tests mostly wait, so more of them run at once than there are cores.
+	cached=$(except ./... "$UNCACHED $SEPARATE")
+	compile ./...
+	short_test -count=1 -parallel 12 $UNCACHED &
+	code=0
+	short_test -p 5 $cached || code=1
+	short_test -run '^TestPowerCut$' ./internal/testkit/minicluster || code=1
+	wait $! || code=1
+	exit $code
 	;;
 compiler) # Checks that the race detector can be used.
 	command -v $("$GO" env CC) >/dev/null ||
@@ -47,8 +58,8 @@ race) # The packages that start goroutines, with the race detector.
 	unit=$(unit_packages)
 	unit=$(except "$unit" "$PURE")
 	realtime=$(except "$REALTIME" "./test/cli ./internal/testkit/demo")
-	race_test $unit
-	race_test $realtime
+	race_test -p 4 $unit
+	race_test -p 3 $realtime
 	race_test -run '^TestPowerCut$' ./internal/testkit/minicluster
 	;;
 long) # The tests of "make test" at full length, with many more random cases.

@@ -38,16 +38,13 @@ off) touch "$state" ;;
 esac
 `
 
-// TestQuorum runs the scripts in testdata/quorum with the shipped programs. Each has its own
+// testQuorum runs the scripts in testdata/quorum with the shipped programs. Each has its own
 // user, network, mount and PID namespaces, in which the hosts h1, h2, ... use loopback addresses.
-func TestQuorum(t *testing.T) {
+func testQuorum(t *testing.T, bin string) {
+	t.Parallel()
 	namespaces := []string{"-Urnmpf", "--kill-child", "--mount-proc"}
 	if out, err := exec.CommandContext(t.Context(), "unshare", append(namespaces, "true")...).CombinedOutput(); err != nil {
 		t.Skipf("needs user namespaces: %v: %s", err, out)
-	}
-	bin := t.TempDir()
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "../../cmd/haven", "../../cmd/havend").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
 	}
 	scripts, err := filepath.Abs("testdata/quorum")
 	if err != nil {

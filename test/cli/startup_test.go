@@ -161,19 +161,12 @@ func (h *startupHost) damageLog(damage func(data []byte) []byte) {
 	h.write("data/raft/log.db", string(damage(data)))
 }
 
-// TestStartup holds the shipped programs to one rule: the checks pass if and only if the
+// testStartup checks one rule: the checks pass if and only if the
 // agent starts, and a failure names its cause.
-func TestStartup(t *testing.T) {
+func testStartup(t *testing.T, bin string) {
+	t.Parallel()
 	if out, err := exec.CommandContext(t.Context(), "unshare", "-Urnmu", "mount", "-t", "tmpfs", "none", "/run").CombinedOutput(); err != nil {
 		t.Skipf("needs user namespaces: %v: %s", err, out)
-	}
-	bin, err := os.MkdirTemp("", "haven") // A socket's path is short.
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(bin) })
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", bin, "../../cmd/haven", "../../cmd/havend", "../../cmd/haven-helper").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
 	}
 	t.Run("failures", func(t *testing.T) { startupFailures(t, bin) })
 

@@ -1,4 +1,4 @@
-# Functions for the scripts of TestQuorum.
+# Functions for the scripts of testQuorum.
 ip link set lo up
 mount -t tmpfs none /run
 havend --config h1.yaml --host h1 --check
