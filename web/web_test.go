@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -147,6 +148,29 @@ func TestScriptsFitTogether(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestScriptsHaveNoImportCycle(t *testing.T) {
+	all := scripts(t)
+	imports := regexp.MustCompile(`(?m)^import .* from "\./([^"]+)";$`)
+	checked := map[string]bool{}
+	var visit func(name string, path []string)
+	visit = func(name string, path []string) {
+		if i := slices.Index(path, name); i >= 0 {
+			t.Errorf("import cycle: %s, %s", strings.Join(path[i:], ", "), name)
+			return
+		}
+		if checked[name] {
+			return
+		}
+		checked[name] = true
+		for _, m := range imports.FindAllStringSubmatch(all[name], -1) {
+			visit(m[1], append(path, name))
+		}
+	}
+	for name := range all {
+		visit(name, nil)
 	}
 }
 

@@ -1,10 +1,8 @@
-// Adding a host: its invitation, the command that joins it, and the hosts that have not joined yet.
+// Adding a host: its invitation, and the command that joins it.
 
-import { button } from "./actions.js";
-import { act, value } from "./api.js";
+import { act } from "./api.js";
 import { ask } from "./dialog.js";
-import { el, section, word } from "./dom.js";
-import { table } from "./table.js";
+import { el, word } from "./dom.js";
 import { when } from "./words.js";
 
 /** @typedef {{host: string, state: string, by: string, until: string}} Invitation */
@@ -62,11 +60,4 @@ export function askToUninvite(host) {
     title: `Revoke the invitation of ${host}?`, submit: "Revoke", says: ["Its join command stops working."],
     send: () => act(`${INVITATIONS}/${encodeURIComponent(host)}/revoke`, {}), done: `The invitation of ${host} is revoked.`,
   });
-}
-
-/** @returns {HTMLElement | false} */
-export function invitedHosts() {
-  const open = /** @type {Invitation[]} */ (value(INVITATIONS) || []).filter((i) => i.state === "open");
-  return open.length > 0 && section("Invited", table("Hosts that have not joined yet", ["Host", "Invited by", "Can join until", "Action"],
-    open.map((i) => ({ key: i.host, cells: [i.host, i.by, when(i.until), button("uninvite", { host: i.host })] }))));
 }

@@ -3,8 +3,8 @@
 import { button } from "./actions.js";
 import { value } from "./api.js";
 import { el, link, name, part, section, word } from "./dom.js";
+import { addressOf, jobs } from "./drill-jobs.js";
 import { duration, loading, stateWord } from "./format.js";
-import { start } from "./job.js";
 import { may } from "./session.js";
 import { list, table } from "./table.js";
 import { age, plural, when } from "./words.js";
@@ -28,25 +28,6 @@ import { age, plural, when } from "./words.js";
  */
 
 /** @typedef {{host: string, role: string, verdict: string, vms: number}} Host */
-
-/** @type {Map<string, import("./job.js").Job<Drill>>} The drills run from this page, by host. */
-const jobs = new Map();
-
-/** @type {(host: string) => string} */
-const addressOf = (host) => "drills?host=" + encodeURIComponent(host);
-
-/**
- * runDrill starts a drill and opens its result.
- * @param {string} host
- */
-export function runDrill(host) {
-  const job = jobs.get(host) || { running: false };
-  jobs.set(host, job);
-  start(job, "/v1/drill?fail=" + encodeURIComponent(host));
-  location.hash = "#/" + addressOf(host);
-  dispatchEvent(new Event("redraw"));
-  document.querySelector("#drill")?.scrollIntoView({ block: "nearest" });
-}
 
 /** @type {(walk: Walk) => boolean} */
 const recovers = (walk) => !walk.held?.length && (walk.vms || []).every((vm) => vm.to || vm.recovered_by);

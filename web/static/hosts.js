@@ -1,13 +1,14 @@
 // Hosts: both paths, helper, power, verdict, and the evidence for it.
 
 import { button } from "./actions.js";
-import { INVITATIONS, invitedHosts } from "./add-host.js";
+import { INVITATIONS } from "./add-host.js";
 import { failure, value } from "./api.js";
 import { paragraphs } from "./banner.js";
 import { testResult } from "./device-test.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
 import { duration } from "./format.js";
+import { invitedHosts } from "./invited-hosts.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmState, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
 import { actionsRequired } from "./required.js";

@@ -1,11 +1,11 @@
 // Rebalancing: the migrations that Haven proposes, and the progress of the latest run.
 
 import { button } from "./actions.js";
-import { act, value } from "./api.js";
-import { ask } from "./dialog.js";
+import { value } from "./api.js";
 import { el, link, part, section, word } from "./dom.js";
 import { fromMaster } from "./format.js";
 import { vmPath } from "./policy.js";
+import { REBALANCE } from "./rebalance-dialogs.js";
 import { table } from "./table.js";
 import { memory, plural, when } from "./words.js";
 
@@ -13,9 +13,7 @@ import { memory, plural, when } from "./words.js";
 /** @typedef {{state: string, by?: string, begun_at: string, ended_at?: string, moves: Move[], done: number, detail?: string}} Run */
 /** @typedef {{mode: string, sentence: string, plan?: string, moves?: Move[], remaining?: string[], blocked?: string, run?: Run}} Rebalance */
 
-const REBALANCE = "/v1/rebalance";
 const HEADS = ["VM", "#Memory", "From", "To", "Why"];
-const REASON = { name: "reason", label: "Reason (optional)" };
 
 export const rebalance = {
   title: "Rebalance",
@@ -64,20 +62,4 @@ function progress(run, i) {
   if (run.state !== "running") return word("stopped", "none");
   const migration = i === run.done && value(vmPath(run.moves[i].vm))?.migration;
   return migration && !migration.result ? word(`migrating, ${migration.percent || 0} %`, "busy") : word("waiting", "none");
-}
-
-export function askToRebalance() {
-  const { plan, moves = [] } = /** @type {Rebalance} */ (value(REBALANCE));
-  ask({
-    title: `Start ${plural(moves.length, "live migration")}?`, submit: "Rebalance", fields: [REASON],
-    says: ["The VMs migrate one at a time, and keep running. If the proposal has changed meanwhile, nothing is moved."],
-    send: (/** @type {{reason: string}} */ v) => act(REBALANCE, { plan, reason: v.reason }), done: "Rebalancing has started.",
-  });
-}
-
-export function askToStopRebalancing() {
-  ask({
-    title: "Stop rebalancing?", submit: "Stop", fields: [REASON], says: ["No further migration starts. VMs that have moved stay where they are."],
-    send: (/** @type {{reason: string}} */ v) => act(REBALANCE + "/cancel", { reason: v.reason }), done: "Rebalancing is stopped.",
-  });
 }
