@@ -27,12 +27,7 @@ fencing:
 hosts:
 `
 
-const builtInConfig = `gossip: {key_file: /etc/haven/gossip.key}
-detection: {profile: calm, start_up_grace: 10s}
-heartbeat: {stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]}
-`
-
-// slowTimers are longer than those of any profile. With two stores and the profile calm, the emulated
+// slowTimers are longer than those of any profile. Even with the profile calm, the emulated
 // machines can fill two cores. Calls then time out, and the probes and TLS handshakes that follow
 // add to the load. It ends inside the section heartbeat.
 const slowTimers = `gossip: {key_file: /etc/haven/gossip.key, probe_interval: 5s, probe_timeout: 2500ms, gossip_interval: 1s, suspicion_multiplier: 4}
@@ -48,9 +43,11 @@ const leaseConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4
 restart: {release_nfs_locks: false}
 `
 
+const builtInConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]
+`
+
 // guardConfig has the built-in release, and the start guard as "haven init" sets it.
-const guardConfig = slowTimers + `  stores: [{name: v4, type: dir, path: /mnt/v4/.haven}]
-restart: {start_guard: enforce}
+const guardConfig = builtInConfig + `restart: {start_guard: enforce}
 `
 
 // The release step is set up as docs/nfs-server.md describes.
