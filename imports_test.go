@@ -160,7 +160,7 @@ var ranks = map[string]int{
 
 	// The world outside the agents, for the simulator, the demo and tests.
 	"internal/testkit/seeded": 2, "internal/testkit/loopnet": 2, "internal/testkit/simnet": 2, "internal/testkit/world": 5,
-	"internal/testkit/minicluster": 38, "internal/testkit/sim": 38,
+	"internal/testkit/fakehost": 32, "internal/testkit/minicluster": 38, "internal/testkit/sim": 38,
 	"internal/cli": 38,
 
 	"cmd/havend": 39, "cmd/haven": 39, "cmd/haven-helper": 39,

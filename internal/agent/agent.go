@@ -53,7 +53,8 @@ import (
 // Agent connects the parts of one host's agent and runs them. All state belongs to the parts.
 type Agent struct {
 	d     Deps
-	fatal chan error // the first error that ends the agent
+	hyp   *Hypervisor // d.Hypervisor; on a witness, all its fields are nil
+	fatal chan error  // the first error that ends the agent
 	shared
 
 	// These run on every host.
@@ -111,8 +112,8 @@ type shared struct {
 	ledger   *ledger.Store
 	ev       *evidence.Store
 	watch    *inventory.Watcher
-	writers  *inventory.Writers // nil without Deps.WritableDisks
-	backing  *inventory.Writers // nil without Deps.BackingFiles
+	writers  *inventory.Writers // nil on a witness
+	backing  *inventory.Writers // nil on a witness
 	executor *vmrestart.Executor
 
 	net       *multipath.Stack // for all traffic between agents

@@ -44,8 +44,9 @@ func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	machine.Autostart(id, true)
+	AttachFakeHost(&d, machine)
 	h := hungKeeper{machine.Hypervisor(), make(chan struct{}), new(sync.Once)}
-	d.Hypervisor = h
+	d.Hypervisor.Libvirt = h
 	a := run(t, d)
 	<-h.asked
 	guard := time.After(vms.KeepTimeout - time.Second)
@@ -87,11 +88,12 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		machine.Autostart(id, true)
+		AttachFakeHost(&d, machine)
 		file := vms.TakenFile(filepath.Join(t.TempDir(), vms.TakenName))
-		d.Hypervisor, d.Taken = machine.Hypervisor(), file
+		d.Taken = file
 		refused := make(chan struct{})
 		if !lets {
-			d.Hypervisor = stubborn{machine.Hypervisor(), refused}
+			d.Hypervisor.Libvirt = stubborn{machine.Hypervisor(), refused}
 		}
 		a := run(t, d)
 		protected := func() (vm *ledger.VM) {

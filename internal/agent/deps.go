@@ -2,8 +2,11 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"net"
+	"reflect"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -39,11 +42,12 @@ import (
 )
 
 // Deps is everything that an agent needs from its host. Package system supplies the real things; the
-// simulator and the demo supply their own.
+// simulator and the demo supply their own. A pointer, function or interface may be nil only if it is
+// tagged as optional.
 type Deps struct {
 	Config *config.Config
 	// Live holds Config and later changes, for adapters that follow them. If nil, the agent makes its own.
-	Live    *config.Live
+	Live    *config.Live `dep:"optional"`
 	Host    haven.HostID
 	Boot    haven.BootID
 	Version string
@@ -58,116 +62,147 @@ type Deps struct {
 	GossipKeys  []cluster.Key
 	Raft        election.Storage
 	Journal     vmrestart.Journal
-	// Room returns an error if the order journal is not writable. Optional.
+	// Room returns an error if the order journal is not writable.
 	Room func() error
-	// Space measures the file system of the data directory. Optional.
+	// Space measures the file system of the data directory.
 	Space func() (diskspace.Usage, error)
-	// Taken stores the autostart flags that Haven switched off. If nil, they are kept in memory
-	// only.
+	// Taken stores the autostart flags that Haven switched off.
 	Taken vms.TakenStore
-	// Departures stores the outgoing migrations. If nil, they are kept in memory only.
+	// Departures stores the outgoing migrations.
 	Departures inventory.DepartureStore
-	// LastAlive stores when this host last ran. Optional.
+	// LastAlive stores when this host last ran.
 	LastAlive report.StampStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
-	// Hypervisor is nil on a witness.
-	Hypervisor vms.Hypervisor
-	// Dormant lists every VM that has left a trace on this host, while libvirt is not running. It
-	// fails if libvirt may be running. Optional.
-	Dormant func(context.Context) ([]haven.VMID, error)
-	// Stopper stops VMs for the configured responses. Optional.
-	Stopper vms.Stopper
-	// Guests checks whether guests are responsive. Optional.
-	Guests vms.Guests
-	// Treater remediates VMs as their policies say. Optional.
-	Treater vms.Remediator
-	// Mover migrates running VMs. Optional.
-	Mover vms.Migrator
-	// Probe reads VM disks in a way that cannot hang the agent; nil on a witness.
-	Probe vmrestart.Prober
-	// Needs lists and checks what VMs require of a host. Optional.
-	Needs vms.Needs
-	// VMStorage tests the storage that holds the disks of VMs. The agent runs it. Optional.
-	VMStorage *storagewatch.Watcher
-	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it. Optional.
-	DiskHealth *diskhealth.Monitor
-	// Usage reads the CPU and memory counters of the host and its VMs. Optional.
-	Usage func(context.Context) (usage.Counters, error)
-	// GuestNetworks reads and probes the guests' networks. Optional.
-	GuestNetworks netwatch.Host
-	// WritableDisks identifies the disks to which a VM writes. Optional.
-	WritableDisks vms.WritableDisksFunc
-	// BackingFiles identifies the images below the disks of an active VM. Optional.
-	BackingFiles vms.BackingFilesFunc
-	// Firmware reads the UEFI variables and TPM state of VMs. Optional.
-	Firmware vms.Firmware
-	// Histories reads and restores snapshot and checkpoint metadata. Optional.
-	Histories vms.Histories
-	// Starts carries out orders; without it, a VM is started if its disks are readable.
-	Starts vms.Starts
-	// Guard connects the start guard to libvirt's hook. Optional.
-	Guard *startguard.Host
-	// Revisions keeps VMs from starting with outdated disks. Optional.
-	Revisions vms.Revisions
-	// Disks reads the disks of other hosts' VMs. Optional.
+	// Hypervisor is nil on a witness, and only there.
+	Hypervisor *Hypervisor `dep:"optional"`
+	// Disks reads the disks of other hosts' VMs.
 	Disks detect.Disks
-	// Stores are those to start with. OpenStore opens one that is added later; it is optional.
+	// Stores are those to start with. OpenStore opens one that is added later.
 	Stores    []heartbeat.Store
-	OpenStore storeset.Opener
-	// Fences builds a host's fence devices, at the start and when their settings change. Optional.
-	Fences power.Builder
-	// Unfencer restores this host's storage access before it starts VMs. Optional.
+	OpenStore storeset.Opener `dep:"optional"`
+	// Fences builds a host's fence devices, at the start and when their settings change.
+	Fences power.Builder `dep:"optional"`
+	// Unfencer restores this host's storage access before it starts VMs.
 	Unfencer vms.Unfencer
-	// LockRelease prepares the command of a lock_release step. Optional.
-	LockRelease lockcheck.StepCommand
-	// NFS finds this host's NFS clients and reaches their servers. Optional.
-	NFS *lockcheck.NFS
-	// Platform makes the client of the configured cloud manager. Optional.
-	Platform platform.Opener
-	// Recordings stores the recordings of incidents. Optional.
-	Recordings flight.Disk
-	// Helper probes a host's haven-helper. Optional.
-	Helper detect.HelperProbe
+	// LockRelease prepares the command of a lock_release step.
+	LockRelease lockcheck.StepCommand `dep:"optional"`
+	// NFS finds this host's NFS clients and reaches their servers.
+	NFS *lockcheck.NFS `dep:"optional"`
+	// Platform makes the client of the configured cloud manager.
+	Platform platform.Opener `dep:"optional"`
+	// Recordings stores the recordings of incidents.
+	Recordings flight.Disk `dep:"optional"`
+	// Helper probes a host's haven-helper.
+	Helper detect.HelperProbe `dep:"optional"`
 	// Machine inspects this host's files and kernel for the doctor; nil on a simulated host.
-	Machine *diagnose.Machine
-	// Echo pings addresses on this host's network. Optional.
-	Echo detect.Echo
-	// Watchdog is this host's watchdog. Optional.
-	Watchdog *selffence.Watchdog
-	// Reset resets this machine at once, without touching anything that could hang. It returns only
-	// if it fails. It is nil if the host must not reset itself.
-	Reset func() error
-	// Services runs the programs of a roll, and shuts this host down. Optional.
-	Services rolling.ServiceManager
+	Machine *diagnose.Machine `dep:"optional"`
+	// Echo pings addresses on this host's network.
+	Echo detect.Echo `dep:"optional"`
+	// Watchdog is this host's watchdog.
+	Watchdog *selffence.Watchdog `dep:"optional"`
+	// Services runs the programs of a roll, and shuts this host down.
+	Services rolling.ServiceManager `dep:"optional"`
 	// Boottime is a monotonic clock that also counts while the machine is suspended.
 	Boottime func() time.Duration
-	// Local is the socket for operators on this host. Optional.
-	Local net.Listener
+	// Local is the socket for operators on this host.
+	Local net.Listener `dep:"optional"`
 	// Applied is called after each log entry is applied to this agent's ledger, before anything acts
-	// on it, with one result for each command. It must not block. Optional.
-	Applied func(at ledger.Position, entry []byte, words []error)
+	// on it, with one result for each command. It must not block.
+	Applied func(at ledger.Position, entry []byte, words []error) `dep:"optional"`
 	// Asked is called when this agent starts to commit a log entry or, with a nil entry, to verify
-	// its leadership. The function that it returns gets the outcome. Neither may block. Optional.
-	Asked func(entry []byte) (answered func(consensus.Outcome))
-	// Secrets and RereadGossipKeys are what Reload reads again. Optional.
-	Secrets          *config.Secrets
-	RereadGossipKeys func() ([]cluster.Key, error)
+	// its leadership. The function that it returns gets the outcome. Neither may block.
+	Asked func(entry []byte) (answered func(consensus.Outcome)) `dep:"optional"`
+	// Secrets and RereadGossipKeys are what Reload reads again.
+	Secrets          *config.Secrets               `dep:"optional"`
+	RereadGossipKeys func() ([]cluster.Key, error) `dep:"optional"`
 	// Settings is the cache that Config was built from; nil if that was a file. SaveSettings replaces
 	// the cache; without it, settings are kept in memory only.
-	Settings     *config.Cache
-	SaveSettings func(config.Cache) error
-	// SaveSettled tells the helper that a transition has ended; see config.WriteSettled. Optional.
-	SaveSettled func(mark string) error
+	Settings     *config.Cache            `dep:"optional"`
+	SaveSettings func(config.Cache) error `dep:"optional"`
+	// SaveSettled tells the helper that a transition has ended; see config.WriteSettled.
+	SaveSettled func(mark string) error `dep:"optional"`
 	// ReadFile reads the configuration file again, without the cache, and ReadLocal only its local
-	// keys. Optional.
-	ReadFile, ReadLocal func() (*config.Config, error)
+	// keys.
+	ReadFile, ReadLocal func() (*config.Config, error) `dep:"optional"`
 	// GossipKeyFile is where rotated gossip keys are saved. If empty, they cannot be rotated.
 	GossipKeyFile string
-	// SignerFile is where 'haven init' leaves the signer for the first master. Optional.
+	// SignerFile is where 'haven init' leaves the signer for the first master.
 	SignerFile string
-	// Notifier sends notifications. Optional.
-	Notifier notices.Notifier
+	// Notifier sends notifications.
+	Notifier notices.Notifier `dep:"optional"`
 	Metrics  *prom.Metrics
 	Log      *slog.Logger
+}
+
+// Hypervisor is what a host needs to run VMs. Every field is required.
+type Hypervisor struct {
+	// Libvirt lists, defines and starts VMs. The agent runs it.
+	Libvirt vms.Hypervisor
+	// Dormant lists every VM that has left a trace on this host, while libvirt is not running. It
+	// fails if libvirt may be running.
+	Dormant func(context.Context) ([]haven.VMID, error)
+	// Stopper stops VMs for the configured responses.
+	Stopper vms.Stopper
+	// Guests checks whether guests are responsive.
+	Guests vms.Guests
+	// Remediator remediates VMs as their policies say.
+	Remediator vms.Remediator
+	// Migrator migrates running VMs.
+	Migrator vms.Migrator
+	// Probe reads VM disks in a way that cannot hang the agent.
+	Probe vmrestart.Prober
+	// Needs lists and checks what VMs require of a host.
+	Needs vms.Needs
+	// Storage tests the storage that holds the disks of VMs. The agent runs it.
+	Storage *storagewatch.Watcher
+	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it.
+	DiskHealth *diskhealth.Monitor
+	// Usage reads the CPU and memory counters of the host and its VMs.
+	Usage func(context.Context) (usage.Counters, error)
+	// GuestNetworks reads and probes the guests' networks.
+	GuestNetworks netwatch.Host
+	// WritableDisks identifies the disks to which a VM writes.
+	WritableDisks vms.WritableDisksFunc
+	// BackingFiles identifies the images below the disks of an active VM.
+	BackingFiles vms.BackingFilesFunc
+	// Firmware reads the UEFI variables and TPM state of VMs.
+	Firmware vms.Firmware
+	// Histories reads and restores snapshot and checkpoint metadata.
+	Histories vms.Histories
+	// Starts carries out orders.
+	Starts vms.Starts
+	// Guard connects the start guard to libvirt's hook.
+	Guard *startguard.Host
+	// Revisions keeps VMs from starting with outdated disks.
+	Revisions vms.Revisions
+	// Reset resets this machine at once, without touching anything that could hang. It returns only
+	// if it fails.
+	Reset func() error
+}
+
+// check returns an error that names every missing dependency.
+func (d *Deps) check() error {
+	missing := missingFields("", d)
+	if d.Hypervisor != nil {
+		missing = append(missing, missingFields("Hypervisor.", d.Hypervisor)...)
+	} else if d.Config != nil && d.Config.Hosts[d.Host].Role != haven.RoleWitness {
+		missing = append(missing, "Hypervisor")
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("the agent lacks dependencies: %s", strings.Join(missing, ", "))
+	}
+	return nil
+}
+
+// missingFields names the required fields that are nil in the struct to which deps points.
+func missingFields(prefix string, deps any) (names []string) {
+	for field, value := range reflect.ValueOf(deps).Elem().Fields() {
+		kind := value.Kind()
+		canBeNil := kind == reflect.Pointer || kind == reflect.Func || kind == reflect.Interface
+		if canBeNil && value.IsNil() && field.Tag.Get("dep") != "optional" {
+			names = append(names, prefix+field.Name)
+		}
+	}
+	return names
 }

@@ -78,16 +78,13 @@ hosts:
 	d := Deps{
 		Config: cfg, Host: "kvm-01", Boot: boot, Version: "test", Net: netx.Real{}, Credentials: creds,
 		GossipKeys: []cluster.Key{make([]byte, 32)}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
-		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: machine.Hypervisor(),
-		Probe: noProbe{}, Boottime: uptime(), Metrics: prom.NewMetrics(), Log: slog.New(slog.DiscardHandler),
+		Journal:  vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")},
+		Boottime: uptime(), Metrics: prom.NewMetrics(), Log: slog.New(slog.DiscardHandler),
 	}
 	d.State, d.Incarnation = haven.StateID(rand.Text()), 1
+	AttachFakeHost(&d, machine)
 	return d
 }
-
-type noProbe struct{}
-
-func (noProbe) ReadProbe(context.Context, string) error { return nil }
 
 // settled waits until no more goroutines and files are open than before: the
 // runtime takes a moment to forget those that ended.

@@ -27,6 +27,9 @@ import (
 // New opens the agent's ports, stores and Raft log. If it fails, it closes what it opened. After
 // it succeeds, Run must be called once.
 func New(d Deps) (_ *Agent, err error) {
+	if err := d.check(); err != nil {
+		return nil, err
+	}
 	d.Version = report.CleanVersion(d.Version)
 	self, ok := d.Config.Host(d.Host)
 	if !ok {
@@ -76,9 +79,9 @@ func New(d Deps) (_ *Agent, err error) {
 
 // newAgent makes the shared objects that need no I/O.
 func newAgent(d Deps) *Agent {
-	a := &Agent{d: d, fatal: make(chan error, 1)}
+	a := &Agent{d: d, hyp: cmp.Or(d.Hypervisor, &Hypervisor{}), fatal: make(chan error, 1)}
 	a.cfg, a.log, a.quiet, a.clock = cmp.Or(d.Live, config.NewLive(d.Config)), d.Log, obs.NewThrottle(), evidence.NewClock()
-	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(d.Hypervisor, d.Host, d.Boot)
+	a.ledger, a.ev, a.watch = ledger.NewStore(), evidence.NewStore(), inventory.NewWatcher(a.hyp.Libvirt, d.Host, d.Boot)
 	a.members, a.net = a.newMembers(), paths.NewStack(d.Net, d.Config, d.Host)
 	refused := d.Metrics.Counter("refused_total", "Connections and requests that were refused, by kind.", "kind")
 	a.requests, a.refusals = newRequestCounter(d.Metrics), obs.NewRefusals(d.Log, func(kind string) { refused.Inc(kind) })
@@ -101,10 +104,8 @@ func (a *Agent) assemble() {
 	a.netwatch = a.newNetWatch()
 	a.transition = a.newTransition()
 	a.vms = a.newVMs()
-	if a.d.WritableDisks != nil {
+	if a.d.Hypervisor != nil {
 		a.writers = a.watch.TrackWriters(a.vms.Orders.WritableDisks)
-	}
-	if a.writers != nil && a.d.BackingFiles != nil {
 		a.backing = a.watch.TrackBackingFiles(a.vms.Orders.BackingFiles)
 	}
 	a.guard = a.newStartGuard()
@@ -160,7 +161,7 @@ func (a *Agent) openExecutor() (err error) {
 		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
 		Parallel:   libvirt.MostStarts, // A waiting start has not been confirmed yet.
 		Limits:     func() (time.Duration, int) { c := a.cfg.Current(); return c.Raft.Lease, c.Restart.MaxStartsInFlight },
-		Hypervisor: a.d.Hypervisor, Prober: a.d.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
+		Hypervisor: a.hyp.Libvirt, Prober: a.hyp.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
 	return err
 }

@@ -129,7 +129,7 @@ func pilled(t *testing.T, last byte, enabled bool) (a *Agent, box *postbox, log 
 	self.Fencing.PoisonPill = enabled
 	d.Config.Hosts[d.Host] = self
 	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: box}}
-	d.Reset = func() error { resets <- time.Now(); return errors.New("it is a test") }
+	d.Hypervisor.Reset = func() error { resets <- time.Now(); return errors.New("it is a test") }
 	d.Log = slog.New(slog.NewTextHandler(log, nil))
 	return run(t, d), box, log, resets
 }

@@ -40,18 +40,15 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("certificate expiry", infallible(a.telemetry.RunCertificateWatch))
 	part("stores", infallible(a.heartbeat.Run))
 	a.runMembershipParts(part)
-	a.runRebalanceParts(part)
-	a.runVMParts(part)
+	if a.d.Hypervisor != nil {
+		a.runVMParts(part)
+	}
 	a.runFencingParts(part)
 	part("departures", infallible(a.watch.RestoreDepartures(a.d.Departures, a.log)))
 	part("inventory", infallible(a.watch.Run))
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
-	if a.d.Disks != nil {
-		part("disk activity", infallible(a.detect.DiskProbe.RunReads))
-	}
-	if a.d.Room != nil {
-		part("data disk", infallible(a.datadisk.Run))
-	}
+	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
+	part("data disk", infallible(a.datadisk.Run))
 	part("resealing", infallible(a.keyring.RunReseal))
 	part("settings", infallible(a.settings.Run))
 	part("bootstrap", a.consensus.RunBootstrap)
@@ -62,9 +59,6 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("detector", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
 	a.runMasterParts(part)
-	if a.d.LastAlive != nil && a.d.Hypervisor != nil {
-		part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
-	}
 	part("reports", infallible(a.report.Run))
 	part("master keep-alive", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))
@@ -141,43 +135,25 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 
 // runVMParts starts the loops that only a hypervisor has.
 func (a *Agent) runVMParts(part func(name string, run func(context.Context) error)) {
-	if a.d.Hypervisor != nil {
-		part("libvirt", infallible(a.d.Hypervisor.Run))
-		part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
-		part("starts", infallible(a.vms.Orders.RunStartWatch))
-		part("migrations away", infallible(a.vms.Migrations.RunSource))
-		part("responses", infallible(a.vms.Responses.Run))
-		part("host capabilities", infallible(a.inventory.Run))
-		if a.writers != nil {
-			part("writable disks", infallible(a.writers.Run))
-		}
-		if a.backing != nil {
-			part("backing files", infallible(a.backing.Run))
-		}
-		if a.d.Histories != nil {
-			part("snapshot metadata", infallible(a.vms.Migrations.RunHistorySync))
-		}
-		if a.d.Firmware != nil {
-			part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
-		}
-	}
-	if a.d.Guard != nil {
-		part("start guard", infallible(a.guard.Run))
-		part("libvirt hook", infallible(a.guard.Serve))
-	}
-	if a.d.GuestNetworks != nil {
-		part("network probe", a.while(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
-	}
-	if a.d.VMStorage != nil {
-		part("storage tests", infallible(a.d.VMStorage.Run))
-	}
-	if a.d.DiskHealth != nil {
-		part("disk health checks", infallible(a.d.DiskHealth.Run))
-	}
-	if a.d.Guests != nil {
-		part("guests", infallible(a.vms.Health.RunConditions))
-		part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
-	}
+	part("libvirt", infallible(a.hyp.Libvirt.Run))
+	part("orders", infallible(a.vms.Orders.AfterUnfencing(a.d.Unfencer, a.executor.Run)))
+	part("starts", infallible(a.vms.Orders.RunStartWatch))
+	part("migrations away", infallible(a.vms.Migrations.RunSource))
+	part("responses", infallible(a.vms.Responses.Run))
+	part("host capabilities", infallible(a.inventory.Run))
+	part("writable disks", infallible(a.writers.Run))
+	part("backing files", infallible(a.backing.Run))
+	part("snapshot metadata", infallible(a.vms.Migrations.RunHistorySync))
+	part("firmware state", infallible(a.vms.Orders.RunFirmwareReplication))
+	part("start guard", infallible(a.guard.Run))
+	part("libvirt hook", infallible(a.guard.Serve))
+	part("network probe", a.while(func(c *config.Config) bool { return c.Response.NetworkLost.Probe }, a.netwatch.RunProbe))
+	part("storage tests", infallible(a.hyp.Storage.Run))
+	part("disk health checks", infallible(a.hyp.DiskHealth.Run))
+	part("guests", infallible(a.vms.Health.RunConditions))
+	part("guest health checks", infallible(a.vms.Health.RunGuestChecks))
+	part("load measurement", infallible(func(ctx context.Context) { a.watch.MeasureUsage(ctx, a.hyp.Usage, a.log) }))
+	part("last-alive stamp", infallible(a.report.KeepStamp(a.d.LastAlive)))
 }
 
 // while adapts a loop that runs only while the settings ask for it.
@@ -218,4 +194,5 @@ func (a *Agent) runMasterParts(part func(string, func(context.Context) error)) {
 	part("takeovers", infallible(a.platform.RunTakeovers))
 	part("readiness", infallible(a.planner.Run))
 	part("VM requirements", infallible(a.master.Surveyor.Run))
+	part("rebalancing", infallible(a.rebalance.Run))
 }

@@ -10,7 +10,7 @@ import (
 
 func (a *Agent) newStartGuard() *startguard.Guard {
 	return startguard.New(startguard.Deps{
-		Boot: a.d.Boot, Config: a.cfg, Host: a.d.Host, Hook: a.d.Guard, Log: a.log,
+		Boot: a.d.Boot, Config: a.cfg, Host: a.d.Host, Hook: a.hyp.Guard, Log: a.log,
 		Inventory: a.watch, Orders: a.vms.Orders, Peers: a.peers, Throttle: a.quiet,
 		Master: a.consensus.Master, Publish: a.notices.Publish,
 		Audit: func(act ledger.Act) error { return a.operator.Audit.RecordLater(act) },

@@ -10,7 +10,7 @@ import (
 
 func (a *Agent) newNetWatch() *netwatch.Watcher {
 	return netwatch.New(netwatch.Deps{
-		Config: a.cfg, Host: a.d.GuestNetworks, Keys: a.selffence.SealKeys,
+		Config: a.cfg, Host: a.hyp.GuestNetworks, Keys: a.selffence.SealKeys,
 		Run: fmt.Sprintln(a.d.Host, a.d.Boot, a.d.State, a.d.Incarnation),
 		CheckMaster: func(from haven.HostID, term haven.Term) error {
 			current, _ := a.consensus.Master()

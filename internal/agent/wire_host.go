@@ -33,7 +33,7 @@ func (a *Agent) newMembers() *members.List {
 
 func (a *Agent) newInventory() *inventory.Capabilities {
 	return inventory.New(inventory.Deps{
-		Hypervisor: a.d.Hypervisor, Log: a.log,
+		Hypervisor: a.hyp.Libvirt, Log: a.log,
 		Throttle:   a.quiet,
 		ReportSoon: func() { a.report.Soon() },
 	})
@@ -110,7 +110,7 @@ func (a *Agent) newDetect() *detect.Parts {
 func (a *Agent) newSelfFence() *selffence.Guard {
 	return selffence.New(selffence.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, GossipKeys: a.d.GossipKeys, Host: a.d.Host, Log: a.log,
-		Metrics: a.d.Metrics, Reset: a.d.Reset, Watchdog: a.d.Watchdog,
+		Metrics: a.d.Metrics, Reset: a.hyp.Reset, Watchdog: a.d.Watchdog,
 		Evidence: a.ev, Executor: a.executor, Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Heartbeats: a.heartbeat, Notices: a.notices,
 		ReportSoon: func() { a.report.Soon() },
@@ -141,12 +141,12 @@ func (a *Agent) newKdump() *kdump.Listener {
 
 func (a *Agent) newVMs() *vms.Parts {
 	return vms.New(vms.Deps{
-		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.d.Dormant,
-		Firmware: a.d.Firmware, Guests: a.d.Guests, Histories: a.d.Histories, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
-		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.d.Mover, Needs: a.d.Needs, Starts: a.d.Starts, WritableDisks: a.d.WritableDisks,
-		BackingFiles: a.d.BackingFiles,
-		Revisions:    a.d.Revisions, Storage: a.d.VMStorage,
-		State: a.d.State, Stopper: a.d.Stopper, Taken: a.d.Taken, Remediator: a.d.Treater,
+		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Disks: a.d.Disks, Dormant: a.hyp.Dormant,
+		Firmware: a.hyp.Firmware, Guests: a.hyp.Guests, Histories: a.hyp.Histories, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
+		Incarnation: a.d.Incarnation, Log: a.log, Migrator: a.hyp.Migrator, Needs: a.hyp.Needs, Starts: a.hyp.Starts, WritableDisks: a.hyp.WritableDisks,
+		BackingFiles: a.hyp.BackingFiles,
+		Revisions:    a.hyp.Revisions, Storage: a.hyp.Storage,
+		State: a.d.State, Stopper: a.hyp.Stopper, Taken: a.d.Taken, Remediator: a.hyp.Remediator,
 		Clock: a.clock, Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux,
 		Peers: a.peers, Tasks: &a.owned, Throttle: a.quiet,
 		Capabilities: a.inventory, Consensus: a.consensus, DiskProbe: a.detect.DiskProbe, Heartbeats: a.heartbeat,
@@ -159,7 +159,7 @@ func (a *Agent) newVMs() *vms.Parts {
 
 func (a *Agent) newReadmit() *readmit.Server {
 	return readmit.New(readmit.Deps{
-		Boot: a.d.Boot, Host: a.d.Host, Log: a.log, Stopper: a.d.Stopper,
+		Boot: a.d.Boot, Host: a.d.Host, Log: a.log, Stopper: a.hyp.Stopper,
 		Executor: a.executor, Inventory: a.watch,
 		Consensus: a.consensus, Power: a.power,
 	})
@@ -186,8 +186,8 @@ func (a *Agent) newKeyring() *keyring.Ring {
 func (a *Agent) newReport() *report.Reporter {
 	return report.New(report.Deps{
 		Boot: a.d.Boot, Boottime: a.d.Boottime, Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host,
-		Hypervisor: a.d.Hypervisor, Incarnation: a.d.Incarnation, Log: a.log, State: a.d.State, UUID: a.d.UUID,
-		Version: a.d.Version, DiskFaults: a.d.DiskHealth.Faults,
+		Hypervisor: a.hyp.Libvirt, Incarnation: a.d.Incarnation, Log: a.log, State: a.d.State, UUID: a.d.UUID,
+		Version: a.d.Version, DiskFaults: a.hyp.DiskHealth.Faults,
 		Evidence: a.ev, Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Mux: a.mux, Peers: a.peers,
 		Capabilities: a.inventory, Consensus: a.consensus, DataDisk: a.datadisk, Definitions: a.vms.Definitions,
 		Detector: a.detect.Loop, Health: a.vms.Health, Heartbeats: a.heartbeat, Hosts: a.members,

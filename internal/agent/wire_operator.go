@@ -21,7 +21,7 @@ func (a *Agent) newPlanner() *predict.Planner {
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
 	return diagnose.New(diagnose.Deps{
-		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Machine: a.d.Machine,
+		Config: a.cfg, Helper: a.d.Helper, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine,
 		Net: a.net, Paths: a.paths, Version: a.d.Version,
 		Client: a.client, Ledger: a.ledger, Peers: a.peers,
 		Consensus: a.consensus, Definitions: a.vms.Definitions, Guard: a.guard,
@@ -32,7 +32,7 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 
 func (a *Agent) newViews() *views.Views {
 	return views.New(views.Deps{
-		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.d.Hypervisor,
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
 		Version: a.d.Version, Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Actions: a.master.Actions,
 		Consensus: a.consensus, Detector: a.detect.Loop, Heartbeats: a.heartbeat, Hosts: a.members,
 		Master: a.master.Reconciler, Planner: a.planner, Power: a.power, Reporter: a.report,
@@ -54,7 +54,7 @@ func (a *Agent) newOperator() *operator.Parts {
 
 func (a *Agent) newTelemetry() *telemetry.Metrics {
 	return telemetry.New(telemetry.Deps{
-		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.d.Hypervisor, Log: a.log,
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Log: a.log,
 		Version:  a.d.Version,
 		Evidence: a.ev, Inventory: a.watch, Ledger: a.ledger,
 		Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,

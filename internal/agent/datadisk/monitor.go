@@ -43,9 +43,6 @@ func (dd *Monitor) check(ctx context.Context, was state) (is state) {
 	if err := dd.d.Room(); err != nil {
 		is.full = err.Error()
 	}
-	if dd.d.Space == nil {
-		return is
-	}
 	usage, err := dd.d.Space()
 	if err != nil {
 		dd.d.Throttle.Warn(ctx, dd.d.Log, "space", "cannot measure the free space of the data directory", "error", err)

@@ -19,7 +19,7 @@ type Deps struct {
 	Log    *slog.Logger
 	// Room returns an error if the order journal is not writable.
 	Room func() error
-	// Space measures the file system of the data directory. Optional.
+	// Space measures the file system of the data directory.
 	Space func() (diskspace.Usage, error)
 
 	Throttle *obs.Throttle

@@ -154,7 +154,7 @@ func (e *diskEvidence) view(host haven.HostID) []detector.Disk {
 func (dp *DiskProbe) askDisks(ctx context.Context, suspects []haven.HostID) {
 	vms := sync.OnceValue(func() census { return dp.takeCensus(suspects...) })
 	for _, suspect := range suspects {
-		if dp.d.Disks != nil && dp.evidence.begin(suspect, time.Now()) {
+		if dp.evidence.begin(suspect, time.Now()) {
 			dp.d.Tasks.Go(func() {
 				defer dp.evidence.End(suspect)
 				dp.askDisksOf(ctx, suspect, vms())

@@ -51,10 +51,6 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 func (dp *DiskProbe) Unseen(hosts []haven.HostID) map[haven.HostID]string {
 	all, c := map[haven.HostID]string{}, dp.takeCensus(hosts...)
 	for _, id := range hosts {
-		if dp.d.Disks == nil {
-			all[id] = "this agent does not watch disks"
-			continue
-		}
 		disks, partial := dp.listDisks(id, c)
 		disks = slices.DeleteFunc(disks, func(d peer.WatchedDisk) bool { return d.Layer })
 		switch i := slices.IndexFunc(disks, func(d peer.WatchedDisk) bool { return d.Blind != "" }); {

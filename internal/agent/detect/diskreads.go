@@ -186,7 +186,7 @@ func (dp *DiskProbe) ServeDisks(_ context.Context, from haven.HostID, q peer.Dis
 	if _, configured := dp.d.Config.Current().Host(q.Host); !configured || q.Host == dp.d.Host {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: not another configured host: %w", q.Host, haven.ErrNotFound)
 	}
-	if dp.d.Disks == nil || !dp.d.Hypervisor {
+	if !dp.d.Hypervisor {
 		return peer.DiskAnswer{}, fmt.Errorf("disks of %s: this host sees none: %w", q.Host, haven.ErrNotFound)
 	}
 	master, _ := dp.d.Consensus.Master()

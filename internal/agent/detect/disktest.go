@@ -16,7 +16,7 @@ const testedSingly = 64
 // each host why this one could not find them idle, or "" if it could. A witness returns nothing.
 func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[haven.HostID]string {
 	hosts = slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == dp.d.Host })
-	if dp.d.Disks == nil || !dp.d.Hypervisor || len(hosts) == 0 {
+	if !dp.d.Hypervisor || len(hosts) == 0 {
 		return nil
 	}
 	var paths []string

@@ -19,11 +19,8 @@ type DepartureStore interface {
 const saveAgainAfter = 5 * time.Second
 
 // RestoreDepartures loads the saved migrations, and returns the loop that saves each change. Call it
-// before Run and before the first report. The store may be nil.
+// before Run and before the first report.
 func (w *Watcher) RestoreDepartures(store DepartureStore, log *slog.Logger) (save func(context.Context)) {
-	if store == nil {
-		return func(ctx context.Context) { <-ctx.Done() }
-	}
 	saved, err := store.Load()
 	if err != nil {
 		log.Warn("cannot read which VMs migrated away from this host; the next migration replaces the file", "error", err)

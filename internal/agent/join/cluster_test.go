@@ -33,6 +33,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -187,9 +188,7 @@ func (s *site) start(h *host, g enroll.Grant) {
 		Boottime: func() time.Duration { return time.Since(began) }, Metrics: prom.NewMetrics(), Log: log,
 		Secrets: config.NewSecrets(log), Settings: &cache, SignerFile: pki.SignerFile(h.dir), Fences: bmcs(process),
 	}
-	if cfg.Hosts[h.id].Role != haven.RoleWitness {
-		d.Hypervisor, d.Probe = machine.Hypervisor(), anyDisk{}
-	}
+	fakehost.Attach(&d, machine)
 	keys, _, err := config.LoadGossipKeys(cfg.Gossip.KeyFile)
 	s.must(err)
 	d.Secrets.Replace(got(config.OpenSecrets(keys, cache.Secrets)))
@@ -206,10 +205,6 @@ func (s *site) start(h *host, g enroll.Grant) {
 	})
 	s.t.Cleanup(h.stop)
 }
-
-type anyDisk struct{}
-
-func (anyDisk) ReadProbe(context.Context, string) error { return nil }
 
 // udpDialer adds connected UDP sockets to the simulated network.
 type udpDialer struct{ *simnet.Process }

@@ -13,7 +13,7 @@ import (
 // recordGuests keeps the ledger's lists of the cloud managers' guests current, on the master.
 func (rn *Reconciler) recordGuests(ctx context.Context, m *Term) {
 	in := m.LastInput()
-	if in == nil || rn.d.Disks == nil || rn.d.Ledger.Level() < ledger.GuestsLevel {
+	if in == nil || rn.d.Ledger.Level() < ledger.GuestsLevel {
 		return
 	}
 	for host, view := range in.Hosts {

@@ -29,7 +29,7 @@ type Deps struct {
 	Host       haven.HostID
 	Log        *slog.Logger
 	Metrics    *prom.Metrics
-	Reset      func() error // resets the machine at once; optional
+	Reset      func() error // resets the machine at once; nil on a witness
 	Watchdog   *Watchdog    // optional
 
 	Evidence *evidence.Store

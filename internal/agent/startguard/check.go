@@ -124,7 +124,7 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) 
 }
 
 func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimRequest, sealed []byte) error {
-	if len(sealed) == 0 || g.d.Hook.PlaceFirmware == nil {
+	if len(sealed) == 0 {
 		return nil
 	}
 	sum := sha256.Sum256(sealed)

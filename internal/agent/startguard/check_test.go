@@ -38,8 +38,12 @@ func sealedFirmware(t *testing.T) firmware.Sealed {
 func newGuard(mode config.GuardMode) *Guard {
 	cfg := config.Default(config.ProfileNormal)
 	cfg.Restart.StartGuard = mode
+	host := &Host{
+		Saved: hook.Saved{Protected: []haven.VMID{"db", "ordered"}},
+		Drain: func(func(hook.Record) error) error { return nil },
+	}
 	return New(Deps{
-		Host: "a", Boot: "a1", Config: config.NewLive(cfg), Hook: &Host{Saved: hook.Saved{Protected: []haven.VMID{"db", "ordered"}}},
+		Host: "a", Boot: "a1", Config: config.NewLive(cfg), Hook: host,
 		Log: slog.New(slog.DiscardHandler), Inventory: inventory.NewWatcher(nil, "a", "a1"), Orders: orders{}, Peers: peer.New("a", nil),
 		Master: func() (haven.HostID, bool) { return "a", true },
 	})

@@ -29,10 +29,10 @@ type Host struct {
 	Test func(ctx context.Context, fresh bool) error
 	// HasSavedMemory reports whether a VM has a managed-save image here, without asking libvirt.
 	HasSavedMemory func(name string) bool
-
-	// The rest is optional.
+	// Listener is nil if the socket for the hook could not be opened.
 	Listener net.Listener
-	Drain    func(keep func(hook.Record) error) error
+	// Drain passes on what the hook and operators have recorded.
+	Drain func(keep func(hook.Record) error) error
 	// PlaceFirmware restores a VM's UEFI variables and TPM state without asking libvirt.
 	PlaceFirmware func(ctx context.Context, xml []byte, state firmware.State) error
 }
@@ -50,7 +50,7 @@ type Deps struct {
 	Boot   haven.BootID
 	Config *config.Live
 	Host   haven.HostID
-	Hook   *Host // nil if the host has no guard
+	Hook   *Host // nil on a witness
 	Log    *slog.Logger
 
 	Inventory *inventory.Watcher

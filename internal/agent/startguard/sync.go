@@ -113,9 +113,6 @@ func (g *Guard) test(ctx context.Context, fresh bool) string {
 
 // drain announces what the hook and operators have recorded, and puts overrides into the audit log.
 func (g *Guard) drain(ctx context.Context) {
-	if g.d.Hook.Drain == nil {
-		return
-	}
 	err := g.d.Hook.Drain(func(r hook.Record) error {
 		if g.notify(r); r.By == "" {
 			return nil

@@ -24,13 +24,13 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 	return firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, err
 }
 
-// openVMParts sets up what follows a VM to another host. d.Probe must be set.
+// openVMParts sets up what follows a VM to another host. d.Hypervisor.Probe must be set.
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	store := &firmware.Store{Files: files}
-	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Probe, Log: r.Log}}
-	d.Needs, d.Firmware, d.Starts = h, realFirmware{store, hyp.Client}, h
-	d.WritableDisks, d.BackingFiles = h.writableDisks, h.backingFiles
-	d.Histories = hyp
+	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Hypervisor.Probe, Log: r.Log}}
+	d.Hypervisor.Needs, d.Hypervisor.Firmware, d.Hypervisor.Starts = h, realFirmware{store, hyp.Client}, h
+	d.Hypervisor.WritableDisks, d.Hypervisor.BackingFiles = h.writableDisks, h.backingFiles
+	d.Hypervisor.Histories = hyp
 }
 
 // liveHost checks and starts VMs with the restart.shared_paths that are in force.

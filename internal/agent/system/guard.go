@@ -19,10 +19,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// openGuard connects the start guard to libvirt's hook. d.Firmware must be set. The agent starts
+// openGuard connects the start guard to libvirt's hook. d.Hypervisor.Firmware must be set. The agent starts
 // even if the socket cannot be opened.
 func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() error) {
-	dir, store := hook.DirIn(r.Config.DataDir), d.Firmware
+	dir, store := hook.DirIn(r.Config.DataDir), d.Hypervisor.Firmware
 	socket := cmp.Or(r.Config.API.Socket, filepath.Join(r.Config.DataDir, "agent")) + ".hook"
 	listener, deaf := listenLocal(socket)
 	if deaf == nil {
@@ -30,7 +30,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	}
 	saved, _ := dir.Load() // If it is lost, the master sends the list again.
 	test := &hookTest{virt: virt, deaf: deaf}
-	d.Guard = &startguard.Host{
+	d.Hypervisor.Guard = &startguard.Host{
 		Saved: saved, Listener: listener, Drain: dir.Drain, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
 		Save: func(s hook.Saved) error {
 			if s.Socket = socket; deaf != nil {

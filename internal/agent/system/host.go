@@ -207,10 +207,12 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	*closers = append(*closers, func() error { virt.Close(); return nil })
 	hyp := libvirt.Hypervisor{Client: virt, AsideDir: vms.SetAsideDir(cfg)}
 	var _ inventory.Poller = hyp
-	d.Hypervisor, d.Stopper, d.Guests, d.Treater = hyp, hyp, hyp, hyp
-	d.DiskHealth = diskhealth.Open(virt, diskhealth.In(cfg.DataDir), d.Boot, r.Log)
-	d.Usage = usageReader(virt)
-	d.Dormant = virt.Dormant
+	h := &agent.Hypervisor{}
+	d.Hypervisor = h
+	h.Libvirt, h.Stopper, h.Guests, h.Remediator = hyp, hyp, hyp, hyp
+	h.DiskHealth = diskhealth.Open(virt, diskhealth.In(cfg.DataDir), d.Boot, r.Log)
+	h.Usage = usageReader(virt)
+	h.Dormant = virt.Dormant
 	dir := cfg.DataDir
 	if cfg.API.Socket != "" {
 		dir = filepath.Dir(cfg.API.Socket)
@@ -219,21 +221,21 @@ func (r Real) openHost(d *agent.Deps, disks realDisks, closers *[]func() error) 
 	if err != nil {
 		return err
 	}
-	d.Mover = mover
-	d.Reset = resetMachine // used only while fencing.poison_pill is set
+	h.Migrator = mover
+	h.Reset = resetMachine // used only while fencing.poison_pill is set
 	probe, err := storagebeat.NewChild(storagebeat.ChildConfig{Command: r.StoreChild, Timeout: probeChildTimeout})
 	if err != nil {
 		return fmt.Errorf("set up disk probes: %w", err)
 	}
 	*closers = append(*closers, probe.Close)
-	d.Probe = childProber{probe}
+	h.Probe = childProber{probe}
 	storage := storagewatch.NewSystem(r.StoreChild)
 	*closers = append(*closers, storage.Close)
-	d.VMStorage = storagewatch.New(storage, d.Live.IOTimeout)
-	d.GuestNetworks = &guestNetworks{virt: virt}
+	h.Storage = storagewatch.New(storage, d.Live.IOTimeout)
+	h.GuestNetworks = &guestNetworks{virt: virt}
 	r.openVMParts(d, hyp, disks)
 	r.openGuard(d, virt, closers)
-	d.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: d.Needs, WritableDisks: d.WritableDisks, Uptime: d.Boottime, Log: r.Log}
+	h.Revisions = revision.Host{ID: r.Host, Hypervisor: hyp, Images: disks, Needs: h.Needs, WritableDisks: h.WritableDisks, Uptime: d.Boottime, Log: r.Log}
 	d.OpenStore = storeset.ChildOpener(r.StoreChild, cfg.Cluster)
 	d.Stores, err = d.OpenStore.All(cfg) // A child starts with its first operation, and ends with the agent's Run.
 	return err

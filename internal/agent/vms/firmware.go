@@ -94,7 +94,7 @@ func (od *Orders) ServeReadFirmware(ctx context.Context, from haven.HostID, q pe
 }
 
 func (od *Orders) captureFirmware(ctx context.Context, xml []byte) (firmware.State, error) {
-	if od.d.Firmware == nil {
+	if od.d.Hypervisor == nil {
 		return firmware.State{}, errors.New("this host keeps no firmware state")
 	}
 	location, err := od.d.Firmware.Locate(ctx, xml)

@@ -74,9 +74,6 @@ func (mg *Migrations) residentVMs() (vms []haven.VMInfo) {
 
 // withHistory calls migrate, and takes the VM's snapshots and checkpoints along.
 func (mg *Migrations) withHistory(ctx context.Context, q peer.MigrateRequest, log *slog.Logger, migrate func() error) error {
-	if mg.d.Histories == nil {
-		return migrate()
-	}
 	restore, err := mg.histories.Migrate(ctx, q.VM, migrate)
 	if restore {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), FinishTimeout)
@@ -90,7 +87,7 @@ func (mg *Migrations) withHistory(ctx context.Context, q peer.MigrateRequest, lo
 
 // ServeRestoreHistory restores the snapshots and checkpoints of a VM that the caller migrated here.
 func (mg *Migrations) ServeRestoreHistory(ctx context.Context, from haven.HostID, q peer.LandRequest) (peer.None, error) {
-	if mg.d.Histories == nil || !mg.arrivals.from(q.VM, q.N, from) {
+	if !mg.arrivals.from(q.VM, q.N, from) {
 		return peer.None{}, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 	}
 	return peer.None{}, mg.histories.Receive(ctx, q.VM, mg.d.Inventory.Name(q.VM))
@@ -101,9 +98,6 @@ const jobPollInterval = time.Second
 
 // awaitJob waits while a backup or another job keeps the VM from migrating, and reports which.
 func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
-	if mg.d.Histories == nil {
-		return nil
-	}
 	defer mg.moves.change(l, func(l *migration) { l.Report.WaitsFor = "" })
 	tick := time.NewTicker(jobPollInterval)
 	defer tick.Stop()

@@ -36,7 +36,7 @@ type Hypervisor interface {
 func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
 	starting := od.Starting(generation) // first, so that a start that ends meanwhile is in the inventory
 	inv := od.d.Inventory.RefreshWithWriters(ctx)
-	if !inv.Complete && od.d.Dormant != nil {
+	if !inv.Complete && od.d.Hypervisor != nil {
 		if known, err := od.d.Dormant(ctx); err == nil {
 			inv.Dormant, inv.Known = true, append(known, starting...)
 		}

@@ -122,7 +122,7 @@ func (mg *Migrations) RunSource(ctx context.Context) {
 // any, and is for the current boot and a current term.
 func (mg *Migrations) checkRequest(from haven.HostID, boot haven.BootID, term haven.Term) error {
 	switch master, known := mg.d.Consensus.Master(); {
-	case mg.d.Migrator == nil || mg.d.Hypervisor == nil:
+	case mg.d.Hypervisor == nil:
 		return api.Refused("this host cannot migrate VMs")
 	case boot != mg.d.Boot:
 		return api.Refused("this is boot %s, not %s", mg.d.Boot, boot)
@@ -228,7 +228,7 @@ func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest,
 
 // ServeFinishMigration resumes a VM that migrated here, or destroys a leftover copy.
 func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
-	if mg.d.Migrator == nil {
+	if mg.d.Hypervisor == nil {
 		return false, api.Refused("this host cannot migrate VMs")
 	}
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)

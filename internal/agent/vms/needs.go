@@ -37,7 +37,7 @@ func (od *Orders) ServeExamine(ctx context.Context, from haven.HostID, q peer.Ex
 // examine checks the disks for an authorized caller. It uses the reader processes of the disk
 // probe, not the one that VM starts depend on.
 func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
-	if od.d.Disks == nil || od.d.Hypervisor == nil {
+	if od.d.Hypervisor == nil {
 		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Disks) > recovery.MaxExamined {
@@ -85,15 +85,11 @@ const listNeedsTimeout = 3 * time.Second
 // listNeeds adds a VM's needs to its facts. If that fails, the VM is still protected, and the
 // master asks again.
 func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
-	if od.d.Needs == nil {
-		needs.Listed = true
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
 	defer cancel()
 	defer od.d.DiskProbe.Reads.Used()
 	list, err := od.d.Needs.Of(ctx, xml)
-	if err == nil && od.d.WritableDisks != nil {
+	if err == nil {
 		needs.Writes, err = od.d.WritableDisks(ctx, xml)
 	}
 	if err != nil {
@@ -116,7 +112,7 @@ func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.Need
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
 		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: %w", err)
 	}
-	if od.d.Needs == nil {
+	if od.d.Hypervisor == nil {
 		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Needs) > hostcheck.MaxNeeds {

@@ -33,10 +33,10 @@ func (od *Orders) ServeOrder(_ context.Context, from haven.HostID, q peer.OrderR
 
 func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	starter := od.d.Executor.PlainStarter(q.Order, q.XML)
-	if q.Start != nil && od.d.Starts != nil {
+	if q.Start != nil { // An older master sends no details.
 		starter = od.d.Starts.Starter(q.Order, q.XML, *q.Start, od.FirmwareKeys())
 	}
-	if q.Start != nil && q.Start.CheckDisks != nil && od.d.Revisions != nil {
+	if q.Start != nil && q.Start.CheckDisks != nil {
 		starter = &checkedStart{Starter: starter, d: od.d, request: q}
 	}
 	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, q.XML, od})

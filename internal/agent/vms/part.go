@@ -28,17 +28,18 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Deps is what this package needs from the host and from other parts of the agent.
+// Deps is what this package needs from the host and from other parts of the agent. On a witness,
+// everything that comes from agent.Hypervisor is nil; on a hypervisor, nothing is.
 type Deps struct {
-	WritableDisks WritableDisksFunc // optional
-	BackingFiles  BackingFilesFunc  // optional
+	WritableDisks WritableDisksFunc
+	BackingFiles  BackingFilesFunc
 
 	Boot haven.BootID
 	// Boottime reads a monotonic clock that keeps running while the host is suspended.
 	Boottime func() time.Duration
 	Config   *config.Live
 	Disks    detect.Disks
-	// Dormant lists the VMs that may exist here while libvirt is not running. Optional.
+	// Dormant lists the VMs that may exist here while libvirt is not running.
 	Dormant     func(context.Context) ([]haven.VMID, error)
 	Firmware    Firmware
 	Guests      Guests

@@ -82,7 +82,7 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 // stopped may be gone already, if an earlier response was lost.
 func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
 	switch master, known := hl.d.Consensus.Master(); {
-	case hl.d.Remediator == nil || hl.d.Stopper == nil || hl.d.Hypervisor == nil:
+	case hl.d.Hypervisor == nil:
 		return false, api.Refused("this host cannot remediate VMs")
 	case q.Boot != hl.d.Boot:
 		return false, api.Refused("this is boot %s, not %s", hl.d.Boot, q.Boot)

@@ -87,7 +87,7 @@ func responseInterval(isolated bool) time.Duration {
 
 // isolationInput collects the input for the next step.
 func (rs *Responses) isolationInput() isolationInput {
-	if rs.d.Stopper == nil || !rs.d.SelfCheck.Isolated() {
+	if rs.d.Hypervisor == nil || !rs.d.SelfCheck.Isolated() {
 		return isolationInput{}
 	}
 	snaps := rs.d.Heartbeats.Snapshots()

@@ -23,16 +23,13 @@ type Revisions interface {
 // CheckHandStart returns why a definition that a user is starting is outdated. Its advice ends with the
 // command start.
 func (od *Orders) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
-	if od.d.Revisions == nil {
-		return nil
-	}
 	defer od.d.DiskProbe.Reads.Used()
 	return od.d.Revisions.CheckHandStart(ctx, xml, last, start)
 }
 
 // describeSource tells what a definition of a VM on this host is made from.
 func (od *Orders) describeSource(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error) {
-	if od.d.Revisions == nil || info.Manager != "" {
+	if info.Manager != "" {
 		return haven.DefinitionSource{SHA: info.SourceSHA}, nil
 	}
 	defer od.d.DiskProbe.Reads.Used()
@@ -46,7 +43,7 @@ func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.Rev
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
 		return peer.ReviseAnswer{}, fmt.Errorf("revise definition: %w", err)
 	}
-	if od.d.Revisions == nil {
+	if od.d.Hypervisor == nil {
 		return peer.ReviseAnswer{}, fmt.Errorf("revise definition: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)

@@ -38,7 +38,7 @@ func (m *outgoing) noteShutdown(id haven.VMID) {
 // is gone. The request is journaled first, so that the stop is not mistaken for one by the VM's
 // user.
 func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
-	if rs.d.Stopper == nil {
+	if rs.d.Hypervisor == nil {
 		return peer.StopAnswer{}, api.Refused("this host cannot stop VMs")
 	}
 	if err := rs.migrations.checkRequest(from, q.Boot, q.Term); err != nil {
@@ -72,7 +72,7 @@ var errNotEmpty = errors.New("VMs are still being moved or shut down")
 // response.shutdown.timeout. Call it after the shutdown is announced and before the agent leaves
 // the cluster. It calls extend repeatedly to ask the service manager for more time.
 func (rs *Responses) LeaveVMs(ctx context.Context, extend func(time.Duration)) error {
-	if rs.d.Config.Current().Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Migrator == nil {
+	if rs.d.Config.Current().Hosts[rs.d.Host].Response.Shutdown == config.ShutdownFreeze || rs.d.Leaving() != haven.LeaveShutdown || rs.d.Hypervisor == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rs.d.Config.Current().Response.Shutdown.Timeout)

@@ -25,7 +25,7 @@ func (od *Orders) ServeStorage(ctx context.Context, from haven.HostID, q peer.St
 	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
 		return peer.StorageAnswer{}, fmt.Errorf("test storage: %w", err)
 	}
-	if od.d.Storage == nil {
+	if od.d.Hypervisor == nil {
 		return peer.StorageAnswer{}, fmt.Errorf("test storage: this host runs no VMs: %w", haven.ErrNotFound)
 	}
 	if len(q.Disks) > peer.MaxStorageDisks {

@@ -49,7 +49,7 @@ func (rs *Responses) mayStop(from haven.HostID, q peer.StopRequest) error {
 		return &client.Error{Problem: client.Problem{Title: "refused", Status: http.StatusConflict, Detail: fmt.Sprintf(format, args...)}}
 	}
 	switch master, known := rs.d.Consensus.Master(); {
-	case rs.d.Stopper == nil || rs.d.Hypervisor == nil:
+	case rs.d.Hypervisor == nil:
 		return no("this host cannot stop VMs")
 	case rs.storageLostAction(q.VM) != config.StorageLostRestart:
 		return no("neither the VM's policy nor response.storage_lost.action of this host is %s", config.StorageLostRestart)

@@ -101,13 +101,11 @@ type takeovers struct {
 // instructions rebuild them.
 func newTakeovers(store TakenStore, boot haven.BootID, log *slog.Logger) *takeovers {
 	t := &takeovers{store: store, boot: boot, lock: make(chan struct{}, 1), all: map[haven.VMID]Taken{}, missingSince: map[haven.VMID]time.Time{}}
-	if store != nil {
-		all, err := store.Load()
-		if err != nil {
-			log.Error("cannot read the saved autostart flags; the master will send them again", "error", err)
-		}
-		maps.Copy(t.all, all)
+	all, err := store.Load()
+	if err != nil {
+		log.Error("cannot read the saved autostart flags; the master will send them again", "error", err)
 	}
+	maps.Copy(t.all, all)
 	t.lock <- struct{}{}
 	return t
 }
@@ -192,10 +190,8 @@ func (t *takeovers) giveBack(ctx context.Context, id haven.VMID, on func() error
 func (t *takeovers) save(change func(all map[haven.VMID]Taken)) error {
 	next := maps.Clone(t.all)
 	change(next)
-	if t.store != nil {
-		if err := t.store.Save(next); err != nil {
-			return err
-		}
+	if err := t.store.Save(next); err != nil {
+		return err
 	}
 	t.all = next
 	return nil

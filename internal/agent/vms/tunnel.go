@@ -200,7 +200,7 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 
 // dialLibvirt connects to this host's libvirt if the master confirms the migration.
 func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostID) (net.Conn, error) {
-	if mg.d.Migrator == nil {
+	if mg.d.Hypervisor == nil {
 		return nil, errors.New("this host cannot receive migrations")
 	}
 	if err := mg.confirm(ctx, h.VM, h.N, from); err != nil {
@@ -208,10 +208,8 @@ func (mg *Migrations) dialLibvirt(ctx context.Context, h hello, from haven.HostI
 	}
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	if mg.d.Revisions != nil {
-		if err := mg.d.Revisions.SaveStored(ctx, h.VM); err != nil {
-			return nil, err
-		}
+	if err := mg.d.Revisions.SaveStored(ctx, h.VM); err != nil {
+		return nil, err
 	}
 	return mg.d.Migrator.Receive(ctx)
 }

@@ -25,9 +25,6 @@ func (od *Orders) WritableDisks(ctx context.Context, id haven.VMID) ([]haven.Wri
 
 // WritableDisksOf identifies the disks to which a VM with this definition would write.
 func (od *Orders) WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
-	if od.d.WritableDisks == nil {
-		return nil, nil
-	}
 	defer od.d.DiskProbe.Reads.Used()
 	return od.d.WritableDisks(ctx, xml)
 }

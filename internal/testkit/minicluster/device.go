@@ -74,14 +74,3 @@ func (g *gatedDevice) mayWrite(ctx context.Context) error {
 	}
 	return nil
 }
-
-// diskProbe stands for the reading of VM disks, which are on the store.
-type diskProbe struct{ h *Host }
-
-func (p diskProbe) ReadProbe(ctx context.Context, path string) error {
-	g := gatedDevice{h: p.h}
-	if err := g.gate(ctx); err != nil {
-		return err
-	}
-	return p.h.Machine.ReadDisk(path)
-}

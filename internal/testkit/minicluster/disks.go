@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
-	"github.com/haven-ha/haven/internal/testkit/world"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
 // DiskPath is the real file that stands for a disk on the shared storage, such as
@@ -40,21 +40,9 @@ func (h *Host) helperRuns() bool {
 
 // vmDisks reads real files, as they are on the shared storage of one machine.
 type vmDisks struct {
+	fakehost.Share
 	h *Host
 	r *diskwatch.Reader
-}
-
-// Written lists the disks of a definition.
-func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
-	paths, err := world.DiskPaths(xml)
-	if err != nil {
-		return nil, err
-	}
-	disks := make([]diskwatch.Disk, 0, len(paths))
-	for _, p := range paths {
-		disks = append(disks, diskwatch.Disk{Path: p})
-	}
-	return disks, nil
 }
 
 // Rest ends the children that stand by.
@@ -64,7 +52,7 @@ func (d vmDisks) Rest() bool { return d.r.Rest() }
 // this process, whatever kind of file system it is on.
 func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 	begun := time.Now()
-	if err := (&gatedDevice{h: d.h}).gate(ctx); err != nil {
+	if err := d.Gate(ctx); err != nil {
 		found := make([]diskwatch.Found, 0, len(paths))
 		for _, p := range paths {
 			found = append(found, diskwatch.Found{Path: p, Started: begun, Ended: time.Now(), Err: err})
@@ -81,13 +69,4 @@ func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 		found[i].Attr.Shared = true
 	}
 	return found
-}
-
-// Read reads no files, which need not be there: the machine knows what it lacks.
-func (d vmDisks) Read(ctx context.Context, paths []string) []error {
-	errs := make([]error, len(paths))
-	for i, p := range paths {
-		errs[i] = diskProbe{d.h}.ReadProbe(ctx, p)
-	}
-	return errs
 }

@@ -22,11 +22,15 @@ import (
 	"github.com/haven-ha/haven/internal/agent/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/departures"
 	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -242,11 +246,12 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return d, nil, err
 	}
+	orders := vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}
 	d = agent.Deps{
 		Config: cmp.Or(h.ownConfig.Load(), c.config), Host: h.ID, Boot: boot, Version: "demo", Net: c.Net.Stack(h.Addr), Credentials: h.creds,
 		GossipKeys: []cluster.Key{c.key}, Raft: election.DirStorage(filepath.Join(dir, "raft")),
-		Journal: vmrestart.FileJournal{Path: filepath.Join(dir, "orders.json")}, Hypervisor: h.Machine.Hypervisor(),
-		Probe: diskProbe{h}, Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
+		Journal: orders, Room: orders.Room, Space: fakehost.Space, Departures: departures.In(dir), LastAlive: lastalive.In(dir),
+		Helper: h.askHelper, Boottime: bootClock(), Metrics: prom.NewMetrics(), Log: log,
 		Taken:      vms.TakenFile(filepath.Join(dir, "taken-over.json")),
 		Recordings: flight.Dir(filepath.Join(dir, "flight")),
 	}
@@ -258,10 +263,9 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if c.opts.UUID != nil {
 		d.UUID = c.opts.UUID(h.ID)
 	}
-	vms := h.Machine.Hypervisor()
-	d.Stopper, d.Guests, d.Treater = vms, vms, vms
-	d.Mover = vms
-	d.Reset = h.reset
+	share := fakehost.Share{Machine: h.Machine, Gate: (&gatedDevice{h: h}).gate}
+	d.Hypervisor = fakehost.Host{Machine: h.Machine, Storage: share, DiskErrors: diskhealth.In(dir)}.Hypervisor(&d)
+	d.Hypervisor.Reset = h.reset
 	if !c.opts.NoServices {
 		d.Services = &services{h: h}
 	}
@@ -290,7 +294,7 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	if err != nil {
 		return d, nil, errors.Join(err, child.Close())
 	}
-	d.Disks = vmDisks{h, reader}
+	d.Disks = vmDisks{share, h, reader}
 	return d, func() {
 		if err := errors.Join(child.Close(), reader.Close()); err != nil {
 			log.Warn("store child did not close", "error", err)

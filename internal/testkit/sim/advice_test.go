@@ -102,7 +102,7 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 		deps.Local, deps.Notifier = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}, &d.mail
 		d.sockets.Store(h, deps.Local)
 		if d.noHook.Load() {
-			deps.Guard.Test = func(context.Context, bool) error { return errors.New("the hook is not installed") }
+			deps.Hypervisor.Guard.Test = func(context.Context, bool) error { return errors.New("the hook is not installed") }
 		}
 		if edit := d.edit.Load(); edit != nil {
 			cfg := *deps.Config

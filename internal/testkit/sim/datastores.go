@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
 // Datastore is shared storage that holds the disks of VMs.
@@ -37,7 +38,15 @@ func DatastoreDir(n int) string {
 }
 
 func (c *Cluster) addDatastores() {
-	for i, conf := range c.s.Datastores {
+	all := c.s.Datastores
+	switch {
+	case len(all) > 0:
+	case c.s.PoolApart:
+		all = []Datastore{{}}
+	default:
+		all = []Datastore{{Store: 1}}
+	}
+	for i, conf := range all {
 		d := &datastore{Datastore: conf, dir: DatastoreDir(i + 1), access: newStore(c, len(c.stores)+i)}
 		if conf.Store > 0 {
 			d.access = c.stores[conf.Store-1]
@@ -48,14 +57,14 @@ func (c *Cluster) addDatastores() {
 
 // DatastoreOf returns the number of the n-th VM's datastore. At the beginning, each host's first
 // VM is on the first datastore, its second VM on the second, and so on.
-func (c *Cluster) DatastoreOf(n int) int { return 1 + (n-1)/c.s.Hosts%max(1, len(c.datastores)) }
+func (c *Cluster) DatastoreOf(n int) int { return 1 + (n-1)/c.s.Hosts%len(c.datastores) }
 
 // onDatastore moves the disk in the n-th VM's definition to its datastore.
 func (c *Cluster) onDatastore(xml []byte, n int) []byte {
 	return bytes.Replace(xml, []byte(Pool+"/"), []byte(DatastoreDir(c.DatastoreOf(n))+"/"), 1)
 }
 
-// datastoreAt returns the datastore of a path, or nil if the scenario has none. Paths outside
+// datastoreAt returns the datastore of a path. Paths outside
 // all of them share the faults of the first.
 func (c *Cluster) datastoreAt(path string) (found *datastore) {
 	for _, d := range c.datastores {
@@ -118,9 +127,8 @@ func (f files) Identify(ctx context.Context, path string) (string, error) {
 	if err := f.read(ctx, path); err != nil {
 		return "", err
 	}
-	sum := crc32.ChecksumIEEE([]byte(path))
 	if f.l.h.c.datastoreAt(path).Block {
-		return fmt.Sprintf("b1:%x:san", sum), nil
+		return fmt.Sprintf("b1:%x:san", crc32.ChecksumIEEE([]byte(path))), nil
 	}
-	return fmt.Sprintf("f1:nfs4:%x:::%[1]x", sum), nil
+	return fakehost.NFSIdentity(path), nil
 }

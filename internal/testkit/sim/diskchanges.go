@@ -9,7 +9,6 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/sys/imagechain"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -133,25 +132,4 @@ func (h hypervisor) Source(ctx context.Context, id haven.VMID) (libvirt.Source, 
 		return libvirt.Source{}, err
 	}
 	return h.v.Source(ctx, id)
-}
-
-// VolumePaths finds nothing: simulated hosts have no storage pools.
-func (h hypervisor) VolumePaths(context.Context, []libvirt.Volume) ([]string, error) { return nil, nil }
-
-// FirmwarePaths finds nothing: simulated VMs have no firmware state.
-func (h hypervisor) FirmwarePaths(context.Context, []byte) (nvram, tpmDir string, err error) {
-	return "", "", nil
-}
-
-// SaveDefinition only names a file: nothing in the simulator reads it.
-func (h hypervisor) SaveDefinition(xml []byte) (string, error) {
-	return "/set-aside/" + libvirt.DefinitionSHA(xml)[:12] + ".xml", nil
-}
-
-// ReadImageChain examines an image.
-func (d vmDisks) ReadImageChain(ctx context.Context, path, _ string) (imagechain.Chain, error) {
-	if err := d.Read(ctx, []string{path})[0]; err != nil {
-		return imagechain.Chain{}, err
-	}
-	return d.p.c.World.ImageChain(path)
 }

@@ -161,7 +161,7 @@ func (u undescribed) Definition(ctx context.Context, id haven.VMID) ([]byte, err
 // A report shows a block copy, but the host dies before its definition is fetched. There is no store.
 func TestReportedCopyHoldsTheVM(t *testing.T) {
 	var fails atomic.Bool
-	wrap := func(_ *sim.Host, d *agent.Deps) { d.Hypervisor = undescribed{d.Hypervisor, &fails} }
+	wrap := func(_ *sim.Host, d *agent.Deps) { d.Hypervisor.Libvirt = undescribed{d.Hypervisor.Libvirt, &fails} }
 	runOnOverlay(t, sim.Scenario{NoBeats: true, Wrap: wrap}, func(s diskSite) {
 		fails.Store(true)
 		s.change(world.Copy)

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/sys/blockio"
-	"github.com/haven-ha/haven/internal/testkit/world"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
 // diskPool is where the VMs' disks are, on shared storage. Running VMs write all
@@ -43,16 +43,13 @@ func (p *diskPool) works(host haven.HostID) bool { return p.writable(host, Pool)
 
 // writable reports whether a machine's writes to a path arrive.
 func (p *diskPool) writable(host haven.HostID, path string) bool {
-	if d := p.c.datastoreAt(path); d != nil {
-		return d.writable(host)
-	}
-	return p.c.s.PoolApart || p.c.stores[0].fault(host).serves()
+	return p.c.datastoreAt(path).writable(host)
 }
 
 // attr is what the pool tells of a disk: its time moves on whenever somebody looks
 // while a VM writes.
 func (p *diskPool) attr(path string) blockio.Attr {
-	if d := p.c.datastoreAt(path); d != nil && d.Block {
+	if p.c.datastoreAt(path).Block {
 		return blockio.Attr{Dev: 1, Ino: 1, FileSystem: "devtmpfs"}
 	}
 	writing := false
@@ -81,43 +78,17 @@ var _ detect.Disks = vmDisks{}
 
 // Written lists the disks of a definition.
 func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
-	paths, err := world.DiskPaths(xml)
-	if err != nil {
-		return nil, err
-	}
-	disks := make([]diskwatch.Disk, 0, len(paths))
-	for _, p := range paths {
-		disks = append(disks, diskwatch.Disk{Path: p})
-	}
-	return disks, nil
+	return fakehost.Share{}.Written(xml)
 }
 
 // Rest does nothing: no process stands by.
 func (d vmDisks) Rest() bool { return true }
 
-// reach returns an error if the storage of a path does not answer.
-func (d vmDisks) reach(ctx context.Context, path string) error {
-	if err := d.l.gate(ctx); err != nil {
-		return err
-	}
-	if len(d.p.c.datastores) > 0 {
-		return files{d.l}.read(ctx, path)
-	}
-	if !d.p.works(d.l.h.ID) {
-		return errIO
-	}
-	return nil
-}
-
-// each visits all paths; with datastores concurrently, so that one that hangs delays no other.
+// each visits all paths concurrently, so that one that hangs delays no other.
 func (d vmDisks) each(paths []string, visit func(i int, path string)) {
 	var wg sync.WaitGroup
 	for i, path := range paths {
-		if len(d.p.c.datastores) == 0 {
-			visit(i, path)
-		} else {
-			wg.Go(func() { visit(i, path) })
-		}
+		wg.Go(func() { visit(i, path) })
 	}
 	wg.Wait()
 }
@@ -126,7 +97,7 @@ func (d vmDisks) each(paths []string, visit func(i int, path string)) {
 func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 	found := make([]diskwatch.Found, len(paths))
 	d.each(paths, func(i int, path string) {
-		f := diskwatch.Found{Path: path, Started: time.Now(), Err: d.reach(ctx, path)}
+		f := diskwatch.Found{Path: path, Started: time.Now(), Err: files{d.l}.read(ctx, path)}
 		if f.Err == nil && d.p.isBlind() {
 			f.Err = errIO
 		}
@@ -143,9 +114,7 @@ func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 func (d vmDisks) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
 	d.each(paths, func(i int, path string) {
-		if errs[i] = d.reach(ctx, path); errs[i] == nil {
-			errs[i] = d.l.h.Machine.ReadDisk(path)
-		}
+		errs[i] = files{d.l}.read(ctx, path)
 	})
 	return errs
 }

@@ -19,12 +19,11 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/agent/membership"
-	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
-	"github.com/haven-ha/haven/internal/agent/vms/revision"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
@@ -58,7 +57,6 @@ type Host struct {
 	full      atomic.Bool // its data directory is
 	broken    atomic.Bool // see Fail
 	noRelease atomic.Bool // see BreakLockRelease
-	noFilter  atomic.Bool // see RemoveFilter
 	uplink    guestUplink
 	records   atomic.Uint64 // read from stores
 
@@ -382,7 +380,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Config:    c.config, Host: h.ID, Boot: l.boot, UUID: h.UUID, Version: "sim", State: state, Incarnation: incarnation,
 		Net: p.net, Credentials: h.creds, GossipKeys: []cluster.Key{c.key},
 		Raft:    election.WithFaults(h.raft, func(op election.Op) error { return h.diskWaits(l, op) }),
-		Journal: journal{l}, Taken: taken{l}, Departures: departures{l}, Room: h.room, Fences: l.fences,
+		Journal: journal{l}, Taken: taken{l}, Departures: departures{l}, Room: h.room, Space: fakehost.Space, Fences: l.fences,
 		Boottime: h.uptimeClock(), Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
 		Applied: func(at ledger.Position, entry []byte, words []error) {
@@ -393,31 +391,22 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		},
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
 	}
-	d.Guard = l.guardHost()
 	d.Services = services{l}
 	d.LastAlive = stamps{l}
 	d.Platform = c.cloud.opener(l)
 	d.Disks = vmDisks{c.pool, l}
 	if !h.Witness {
-		vms := hypervisor{l, h.Machine.Hypervisor()}
-		d.Hypervisor, d.Stopper, d.Guests, d.Treater = vms, vms, vms, vms
-		d.Mover = vms
-		d.DiskHealth = diskhealth.Open(h.Machine.Hypervisor(), diskHistories{l}, l.boot, d.Log)
-		d.GuestNetworks = guestPort{l}
-		d.Revisions = revision.Host{ID: h.ID, Hypervisor: vms, Images: vmDisks{c.pool, l}, Uptime: d.Boottime, Log: d.Log}
-		d.Dormant = func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() }
-		d.Probe = diskProbe{device{c.stores[0], l}}
-		if len(c.datastores) > 0 {
-			attachRequirements(vms, &d)
-		} else if c.s.HandStarts {
-			attachDiskIdentities(h.Machine, &d)
-		}
-		d.Reset = func() error { return h.resetItself(l) }
+		d.Hypervisor = fakehost.Host{
+			Machine: h.Machine, Libvirt: hypervisor{l, h.Machine.Hypervisor()}, Storage: files{l},
+			DiskErrors: diskHistories{l}, IOTimeout: l.ioTimeout,
+		}.Hypervisor(&d)
+		d.Hypervisor.GuestNetworks = guestPort{l}
+		d.Hypervisor.Guard.Saved, d.Hypervisor.Guard.Save = h.guardState(), l.saveGuardState
+		d.Hypervisor.Reset = func() error { return h.resetItself(l) }
 		if c.s.Dogs {
 			d.Watchdog = h.dog.deps(l)
 		}
 	}
-	c.nfs.attach(l, &d)
 	l.attachMounts(&d)
 	h.openSettings(l, &d)
 	p.config = config.NewLive(d.Config)

@@ -11,7 +11,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/lockcheck"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/nfs4"
 )
 
 // NoLease is the value of Scenario.Leases that keeps a dead host's locks until they are released, as NFSv3 does.
@@ -29,10 +31,11 @@ func (c *Cluster) BreakLockRelease(h *Host, on bool) {
 	h.noRelease.Store(on)
 }
 
-// attachMounts shows an agent its datastores as NFS mounts, so that it can predict the wait for locks.
+// attachMounts shows an agent its datastores as NFS mounts, and connects it to the storage network. A
+// witness has neither.
 func (l *life) attachMounts(d *agent.Deps) {
 	c := l.h.c
-	if !c.s.NFS || len(c.datastores) == 0 {
+	if !c.s.NFS {
 		return
 	}
 	kind, version := "nfs4", "4.2"
@@ -47,11 +50,14 @@ func (l *life) attachMounts(d *agent.Deps) {
 			ds.dir, kind, c.s.Leases.Seconds())
 	}
 	root := fstest.MapFS{"proc/sys/kernel/hostname": {Data: []byte(c.nfs.hostName(l.h))}}
+	port := storagePort{c.nfs, l}
 	if !l.h.Witness {
+		d.Echo = port
 		root["proc/self/mountinfo"], root["proc/self/mountstats"] = &fstest.MapFile{Data: info}, &fstest.MapFile{Data: stats}
 	}
 	d.Machine = diagnose.MountsOnly(root)
-	d.NFS.Root, d.NFS.Holding, d.LockRelease = root, d.Machine.Holding, l.releaseStep
+	d.NFS = &lockcheck.NFS{Caller: nfs4.Caller{Dial: port.dial}, Root: root, Holding: d.Machine.Holding}
+	d.LockRelease = l.releaseStep
 }
 
 // releaseStep is a command that has the storage server drop a host's locks, or its test.

@@ -2,16 +2,11 @@ package sim
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
-	"testing/fstest"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/lockcheck"
-	"github.com/haven-ha/haven/internal/sys/nfs4"
 	"github.com/haven-ha/haven/internal/testkit/nfs4fake"
 )
 
@@ -87,23 +82,6 @@ func (s *nfsServer) dropped(owner string, verifier uint64) {
 	}
 	s.c.World.ReleaseLocks(m.host.ID)
 	s.c.emit(Event{What: LocksReleased, Host: m.host.ID, Boot: m.boot, Text: owner})
-}
-
-// attach gives an agent its mount and its access to the storage network. A witness has neither.
-func (s *nfsServer) attach(l *life, d *agent.Deps) {
-	if !s.c.s.NFS {
-		return
-	}
-	root, port := fstest.MapFS{"proc/sys/kernel/hostname": {Data: []byte(s.hostName(l.h))}}, storagePort{s, l}
-	d.NFS = &lockcheck.NFS{
-		Caller: nfs4.Caller{Dial: port.dial}, Root: root,
-		Holding: func(context.Context, []string) ([]string, bool) { return []string{"/shared"}, false },
-	}
-	if !l.h.Witness {
-		d.Echo = port
-		root["proc/self/mountinfo"] = &fstest.MapFile{Data: fmt.Appendf(nil,
-			"30 22 0:40 / /shared rw - nfs4 nas:/vms rw,vers=4.2,proto=tcp,sec=sys,clientaddr=%s,addr=10.9.0.5\n", l.h.storageAddress())}
-	}
 }
 
 func (h *Host) storageAddress() netip.Addr { return netip.AddrFrom4(address(storageNetwork, h.n)) }

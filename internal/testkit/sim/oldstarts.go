@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,8 +9,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/diskid"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
@@ -26,25 +23,6 @@ const (
 	// templateNumber is the number of a VM whose disk is another VM's backing file.
 	templateNumber = 999999
 )
-
-// attachDiskIdentities lets an agent report its VMs' disks and backing files without datastores.
-func attachDiskIdentities(m *world.Machine, d *agent.Deps) {
-	identify := func(paths []string) (all []haven.WritableDisk) {
-		for _, path := range paths {
-			if strings.HasPrefix(path, "/") {
-				all = append(all, haven.WritableDisk{Name: path, ID: diskid.Remote(path)})
-			}
-		}
-		return all
-	}
-	d.WritableDisks = func(_ context.Context, xml []byte) ([]haven.WritableDisk, error) {
-		paths, err := world.DiskPaths(xml)
-		return identify(paths), err
-	}
-	d.BackingFiles = func(_ context.Context, id haven.VMID) ([]haven.WritableDisk, error) {
-		return identify(m.BackingFiles(id)), nil
-	}
-}
 
 // StartDefined starts the n-th VM by hand from the definition and the saved memory that a host has, if
 // the start guard allows that.

@@ -74,7 +74,7 @@ func TestPlanted(t *testing.T) {
 // withoutPolicies makes agents read none in the definitions of VMs.
 func withoutPolicies(_ *sim.Host, d *agent.Deps) {
 	if d.Hypervisor != nil {
-		d.Hypervisor = illiterate{d.Hypervisor}
+		d.Hypervisor.Libvirt = illiterate{d.Hypervisor.Libvirt}
 	}
 }
 
@@ -122,7 +122,7 @@ func (d *tameDog) Timeout() (time.Duration, error) {
 // running VM crashed.
 func hideVM(n int) func(*sim.Host, *agent.Deps) {
 	return func(_ *sim.Host, d *agent.Deps) {
-		d.Hypervisor = blind{d.Hypervisor, sim.VMID(n), time.Now()}
+		d.Hypervisor.Libvirt = blind{d.Hypervisor.Libvirt, sim.VMID(n), time.Now()}
 	}
 }
 

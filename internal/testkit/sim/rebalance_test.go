@@ -200,7 +200,7 @@ func TestRebalanceLoad(t *testing.T) {
 	var busy atomic.Bool
 	measure := func(h *sim.Host, deps *agent.Deps) {
 		c, ticks := usage.Counters{CPUs: 16, AvailableMiB: 1 << 20}, map[haven.VMID]uint64{}
-		deps.Usage = func(context.Context) (usage.Counters, error) {
+		deps.Hypervisor.Usage = func(context.Context) (usage.Counters, error) {
 			c.Total, c.VMs = c.Total+16, map[haven.VMID]uint64{}
 			for _, id := range h.Machine.Present() {
 				cpus := uint64(1)

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/consensus"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -104,13 +105,19 @@ func wantExplained(c *sim.Cluster, n int, want string) client.Summary {
 	return v.Summary
 }
 
+// lostStamps keeps no stamp across a reboot.
+type lostStamps struct{}
+
+func (lostStamps) Load() (lastalive.Stamp, error) { return lastalive.Stamp{}, nil }
+func (lostStamps) Save(lastalive.Stamp) error     { return nil }
+
 func TestRecordOfBlackout(t *testing.T) {
 	for name, stamps := range map[string]bool{"dated": true, "without stamps": false} {
 		t.Run(name, func(t *testing.T) {
 			var mail mailbox
 			wrap := func(h *sim.Host, d *agent.Deps) {
 				if mail.wrap(h, d); !stamps {
-					d.LastAlive = nil
+					d.LastAlive = lostStamps{}
 				}
 			}
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: wrap, Unsettled: true, Script: func(c *sim.Cluster) {

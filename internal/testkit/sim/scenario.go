@@ -31,8 +31,8 @@ type Scenario struct {
 	// PoolApart puts the VMs' disks on a pool of their own, which shares no fault
 	// with the stores; else they are on the first store.
 	PoolApart bool
-	// Datastores, if set, hold the VMs' disks instead; see DatastoreOf. Agents then also list and
-	// check what VMs require of a host.
+	// Datastores, if set, replace that single datastore; see DatastoreOf. Every second VM then also
+	// needs a bridge and a network filter.
 	Datastores []Datastore
 	// GuestNetwork connects every VM to the guests' bridge, and makes Chaos break its uplinks.
 	GuestNetwork bool

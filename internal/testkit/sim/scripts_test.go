@@ -95,8 +95,8 @@ func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
 		if h.N() != 2 {
 			return
 		}
-		d.Hypervisor = unreachable{d.Hypervisor, &down}
-		d.Dormant = func(context.Context) ([]haven.VMID, error) {
+		d.Hypervisor.Libvirt = unreachable{d.Hypervisor.Libvirt, &down}
+		d.Hypervisor.Dormant = func(context.Context) ([]haven.VMID, error) {
 			if !dormant || !down.Load() {
 				return nil, haven.ErrUnavailable
 			}

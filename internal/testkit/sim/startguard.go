@@ -11,35 +11,23 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/startguard"
 	"github.com/haven-ha/haven/internal/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// guardHost is what an agent's start guard gets from its machine; nil without Scenario.Guard.
-func (l *life) guardHost() *startguard.Host {
-	h := l.h
-	if !h.c.s.Guard || h.Witness {
-		return nil
+// saveGuardState writes the start guard's list to the machine's disk.
+func (l *life) saveGuardState(s hook.Saved) error {
+	if l.dead() {
+		return errGone
 	}
-	return &startguard.Host{
-		Saved:          h.guardState(),
-		HasSavedMemory: h.Machine.HasSavedMemory,
-		Test:           func(context.Context, bool) error { return nil },
-		Save: func(s hook.Saved) error {
-			if l.dead() {
-				return errGone
-			}
-			if err := h.room(); err != nil {
-				return err
-			}
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			h.disk.guard = s
-			return nil
-		},
+	if err := l.h.room(); err != nil {
+		return err
 	}
+	l.h.mu.Lock()
+	defer l.h.mu.Unlock()
+	l.h.disk.guard = s
+	return nil
 }
 
 func (h *Host) guardState() hook.Saved {

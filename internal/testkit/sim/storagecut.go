@@ -68,7 +68,7 @@ func (c *Cluster) cutFault() CutFault {
 // SetAccess gives a host access to a storage, or takes it, as the storage server does.
 func (h *Host) SetAccess(dir string, on bool) {
 	h.c.trace.add(Event{At: h.c.Now(), What: Access, Host: h.ID, Text: fmt.Sprintf("access to %s: %t", dir, on)})
-	if !on && len(h.c.datastores) > 0 && !h.Machine.IsCutOff(dir) {
+	if !on && !h.Machine.IsCutOff(dir) {
 		h.Machine.AbandonLocks()
 	}
 	h.Machine.CutOff(dir, !on)

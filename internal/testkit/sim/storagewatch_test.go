@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -181,11 +182,17 @@ func TestUncheckedVMsFailTheCheckAfterAMinute(t *testing.T) {
 		on.Store(false)
 		untilListed(c, 15*time.Second, client.CauseVMsUnchecked, "")
 	})
-	s.Wrap = func(_ *sim.Host, d *agent.Deps) { d.Needs = undecided{d.Needs, &on} }
+	s.Wrap = func(_ *sim.Host, d *agent.Deps) { d.Hypervisor.Needs = undecided{d.Hypervisor.Needs, &on} }
 	run(t, s)
 }
 
-// Older agents answer the storage test with "not found".
+// noStorageTest makes an agent answer the storage test with "not found", as older ones do.
+type noStorageTest struct{ storagewatch.Host }
+
+func (noStorageTest) Locate(context.Context, []storagewatch.Disk) ([]storagewatch.Location, error) {
+	return nil, haven.ErrNotFound
+}
+
 func TestAgentsWithoutStorageTest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes minutes of simulated time")
@@ -196,7 +203,9 @@ func TestAgentsWithoutStorageTest(t *testing.T) {
 			c.Broken("%s", st.Sentence)
 		}
 	})
-	s.Wrap = func(_ *sim.Host, d *agent.Deps) { d.VMStorage = nil }
+	s.Wrap = func(_ *sim.Host, d *agent.Deps) {
+		d.Hypervisor.Storage = storagewatch.New(noStorageTest{}, d.Live.IOTimeout)
+	}
 	run(t, s)
 }
 

@@ -269,13 +269,3 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	}
 	return err
 }
-
-// diskProbe reads VM disks, which are on the first store.
-type diskProbe struct{ d device }
-
-func (p diskProbe) ReadProbe(ctx context.Context, path string) error {
-	if _, err := p.d.enter(ctx); err != nil {
-		return err
-	}
-	return p.d.l.h.Machine.ReadDisk(path)
-}

@@ -58,7 +58,7 @@ func (c *Cluster) Fail(h *Host, how Failure) {
 }
 
 // LeaveFaults begins faults of any kind, seconds apart. It repairs some of them and leaves the
-// others, whose kinds it returns. The scenario must have datastores.
+// others, whose kinds it returns. The scenario must set Datastores.
 func (c *Cluster) LeaveFaults(repaired, left int) (kinds []string) {
 	var all []misfortune
 	for _, f := range slices.Concat(misfortunes(), c.siteFaults()) {

@@ -157,7 +157,8 @@ func (m *Machine) UserDefine(xml []byte) bool {
 }
 
 // ImageChain returns an image with its backing files and overlays.
-func (w *World) ImageChain(disk string) (imagechain.Chain, error) {
+func (m *Machine) ImageChain(disk string) (imagechain.Chain, error) {
+	w := m.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	describe := func(p string) imagechain.Image {

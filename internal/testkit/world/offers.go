@@ -67,3 +67,33 @@ func (m *Machine) unfit(v *vm) error {
 	}
 	return nil
 }
+
+// LackFilters takes all network filters away from a machine, or gives them back.
+func (m *Machine) LackFilters(lack bool) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.noFilters = lack
+}
+
+// FindFilter returns an error if the machine lacks a network filter.
+func (m *Machine) FindFilter(name string) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	if m.noFilters {
+		return fmt.Errorf("network filter %s is not defined", name)
+	}
+	return nil
+}
+
+// Resources returns the machine's number of CPUs, and the memory that its VMs leave free.
+func (m *Machine) Resources() (cpus int, freeMiB uint64) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	freeMiB = m.load.MemoryMiB
+	for _, v := range m.vms {
+		if v.info.State.Present() {
+			freeMiB -= min(freeMiB, v.info.MemoryMiB)
+		}
+	}
+	return m.load.CPUs, freeMiB
+}

@@ -124,6 +124,7 @@ type Machine struct {
 	down        bool                         // see Down
 	mistaken    map[haven.VMID]haven.VMState // see Mistake
 	lacks       []string                     // see Lack
+	noFilters   bool                         // see LackFilters
 	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}

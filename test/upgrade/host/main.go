@@ -33,9 +33,11 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/system"
+	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/sys/stores"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
 	"github.com/haven-ha/haven/internal/testkit/loopnet"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/storagebeat"
@@ -116,11 +118,11 @@ func (h *host) open(cfg *config.Config, name haven.HostID) (closeParts func(), e
 	if err != nil {
 		return nil, err
 	}
-	vms := h.machine.Hypervisor()
-	d.Hypervisor, d.Stopper, d.Guests, d.Treater, d.Mover = vms, vms, vms, vms, vms
-	// These call the real libvirt.
-	d.Needs, d.Firmware, d.Starts, d.WritableDisks, d.Histories, d.Revisions = nil, nil, nil, nil, nil, nil
 	_, d.Boot = h.machine.On()
+	if opened := d.Hypervisor; opened != nil {
+		d.Hypervisor = fakehost.Host{Machine: h.machine, DiskErrors: diskhealth.In(cfg.DataDir)}.Hypervisor(&d)
+		d.Hypervisor.Guard, d.Hypervisor.Probe = opened.Guard, opened.Probe // These use real files.
+	}
 	d.Net, d.Echo, d.UUID = h.net.Stack(self.Address), nil, "" // all hosts are one machine
 	d.Helper = func(ctx context.Context, other haven.HostID) (haven.Tri, string) {
 		o, _ := cfg.Host(other)

@@ -44,7 +44,7 @@ type Host struct {
 	Needs      Needs // used only for VMs whose needs were listed
 	Uptime     func() time.Duration
 	Log        *slog.Logger
-	// WritableDisks identifies the disks to which a definition writes. Optional.
+	// WritableDisks identifies the disks to which a definition writes.
 	WritableDisks func(ctx context.Context, xml []byte) ([]haven.WritableDisk, error)
 }
 

@@ -37,7 +37,8 @@ func newPool(t *testing.T, images ...string) (*pool, Host) {
 	}
 	p := &pool{Hypervisor: libvirt.Hypervisor{AsideDir: t.TempDir()}, t: t, dir: t.TempDir(), clock: time.Now()}
 	p.write(images...)
-	return p, Host{ID: "h1", Hypervisor: p, Images: p, Needs: p, Uptime: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)}
+	noDisks := func(context.Context, []byte) ([]haven.WritableDisk, error) { return nil, nil }
+	return p, Host{ID: "h1", Hypervisor: p, Images: p, Needs: p, WritableDisks: noDisks, Uptime: func() time.Duration { return time.Hour }, Log: slog.New(slog.DiscardHandler)}
 }
 
 func (p *pool) Source(context.Context, haven.VMID) (libvirt.Source, error) { return p.source, nil }

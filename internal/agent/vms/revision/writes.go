@@ -11,9 +11,6 @@ import (
 // revisedWrites lists the writable disks of a revised definition. A disk that the VM had before keeps
 // the identity from the VM's own host, because this host may have another file at its path.
 func (h Host) revisedWrites(ctx context.Context, xml []byte, before []haven.WritableDisk) ([]haven.WritableDisk, error) {
-	if h.WritableDisks == nil {
-		return before, nil
-	}
 	now, err := h.WritableDisks(ctx, xml)
 	if err != nil {
 		return nil, err
