@@ -134,11 +134,11 @@ linters:
       - path: ^(test|cmd|packaging|internal/testkit/demo)/
         linters: [forbidigo]
       # What both daemons' main functions have in common.
-      - path: ^internal/sys/service/
+      - path: ^internal/daemon/service/
         linters: [forbidigo]
         text: os\.
       # Parses the flag set that a main function passes in.
-      - path: ^internal/sys/stdflag/
+      - path: ^internal/daemon/stdflag/
         linters: [forbidigo]
         text: only main has flags
       # netx is the door itself.

@@ -50,7 +50,7 @@ demo: ## start five simulated hosts; ARGS=--script plays three failures
 	CGO_ENABLED=0 $(GO) run ./cmd/haven-demo $(ARGS)
 
 hosts: package ## boot three hosts with systemd and the packages, and open a shell, as root
-	@test/packages/run.sh hosts
+	@test/real/packages/run.sh hosts
 
 simtest: ## run whole clusters in the simulator
 	@test/sim.sh simtest
@@ -81,7 +81,7 @@ $(UNIT_TARGETS):    ; @test/unit.sh $@
 $(SIM_TARGETS):     ; @test/sim.sh $@
 $(LAB_TARGETS):     ; @test/lab.sh $@
 $(MEASURE_TARGETS): ; @test/measure.sh $@
-$(PACKAGE_TARGETS): ; @test/packages/run.sh $@
+$(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 
 race clusters simrace: compiler
 adapters scenarios startraces: packages build
@@ -106,10 +106,10 @@ figures:
 	@$(MAKE) --no-print-directory -j1 stalls scale sockets footprint migrations
 
 debian13:
-	@test/debian13/run.sh $(PARTS)
+	@test/real/debian13/run.sh $(PARTS)
 
 fuzz:
-	@test/fuzz/run.sh $(FUZZTIME) '$(ONLY)'
+	@test/search/fuzz/run.sh $(FUZZTIME) '$(ONLY)'
 
 PROMTOOL ?= $(or $(shell command -v promtool 2>/dev/null),build/prometheus/usr/bin/promtool)
 
@@ -120,14 +120,14 @@ alerts: $(PROMTOOL)
 PICTURES := $(CURDIR)/build/browser
 
 browser:
-	@test/browser/run.sh '$(PICTURES)'
+	@test/real/browser/run.sh '$(PICTURES)'
 
 licences:
 	@packaging/licences.sh
 
 # "make packagetest" checks the maintainer scripts in packaging/scripts.
 SCRIPTS = $(shell grep -rlE '^\#! ?/.*[/ ](ba)?sh( |$$)' .ci) \
-	$(filter-out test/fuzz/run.sh,$(wildcard internal/tools/js/*.sh packaging/*.sh test/*.sh test/*/*.sh test/openstack/inside/cloud.sh))
+	$(filter-out test/search/fuzz/run.sh,$(wildcard internal/tools/js/*.sh packaging/*.sh test/*.sh test/real/*/*.sh test/search/*/*.sh internal/testkit/*/*.sh test/real/openstack/inside/cloud.sh))
 
 shellcheck:
 	shellcheck -x $(SCRIPTS)

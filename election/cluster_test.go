@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 // A cluster begins, its master dies, another takes over, and the first one

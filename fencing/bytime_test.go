@@ -10,8 +10,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/test/property"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/property"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 const boot1 = haven.BootID("boot-1")

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	haven "github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // The twin evaluates from the whole history of readings by the definitions, with

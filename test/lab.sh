@@ -36,8 +36,8 @@ APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAcces
 
 kernel_test() {
 	is_root || fail "these tests make network namespaces and disk images: run them as root, with sudo"
-	.ci/install test/kernels/packages.txt
-	"$GO" test -count=1 -tags kernels -timeout 90m -v "$@" ./test/kernels
+	.ci/install test/real/kernels/packages.txt
+	"$GO" test -count=1 -tags kernels -timeout 90m -v "$@" ./test/real/kernels
 }
 
 case ${1:-} in
@@ -61,8 +61,8 @@ chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	go_test -tags lab -timeout 6h -v -run '^TestChaos' ./test/scenarios
 	;;
 database) # PostgreSQL in a Debian guest, through failovers, migrations and a snapshot.
-	.ci/install test/database/packages.txt
-	HAVEN_DATABASE_IMAGE=$(test/database/image.sh)
+	.ci/install test/real/database/packages.txt
+	HAVEN_DATABASE_IMAGE=$(test/real/database/image.sh)
 	export HAVEN_DATABASE_IMAGE
 	go_test -tags lab,database -timeout 40m -v -run '^TestDatabase' ./test/scenarios | .ci/require-pass TestDatabaseKeepsAcknowledgedRows
 	;;
@@ -72,8 +72,8 @@ nfslocks) kernel_test -run "$NFS_LOCK_TESTS" ;; # The built-in lock release, on 
 ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEPHLAB=no.
 	CEPH_TESTS=${CEPH_TESTS-$(tagged ' ceph$')}
 	.ci/install test/lab/packages-ceph.txt
-	CGO_ENABLED=1 "$GO" vet -tags ceph $CEPH_TESTS ./internal/sys/stores ./cmd/...
-	CGO_ENABLED=1 "$GO" test -count=1 -race -tags ceph -timeout 15m -p 1 $CEPH_TESTS ./internal/sys/stores
+	CGO_ENABLED=1 "$GO" vet -tags ceph $CEPH_TESTS ./internal/daemon/stores ./cmd/...
+	CGO_ENABLED=1 "$GO" test -count=1 -race -tags ceph -timeout 15m -p 1 $CEPH_TESTS ./internal/daemon/stores
 	[ "${CEPHLAB:-}" != no ] || exit 0
 	if is_root; then
 		install_lab
@@ -84,14 +84,14 @@ ceph) # Stores and the blocklist, on a one-node Ceph; then "cephlab", unless CEP
 	;;
 cephlab) ceph_lab ;; # Agents with a store or VM disks in Ceph.
 scsi) # SCSI-3 reservations with the real fence agents, in a VM with the Linux SCSI target.
-	.ci/install test/scsi/packages.txt
-	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/scsi.test ./test/scsi
-	test/scsi/run.sh "$GUEST" build/scsi.test -test.v
+	.ci/install test/real/scsi/packages.txt
+	CGO_ENABLED=0 "$GO" test -tags scsi -c -o build/scsi.test ./test/real/scsi
+	test/real/scsi/run.sh "$GUEST" build/scsi.test -test.v
 	;;
 openstack) # The Nova client and whole failovers, against a real OpenStack in a Debian 13 root.
-	.ci/install test/openstack/packages.txt
-	test/openstack/install.sh
-	go_test -tags lab,openstack -p 1 -timeout 30m -v -run '^(TestRealNova|TestOpenStack)$' ./test/platforms ./test/scenarios |
+	.ci/install test/real/openstack/packages.txt
+	test/real/openstack/install.sh
+	go_test -tags lab,openstack -p 1 -timeout 30m -v -run '^(TestRealNova|TestOpenStack)$' ./test/real/platforms ./test/scenarios |
 		.ci/require-pass TestRealNova TestOpenStack
 	;;
 *) unknown_target "${1:-}" ;;

@@ -53,7 +53,7 @@ phases) phases ;;       # The duration of each phase of a recovery in the lab. R
 outages) outages ;;     # A loss of mains power with each proof, and a room-wide outage, in the lab.
 hbal) # Rebalancing against Ganeti's hbal, on CLUSTERS generated clusters of each size.
 	.ci/install ganeti-htools
-	go_test -timeout 1h -v ./test/hbal -args -clusters "${CLUSTERS:-50}"
+	go_test -timeout 1h -v ./test/search/hbal -args -clusters "${CLUSTERS:-50}"
 	;;
 stalls) # How long a healthy host may stall with each profile, and what a hang costs.
 	sim_rows TestStallTolerance stall_test.go -table "${LIVES:-1}"
@@ -68,7 +68,7 @@ scale) # The cost of simulated clusters of SIZES hosts, and of a ledger of 1 000
 	CGO_ENABLED=0 "$GO" test -run '^$' -bench '^BenchmarkLarge$' -benchtime 10x -timeout 30m ./internal/recovery
 	;;
 sockets) # Clusters of SOCKETS hosts on real sockets, with a clock that is SLOW times slower.
-	test/cost/slowclock.sh "$("$GO" env GOROOT)" "$PWD/build/slowclock"
+	internal/testkit/cost/slowclock.sh "$("$GO" env GOROOT)" "$PWD/build/slowclock"
 	CGO_ENABLED=0 "$GO" test -c -o build/sockets.test -overlay build/slowclock/overlay.json \
 		-ldflags "-X runtime.slowdown=${SLOW:-1}" ./internal/testkit/minicluster
 	row hosts 'of a core, each' 'MiB, each' 'the master, of a core' 'founded after, s' 'five found dead after, s' \

@@ -33,7 +33,7 @@ tune_runtime() {
 # seeded_go_test ARG... runs "go test" with the runtime in which seeds repeat, if that fits this Go.
 seeded_go_test() {
 	case ${SEEDED:-yes} in
-	yes) flags=$(CGO_ENABLED=0 "$GO" run ./test/overlay "$GO" build/overlay) ;;
+	yes) flags=$(CGO_ENABLED=0 "$GO" run ./internal/testkit/overlay "$GO" build/overlay) ;;
 	no) flags= ;;
 	*) fail "SEEDED must be yes or no, not \"$SEEDED\"" ;;
 	esac

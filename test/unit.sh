@@ -5,18 +5,18 @@ set -eu
 . test/common.sh
 
 # These run "go" or scripts. Go's test cache cannot see what those read.
-UNCACHED='./test/cli . ./test/contract ./test/compat ./test/overlay ./internal/hook'
+UNCACHED='./test/cli . ./test/contract ./test/contract/compat ./internal/testkit/overlay ./internal/daemon/hook'
 # These run agents or child processes against the real clock. With the race detector or at
 # full length, they run after the CPU-bound tests.
 REALTIME=${REALTIME-./test/cli ./internal/agent/... ./internal/testkit/demo ./storagebeat ./fencing/ipmi}
 # These have targets of their own.
 SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test/upgrade}
 # These start no goroutines, and the race detector makes them ten times slower.
-PURE=${PURE-. ./detector ./internal/recovery/... ./internal/failover/... ./internal/summary ./test/docs ./test/compat ./test/wording ./test/mutants}
+PURE=${PURE-. ./detector ./internal/recovery/... ./internal/recovery/failover/... ./internal/explain/summary ./test/contract/docs ./test/contract/compat ./test/contract/wording ./test/search/mutants}
 
-# plant_bugs FLAG... runs the tests against the bugs in test/mutants.
+# plant_bugs FLAG... runs the tests against the bugs in test/search/mutants.
 plant_bugs() {
-	go_test -timeout 3h -v -run '^TestMutants$' ./test/mutants -args -plant -only "${ONLY:-}" "$@"
+	go_test -timeout 3h -v -run '^TestMutants$' ./test/search/mutants -args -plant -only "${ONLY:-}" "$@"
 }
 
 # except PATTERNS EXCLUDED prints the packages that match PATTERNS but not EXCLUDED.
@@ -79,10 +79,10 @@ agents) # A quick part of "clusters": the API description, hostile peers, events
 upgradetest) # Agents of the former version, built from git, beside those of this one.
 	go_test -timeout 15m -v -parallel 3 ./test/upgrade |
 		.ci/require-pass TestRollingUpgrade TestUpgradeOfTwoHosts TestStoredDataOpens TestFormerLedger
-	go_test -timeout 10m -v -skip TestNothingIsLost ./test/compat |
+	go_test -timeout 10m -v -skip TestNothingIsLost ./test/contract/compat |
 		.ci/require-pass TestGoldenIsOfTheFormerVersion TestPlantedChanges
 	;;
-model) test/model/check.sh ;; # The store's vote in the model checker spin.
+model) test/search/model/check.sh ;; # The store's vote in the model checker spin.
 mutants) # Plants bugs one at a time; a test must find each. ONLY=REGEXP selects some.
 	plant_bugs
 	;;

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 var (

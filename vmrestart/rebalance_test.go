@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 // balanceOf returns idle hosts a, b, … of one size with 10 CPUs, and on them VMs a1, a2, … of the given sizes.

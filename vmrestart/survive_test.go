@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 func TestSurvives(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/daemon/helper"
+	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
 // cacheCheck is how often the helper looks for new settings.

@@ -6,8 +6,8 @@ import (
 	"os"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/daemon/helper"
+	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
 // reloadAt reads the password and the certificate again at each signal, until the

@@ -11,8 +11,8 @@ import (
 
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/sys/stores"
-	buildversion "github.com/haven-ha/haven/internal/version"
+	"github.com/haven-ha/haven/internal/daemon/stores"
+	buildversion "github.com/haven-ha/haven/internal/daemon/version"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

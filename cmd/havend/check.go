@@ -8,9 +8,9 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent/system"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/service"
+	buildversion "github.com/haven-ha/haven/internal/daemon/version"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
-	"github.com/haven-ha/haven/internal/sys/service"
-	buildversion "github.com/haven-ha/haven/internal/version"
 )
 
 // realParts describes this host's agent, for the start and for the check.

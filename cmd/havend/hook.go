@@ -14,7 +14,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 )
 
 // libvirtHook is the hidden argument of packaging/libvirt-hook. The operation and the

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
 // reloadable is what can read its secrets again.

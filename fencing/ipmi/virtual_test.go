@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/internal/testkit/property"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
-	"github.com/haven-ha/haven/test/property"
 )
 
 // wires is a network without sockets between an agent and boards, so that the

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// These tests cover odd answers and mount tables. test/kernels runs the driver against a real server.
+// These tests cover odd answers and mount tables. test/real/kernels runs the driver against a real server.
 
 // scripted returns a driver whose server gives the answers in turn, and the calls that it got.
 func scripted(t *testing.T, answers ...string) (*Driver, *[]string) {

@@ -11,11 +11,11 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/api/peer"
 )
 
 // TestNoPromiseBeforeTheSearch guards P3: a host of a large cluster neither gives a promise nor asks

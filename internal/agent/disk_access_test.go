@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 const diskVM = haven.VMID("11111111-1111-4111-8111-111111111111")

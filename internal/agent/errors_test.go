@@ -38,7 +38,7 @@ import (
 	"github.com/haven-ha/haven/internal/notify/email"
 	"github.com/haven-ha/haven/internal/notify/snmp"
 	"github.com/haven-ha/haven/internal/notify/webhook"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // echo is what the other side says back: the secret in every way that it may be

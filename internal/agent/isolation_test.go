@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/detect/isolation"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
 	"github.com/haven-ha/haven/internal/client"
 )
 

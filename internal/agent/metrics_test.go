@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/notices"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
 )

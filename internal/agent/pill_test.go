@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/selffence"
-	"github.com/haven-ha/haven/internal/agent/selffence/pill"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence/pill"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

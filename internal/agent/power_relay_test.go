@@ -10,9 +10,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // board is a fence device that can be out of reach.

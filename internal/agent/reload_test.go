@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/notify"
 )

@@ -3,8 +3,8 @@ package agent
 import (
 	"context"
 
-	"github.com/haven-ha/haven/internal/agent/startguard"
-	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/agent/host/startguard"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/netwatch"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/watch/netwatch"
 )
 
 func (a *Agent) newNetWatch() *netwatch.Watcher {

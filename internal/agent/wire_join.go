@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/join"
+import "github.com/haven-ha/haven/internal/agent/operator/join"
 
 // newJoin builds the part that admits hosts, and adds its routes to the operator API.
 func (a *Agent) newJoin() *join.Server {

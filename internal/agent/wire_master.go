@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"github.com/haven-ha/haven/internal/agent/lockcheck"
+	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 )

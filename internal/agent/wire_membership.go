@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/membership"
+import "github.com/haven-ha/haven/internal/agent/operator/membership"
 
 func (a *Agent) newMembership() *membership.Keeper {
 	k := membership.New(membership.Deps{

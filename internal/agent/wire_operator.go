@@ -1,11 +1,11 @@
 package agent
 
 import (
-	"github.com/haven-ha/haven/internal/agent/diagnose"
+	"github.com/haven-ha/haven/internal/agent/master/predict"
 	"github.com/haven-ha/haven/internal/agent/operator"
-	"github.com/haven-ha/haven/internal/agent/predict"
-	"github.com/haven-ha/haven/internal/agent/telemetry"
-	"github.com/haven-ha/haven/internal/agent/views"
+	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
+	"github.com/haven-ha/haven/internal/agent/operator/telemetry"
+	"github.com/haven-ha/haven/internal/agent/operator/views"
 )
 
 func (a *Agent) newPlanner() *predict.Planner {

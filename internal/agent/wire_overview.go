@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/overview"
+import "github.com/haven-ha/haven/internal/agent/operator/overview"
 
 func (a *Agent) newOverview() *overview.Overview {
 	return overview.New(overview.Deps{

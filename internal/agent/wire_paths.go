@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/paths"
+import "github.com/haven-ha/haven/internal/agent/core/paths"
 
 func (a *Agent) newPaths() *paths.Monitor {
 	m := paths.New(paths.Deps{

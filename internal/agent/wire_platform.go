@@ -2,8 +2,8 @@ package agent
 
 import (
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/platform"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )

@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/rebalance"
+import "github.com/haven-ha/haven/internal/agent/operator/rebalance"
 
 func (a *Agent) newRebalance() *rebalance.Balancer {
 	b := rebalance.New(rebalance.Deps{

@@ -1,6 +1,6 @@
 package agent
 
-import "github.com/haven-ha/haven/internal/agent/rolling"
+import "github.com/haven-ha/haven/internal/agent/operator/rolling"
 
 func (a *Agent) newRolling() *rolling.Driver {
 	dr := rolling.New(rolling.Deps{

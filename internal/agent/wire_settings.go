@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/config"
 )
 

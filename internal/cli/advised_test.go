@@ -14,7 +14,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 // shippedStrings calls visit for each string of the Go programs, and each line of the page, the

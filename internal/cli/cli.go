@@ -20,8 +20,8 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // Exit codes. They are part of what programs may rely on; docs/reference/cli.md lists them.

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/natural"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
 func (a *app) configShow() *cobra.Command {

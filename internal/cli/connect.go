@@ -24,7 +24,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/plain"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
 // usageError is returned when the command line is wrong.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/summary"
 )
 
 const clock = "2006-01-02 15:04:05.000 MST"

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/setup"
 )
 
 func (a *app) hostSetAddress() *cobra.Command {

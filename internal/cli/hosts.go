@@ -10,9 +10,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) hosts() *cobra.Command {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/summary"
+	"github.com/haven-ha/haven/internal/explain/summary"
 )
 
 func (a *app) incidents() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/setup"
+	"github.com/haven-ha/haven/internal/cli/setup"
 )
 
 // typist answers questions, and notes which were asked without echo.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/holds"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // showActionsRequired prints what waits for an operator. A command stays on one line, so that

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven/internal/enroll"
+	"github.com/haven-ha/haven/internal/api/enroll"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/setup"
 )
 
 func (a *app) join() *cobra.Command {

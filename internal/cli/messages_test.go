@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/setup"
 )
 
 func TestBeforeInitTheAdviceIsInit(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven/internal/sys/nfsd"
+	"github.com/haven-ha/haven/internal/cli/nfsd"
 )
 
 func (a *app) nfs() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/haven-ha/haven/internal/suggest"
-	"github.com/haven-ha/haven/internal/sys/nfsd"
+	"github.com/haven-ha/haven/internal/cli/nfsd"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
 // nfsFenceRequest is one call of "haven nfs fence".

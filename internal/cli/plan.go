@@ -11,8 +11,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/summary"
 )
 
 func (a *app) plan() *cobra.Command {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // powerVerb is an action on a host's power.

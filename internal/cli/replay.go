@@ -18,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
-	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/plain"
 )
 

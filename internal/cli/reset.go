@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/handover"
-	"github.com/haven-ha/haven/internal/setup"
+	"github.com/haven-ha/haven/internal/daemon/handover"
 )
 
 // resetFlags always mean this host and its own agent, whatever HAVEN_SERVER says.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/doctor"
-	"github.com/haven-ha/haven/internal/handover"
+	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/setup"
 )
 
 // Paths that the packages and libvirt use.

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/natural"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

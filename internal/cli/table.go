@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // lineWidth is what every terminal shows.

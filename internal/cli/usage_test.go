@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 // runLine runs a command line on a machine without an agent or a configuration.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
 // fieldName takes the names of fields as in JSON, and as in XML too.

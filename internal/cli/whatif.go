@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/config/detectorcfg"
-	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/explain/flight"
 )
 
 // set takes one key=value of the command line.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 // together applies commands as one log entry.

@@ -16,7 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 // The corpus in testdata/corpus is what versions before this one wrote: log entries,

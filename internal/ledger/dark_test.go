@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // TestOrderWithDarkHost guards P1: which hosts an order may leave out.

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/property"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/property"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 func snapshotBytes(t interface {

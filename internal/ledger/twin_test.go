@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/test/property"
-	"github.com/haven-ha/haven/test/race"
+	"github.com/haven-ha/haven/internal/testkit/property"
+	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
 // The twin knows nothing of phases. It reads the history of commands that the

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/holds"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // Class groups kinds, for receivers that sort by it; SNMP has a notification

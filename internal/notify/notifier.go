@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/suggest"
+	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
 // Sender sends to one target. Send ends when its context does, and its errors

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 func TestEveryKindIsPlain(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/holds"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // HoldTitle returns the cause of a hold as a short clause.

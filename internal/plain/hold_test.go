@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/haven-ha/haven/internal/holds"
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 func TestEveryHoldHasWords(t *testing.T) {

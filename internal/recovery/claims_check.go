@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 // CheckClaim returns why a start by hand could make a second writer or damage a clone, and what to do.

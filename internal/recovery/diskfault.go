@@ -7,7 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // DiskFaultRemedy says what to do on the host of a VM whose disk requests fail. A reboot from within

@@ -8,7 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // diskAlertPause is how long after a notification further VMs of the same host wait for the next one.

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/guestnet"
-	"github.com/haven-ha/haven/internal/usage"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
 )
 
 // Input is all that the machine may know when it decides.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // Intervention is a state in which recovery waits for an operator.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/test/cost"
+	"github.com/haven-ha/haven/internal/testkit/cost"
 	"github.com/haven-ha/haven/vmrestart"
 )
 

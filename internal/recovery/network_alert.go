@@ -9,7 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
+	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
 // networkAlertAfter is how long a network must be down before people are notified, unless it is flapping.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // hung is a cluster in which a host hangs and is fenced, with everything that

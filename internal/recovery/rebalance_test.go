@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/usage"
 	"github.com/haven-ha/haven/vmrestart"
 )
 

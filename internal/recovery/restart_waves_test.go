@@ -10,7 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // mayStart is the dumb twin of the start order: it knows nothing of chains. A VM is

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
-	"github.com/haven-ha/haven/internal/holds"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 // writersLevel is the ledger level that records VMs' writable disks, and the writer in a hold.

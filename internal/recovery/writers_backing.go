@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 // checkNoClones returns an error if a VM would write to a backing file of another one (P10). Failovers

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 // diskGuard keeps a VM from starting while another one may write to its disk. It does no work in

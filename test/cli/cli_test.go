@@ -22,16 +22,16 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/keyring"
+	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/stores"
 	"github.com/haven-ha/haven/internal/ledger/backup"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/explain/flight"
 )
 
 // recording waits until the only incident was recorded for some seconds after its

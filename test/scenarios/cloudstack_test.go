@@ -13,8 +13,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/test/fakecloudstack"
 	"github.com/haven-ha/haven/test/lab"
+	"github.com/haven-ha/haven/test/real/fakecloudstack"
 )
 
 const cloudStackAddress = "127.0.0.1:8080"

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// databaseServer has the address that test/database/image.sh gives the guest. The timeouts end
+// databaseServer has the address that test/real/database/image.sh gives the guest. The timeouts end
 // a connection to a guest that has died.
 const databaseServer = "host=10.80.0.10 user=postgres sslmode=disable connect_timeout=20 keepalives_idle=2 keepalives_interval=2 tcp_user_timeout=20000"
 

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/internal/sys/service"
-	"github.com/haven-ha/haven/test/cost"
+	"github.com/haven-ha/haven/internal/daemon/service"
+	"github.com/haven-ha/haven/internal/testkit/cost"
 	"github.com/haven-ha/haven/test/lab"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/uefiguest"
 )

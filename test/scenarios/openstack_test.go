@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/test/lab"
 	"github.com/haven-ha/haven/test/lab/guestos"
-	"github.com/haven-ha/haven/test/openstack"
+	"github.com/haven-ha/haven/test/real/openstack"
 )
 
 // novaSite is a cluster whose hosts are also the compute hosts of a real Nova.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/ledger/backup"
 	"github.com/haven-ha/haven/test/lab"

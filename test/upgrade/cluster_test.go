@@ -20,10 +20,10 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/daemon/stores"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 	"github.com/haven-ha/haven/internal/pki"
-	"github.com/haven-ha/haven/internal/sys/stores"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

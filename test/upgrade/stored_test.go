@@ -8,10 +8,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/explain/flight"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/storagebeat/block"

@@ -14,7 +14,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 

@@ -4,7 +4,7 @@
 // entry that it stored. A server writes its own record and then reads the other's, as in Disk Paxos.
 // Of two that do so at once, at least one sees the other. That needs no lock and no clock.
 //
-// The models in test/model check the protocol. The storage must not lose an acknowledged write.
+// The models in test/search/model check the protocol. The storage must not lose an acknowledged write.
 package storevote
 
 import (

@@ -5,9 +5,9 @@ import (
 	"sync"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // checksums compares the hosts' copies of the ledger with the master's. All come from the same log,

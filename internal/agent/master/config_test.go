@@ -3,8 +3,8 @@ package master
 import (
 	"testing"
 
-	"github.com/haven-ha/haven/internal/agent/members"
-	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

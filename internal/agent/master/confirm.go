@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // ServeConfirmMigration verifies this agent's leadership, and reports whether a migration from or

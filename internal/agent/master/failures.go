@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/outage"
+	"github.com/haven-ha/haven/internal/recovery/outage"
 )
 
 // recordFailures sends the messages about failures that are due, and returns the commands that keep their

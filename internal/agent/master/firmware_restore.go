@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // FirmwareDigest returns the digest of a sealed state. It fails if no gossip key opens it.

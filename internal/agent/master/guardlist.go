@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // maxGuardChanges is how many changes of the list the master remembers. A host that has missed more gets all of it.

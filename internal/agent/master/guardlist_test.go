@@ -8,8 +8,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 func TestGuardListFollowsTheLedger(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/ledger"
 )
 

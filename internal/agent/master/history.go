@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/agent/vms/historysync"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/vms/historysync"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 

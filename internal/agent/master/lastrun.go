@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 // lastRun returns what a claimant must compare its start with (P10), or nil for an unprotected VM.

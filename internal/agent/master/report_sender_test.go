@@ -3,8 +3,8 @@ package master
 import (
 	"testing"
 
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/obs/prom"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // TestHostsSpeakForThemselves: a host cannot report about another.

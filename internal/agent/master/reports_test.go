@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/evidence"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 // A report that was accepted in an earlier term declares no watchdog in the next one (P2, P7).

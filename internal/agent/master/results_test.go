@@ -5,8 +5,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/detect"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/recovery"
 )

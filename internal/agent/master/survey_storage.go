@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
-	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
 )
 
 const (

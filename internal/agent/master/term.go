@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/consensus"
-	"github.com/haven-ha/haven/internal/agent/master/hostcheck"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
 )
 
 // Term is the state of one term as master.

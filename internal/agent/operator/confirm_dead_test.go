@@ -6,13 +6,13 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/evidence"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/obs/prom"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/events"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/ledger/events"
-	"github.com/haven-ha/haven/internal/peer"
 )
 
 func (ap *API) eventRoutes() []api.Route {

@@ -8,10 +8,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
-	"github.com/haven-ha/haven/internal/agent/notices"
-	"github.com/haven-ha/haven/internal/agent/power"
-	"github.com/haven-ha/haven/internal/agent/views"
+	"github.com/haven-ha/haven/internal/agent/operator/views"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"

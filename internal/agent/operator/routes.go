@@ -10,13 +10,13 @@ import (
 	"strconv"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/keyring"
-	"github.com/haven-ha/haven/internal/agent/predict"
-	"github.com/haven-ha/haven/internal/agent/views"
+	"github.com/haven-ha/haven/internal/agent/host/keyring"
+	"github.com/haven-ha/haven/internal/agent/master/predict"
+	"github.com/haven-ha/haven/internal/agent/operator/views"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/doctor"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
 // Routes returns all routes of the API, including those between agents.

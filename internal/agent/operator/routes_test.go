@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/internal/api"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/api/peer"
 )
 
 // TestRoutesAreDescribed: whoever adds a route says what it does, takes and gives.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
-	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
 )
 
 // The settings reach the driver: a standard BMC with an operator's account refuses both workarounds.

@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/netx"
-	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

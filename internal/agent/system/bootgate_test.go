@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

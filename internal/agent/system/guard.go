@@ -12,10 +12,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/startguard"
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/startguard"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/hook"
+	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

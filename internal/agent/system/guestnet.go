@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/netwatch"
-	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/agent/watch/netwatch"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/uplink"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/ether"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/sys/uplink"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/multipath"
 	"github.com/haven-ha/haven/internal/pki"

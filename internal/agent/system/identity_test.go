@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
 // TestIdentity: each start counts; a directory that was lost is a new identity,

@@ -3,9 +3,9 @@ package system
 import (
 	"errors"
 
-	"github.com/haven-ha/haven/internal/agent/kdump"
-	"github.com/haven-ha/haven/internal/agent/keyring"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/agent/host/keyring"
+	"github.com/haven-ha/haven/internal/agent/watch/kdump"
+	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/cluster"
-	"github.com/haven-ha/haven/internal/agent/kdump"
-	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/watch/kdump"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/config"
 )
 

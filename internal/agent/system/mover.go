@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )

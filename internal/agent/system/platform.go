@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/platform"
+	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/vmrestart"

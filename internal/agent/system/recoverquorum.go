@@ -17,16 +17,16 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/election"
-	"github.com/haven-ha/haven/internal/agent/paths"
+	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/storeset"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/storeset"
 	"github.com/haven-ha/haven/vmrestart"
 )
 

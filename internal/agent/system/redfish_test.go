@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
-	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
 )
 
 // TestRedfishDevices: a board that the configuration describes is read, switched

@@ -10,12 +10,12 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/handover"
+	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/daemon/service"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/sys/service"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

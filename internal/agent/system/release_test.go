@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/handover"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/daemon/handover"
 )
 
 // P1: after a reset, libvirt starts only the VMs that no other host can have.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/members"
-	"github.com/haven-ha/haven/internal/agent/paths"
-	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx"

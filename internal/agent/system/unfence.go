@@ -10,10 +10,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/scsi"
-	"github.com/haven-ha/haven/internal/agent/power"
-	"github.com/haven-ha/haven/internal/agent/vms"
-	"github.com/haven-ha/haven/internal/handover"
-	"github.com/haven-ha/haven/internal/sys/service"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/daemon/handover"
+	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
 // Unfencer returns this host's unfencer.

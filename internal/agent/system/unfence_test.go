@@ -15,7 +15,7 @@ import (
 
 	"github.com/haven-ha/haven/fencing/scsi"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/pki"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 
-	"github.com/haven-ha/haven/internal/usage"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/handover"
+	"github.com/haven-ha/haven/internal/daemon/handover"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
 

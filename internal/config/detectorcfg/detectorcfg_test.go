@@ -13,7 +13,7 @@ import (
 
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // TestProfiles: an empty configuration judges by the detector's own profiles.

@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/natural"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 

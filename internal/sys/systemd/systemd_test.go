@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Units, reboots and power-offs are tested under a real systemd, in test/packages.
+// Units, reboots and power-offs are tested under a real systemd, in test/real/packages.
 func TestOnlyTheServiceMayAct(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	m := Manager{Service: "haven-test.service", Dir: t.TempDir()}

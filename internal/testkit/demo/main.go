@@ -18,8 +18,8 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/haven-ha/haven/internal/sys/stdflag"
-	"github.com/haven-ha/haven/internal/version"
+	"github.com/haven-ha/haven/internal/daemon/stdflag"
+	"github.com/haven-ha/haven/internal/daemon/version"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

@@ -5,11 +5,11 @@ import (
 	"errors"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/netwatch"
-	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
-	"github.com/haven-ha/haven/internal/guestnet"
-	"github.com/haven-ha/haven/internal/sys/uplink"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/watch/netwatch"
+	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/uplink"
 	"github.com/haven-ha/haven/vmrestart"
 )
 

@@ -8,8 +8,8 @@ import (
 	"path"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
-	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 

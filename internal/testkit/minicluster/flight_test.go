@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/flight"
+	"github.com/haven-ha/haven/internal/explain/flight"
 )
 
 // TestFlightRecorder guards P9: after a power cut the master has a recording of

@@ -22,10 +22,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx/line"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
-	"github.com/haven-ha/haven/internal/peer"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/vmrestart"

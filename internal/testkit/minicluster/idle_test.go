@@ -8,9 +8,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/cost"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
-	"github.com/haven-ha/haven/test/cost"
 )
 
 // BenchmarkIdle prints what an agent costs that has nothing to do: the CPU time

@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/cost"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"
-	"github.com/haven-ha/haven/test/cost"
 )
 
 var flagSockets = flag.String("sockets", "", "sizes of clusters to measure, such as 25,100")

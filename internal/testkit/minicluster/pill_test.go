@@ -14,7 +14,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
-	"github.com/haven-ha/haven/internal/agent/selffence/pill"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence/pill"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/minicluster"
 	"github.com/haven-ha/haven/internal/testkit/world"

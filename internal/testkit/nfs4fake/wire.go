@@ -5,7 +5,7 @@ import (
 	"net"
 	"slices"
 
-	"github.com/haven-ha/haven/internal/sys/oncrpc"
+	"github.com/haven-ha/haven/internal/netx/oncrpc"
 )
 
 const (

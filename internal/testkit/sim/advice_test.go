@@ -21,10 +21,10 @@ import (
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/holds"
+	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 // localSocket is an agent's socket for root, in virtual time.

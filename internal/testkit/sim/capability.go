@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/hook"
-	"github.com/haven-ha/haven/internal/lastalive"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/testkit/world"
 	"github.com/haven-ha/haven/vmrestart"
 )

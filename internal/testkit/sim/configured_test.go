@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // responding adds a response to the one that a seed has drawn.

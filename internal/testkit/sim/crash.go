@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/haven-ha/haven/internal/agent/kdump"
+	"github.com/haven-ha/haven/internal/agent/watch/kdump"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

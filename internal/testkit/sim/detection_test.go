@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // noise is what goes on in a cluster in which nothing is broken: a share of all

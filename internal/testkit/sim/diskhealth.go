@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms/diskhealth"
+	"github.com/haven-ha/haven/internal/hostinfo/diskhealth"
 )
 
 // diskHistories keeps the disk errors of VMs on their machine's disk.

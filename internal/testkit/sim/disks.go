@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )

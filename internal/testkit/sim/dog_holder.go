@@ -5,7 +5,7 @@ import (
 	"time"
 
 	keeping "github.com/haven-ha/haven/fencing/watchdog"
-	"github.com/haven-ha/haven/internal/agent/selffence"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 )
 
 var errHolderDown = errors.New("connection refused")

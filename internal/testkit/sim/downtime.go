@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/lastalive"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/netwatch"
-	"github.com/haven-ha/haven/internal/guestnet"
+	"github.com/haven-ha/haven/internal/agent/watch/netwatch"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/hostinfo/uplink"
 	"github.com/haven-ha/haven/internal/netx/ether"
-	"github.com/haven-ha/haven/internal/sys/uplink"
 )
 
 // UplinkFault is what is wrong with the link from a host's guest bridge to the switch.

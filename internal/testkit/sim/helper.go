@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/detect"
 	"github.com/haven-ha/haven/internal/agent/system"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/storagebeat"
 )
 

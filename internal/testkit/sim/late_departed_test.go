@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // TestTakenOutsideAndReadLate guards P1: while there is no master, a VM leaves the cluster and

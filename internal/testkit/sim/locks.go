@@ -10,10 +10,10 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/diagnose"
-	"github.com/haven-ha/haven/internal/agent/lockcheck"
+	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
+	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/sys/nfs4"
+	"github.com/haven-ha/haven/internal/netx/nfs4"
 )
 
 // NoLease is the value of Scenario.Leases that keeps a dead host's locks until they are released, as NFSv3 does.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // unproved checks that nothing was proved about a host that reset itself (P2).

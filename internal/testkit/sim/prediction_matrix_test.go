@@ -9,9 +9,9 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
-	"github.com/haven-ha/haven/internal/doctor"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 func (tr trial) whatIf() []promise {

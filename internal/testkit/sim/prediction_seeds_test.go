@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // configure adds changes to a scenario's configuration.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/helper"
+	"github.com/haven-ha/haven/internal/daemon/helper"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 

@@ -6,7 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 )
 
 // answerLeft answers whoever still waits for a verification of a Raft that was

@@ -14,10 +14,10 @@ import (
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/world"
-	"github.com/haven-ha/haven/internal/usage"
 )
 
 func withMigrationKeys(keys string) func(string) string {

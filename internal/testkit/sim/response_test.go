@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/world"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // configured switches a response on.

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/ledger/backup"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // TestRestoreCutOff loses the master while it restores its own ledger, so that no other one gets

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/testkit/cost"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/cost"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // bill is what a cluster spends while nothing happens, and how it does when hosts fail.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // seedList holds the seeds that every change must pass.

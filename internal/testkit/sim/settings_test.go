@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent"
-	"github.com/haven-ha/haven/internal/agent/settings"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"

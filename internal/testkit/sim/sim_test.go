@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 func TestMain(m *testing.M) {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/race"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/race"
 )
 
 // TestMasterKilledAfterEachStep guards P7: a recovery whose master dies right

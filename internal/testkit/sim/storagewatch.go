@@ -3,7 +3,7 @@ package sim
 import (
 	"context"
 
-	"github.com/haven-ha/haven/internal/agent/vms/storagewatch"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 )
 
 // Locate returns each disk's datastore, or the disk itself if it is a block device.

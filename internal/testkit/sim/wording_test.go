@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/testkit/sim"
-	"github.com/haven-ha/haven/test/wording"
+	"github.com/haven-ha/haven/test/contract/wording"
 )
 
 // operatorsReason would be rewritten if it were taken for stored text.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/diskid"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 

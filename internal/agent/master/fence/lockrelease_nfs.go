@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
 	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/peer"
-	"github.com/haven-ha/haven/internal/sys/nfs4"
+	"github.com/haven-ha/haven/internal/netx/nfs4"
+	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/master/lockrelease"
-	"github.com/haven-ha/haven/internal/agent/members"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
 // silenceProbe is how long a dead host is given to answer. Every release waits for it.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/heartbeat"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
+	"github.com/haven-ha/haven/internal/api/peer"
 )
 
 // A host that has announced a shutdown may be the only one that sees a fenced host's heartbeat.

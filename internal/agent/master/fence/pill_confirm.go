@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/selffence"
-	"github.com/haven-ha/haven/internal/peer"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )

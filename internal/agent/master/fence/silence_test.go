@@ -13,11 +13,11 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/detect"
-	"github.com/haven-ha/haven/internal/agent/power"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
-	"github.com/haven-ha/haven/test/property"
+	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
 // P1, P2, P5: an off is a proof when the host was seen to be silent, and not when nobody looked.

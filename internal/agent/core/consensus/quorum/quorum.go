@@ -1,0 +1,148 @@
+// Package quorum decides what an agent does, and tells operators, when the cluster has no
+// master or has two. It does no I/O.
+package quorum
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// Lost returns the problem if too few voters are reachable to elect a master. Its hosts are
+// the lost voters. There is none if no voter is known.
+func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+	var lost, left []haven.HostID
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
+		if slices.Contains(reachable, id) {
+			left = append(left, id)
+		} else {
+			lost = append(lost, id)
+		}
+	}
+	all := len(lost) + len(left)
+	needed := all/2 + 1 - len(left)
+	if all == 0 || needed <= 0 {
+		return p, false
+	}
+	last := allVotersGone
+	if len(left) > 0 {
+		last = fmt.Sprintf("Only if they are gone for good, run on %s: systemctl stop havend && havend --recover-quorum YOUR-NAME", left[0])
+	}
+	return client.ReadinessProblem{
+		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
+		Detail: fmt.Sprintf("unreachable (%d of %d voters), so there is no quorum", len(lost), all),
+		Fix:    fmt.Sprintf("Bring back %d of them: %s. %s", needed, howToBringBack(lost[0]), last),
+	}, true
+}
+
+// LostInPair corrects the result of Lost for a host that misses the only other one, and has a store as the third voter.
+func LostInPair(p client.ReadinessProblem, store election.StoreStatus) (_ client.ReadinessProblem, found bool) {
+	switch {
+	case store.OtherLeads:
+		p.Detail = fmt.Sprintf("unreachable from here, but it is the master with the vote of store %s", store.Name)
+		p.Fix = "Repair the network between the two hosts. Do not recover the quorum here"
+	case store.Stale:
+		p.Detail = fmt.Sprintf("unreachable, and it has ledger entries that neither this host nor store %s has, so there is no master", store.Name)
+	case store.Error != "":
+		p.Detail = fmt.Sprintf("unreachable, and store %s cannot vote (%s), so there is no quorum here", store.Name, store.Error)
+		p.Fix = fmt.Sprintf("Repair the store ('haven store check %s' tests it), or the other host. %s", store.Name, p.Fix)
+	default: // An election is under way.
+		return p, false
+	}
+	return p, true
+}
+
+// NoVoter returns the problem of an agent that has no log and has seen no voter since it started,
+// although the cluster has had a master. The voters are then among the unreachable hosts. There is
+// no problem if all hosts are reachable, because they may be creating a new ledger.
+func NoVoter(hosts, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
+	lost := slices.DeleteFunc(slices.Sorted(slices.Values(hosts)), func(id haven.HostID) bool { return slices.Contains(reachable, id) })
+	if len(lost) == 0 {
+		return p, false
+	}
+	return client.ReadinessProblem{
+		Cause: client.CauseNoQuorum, Level: client.LevelBlocking, Hosts: lost,
+		Detail: "unreachable, and no reachable host is a voter, so there is no quorum",
+		Fix:    fmt.Sprintf("Bring them back: %s. %s", howToBringBack(lost[0]), allVotersGone),
+	}, true
+}
+
+const allVotersGone = `If all voters are gone for good, follow "All voters are lost" in the manual, which ends with 'haven restore'`
+
+func howToBringBack(host haven.HostID) string {
+	return fmt.Sprintf("'haven fence status %s' shows its power state, 'haven fence on %[1]s' powers it on. "+
+		"If they are on, check havend there and the network", host)
+}
+
+// Own is what an agent knows of its own ledger.
+type Own struct {
+	Generation uint64
+	Newest     uint64 // the highest generation that it has heard of
+	History    string
+	Bound      bool // it has a Raft log, or waits for that of History
+	HasLeader  bool
+}
+
+// IsOtherMaster reports whether the agent that sent h leads another ledger than one's own.
+func (o Own) IsOtherMaster(h peer.Hello) bool {
+	if h.Raft == nil { // an older version
+		return o.HasLeader && h.Master == h.Host && o.Generation > 0 && h.Generation > 0 && h.Generation != o.Generation
+	}
+	return o.Bound && h.Raft.Leader && h.Raft.History != o.History
+}
+
+// MustJoin reports whether one's own log is to be given up for that of the agent that sent h.
+// Only a working master of the newest generation is joined. A higher generation in the same
+// history is a restored backup, which Raft replicates itself.
+func (o Own) MustJoin(h peer.Hello) bool {
+	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
+}
+
+// ToJoin returns the master, among those that answered, for which one's own log is to be given up.
+// An agent that still waits for its ledger stays with the master that it waits for, unless another
+// one is newer. Otherwise it would switch for ever between two masters of one generation.
+func (o Own) ToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
+	if o.Generation == 0 {
+		if o.HasLeader {
+			return master, false
+		}
+		for _, h := range masters {
+			if h.Raft != nil && h.Raft.Leader && h.Raft.History == o.History {
+				o.Generation = h.Generation
+			}
+		}
+	}
+	if i := slices.IndexFunc(masters, o.MustJoin); i >= 0 {
+		return masters[i], true
+	}
+	return master, false
+}
+
+// OtherMaster is a second master. It leads another ledger, as after a quorum recovery.
+type OtherMaster struct {
+	Master     haven.HostID
+	Generation uint64
+	Hosts      []haven.HostID // that follow it, itself included
+}
+
+// Problem describes it to the operator of an agent whose ledger has the given generation.
+func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
+	p := client.ReadinessProblem{
+		Cause: client.CauseSecondMaster, Level: client.LevelBlocking, Hosts: m.Hosts, Detail: "following a second master, " + string(m.Master),
+	}
+	const byHand = "If this lasts, check the network between the hosts. On such a host with an older Haven: stop havend, rename raft in its data_dir, and start it"
+	switch {
+	case m.Generation < generation:
+		p.Fix = "Their ledger is obsolete. They rejoin by themselves once they reach the master. " + byHand
+	case m.Generation > generation:
+		p.Fix = fmt.Sprintf("The ledger here is obsolete. Its hosts rejoin by themselves once they reach %s. %s", m.Master, byHand)
+	default:
+		p.Fix = "The quorum was recovered twice. On the master whose ledger you want to keep, run 'haven backup /root/haven.backup', " +
+			"then 'haven restore /root/haven.backup'. The other hosts then rejoin it"
+	}
+	return p
+}

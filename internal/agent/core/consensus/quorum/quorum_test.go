@@ -1,0 +1,98 @@
+package quorum_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus/quorum"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+func hosts(letters string) []haven.HostID {
+	all := []haven.HostID{}
+	for _, l := range letters {
+		all = append(all, haven.HostID(l))
+	}
+	return all
+}
+
+func TestLost(t *testing.T) {
+	for _, tt := range []struct{ voters, reachable, lost, says string }{
+		{"", "a", "", ""},
+		{"abc", "ab", "", ""},
+		{"edcba", "abx", "cde", "run on a: systemctl stop havend && havend --recover-quorum"},
+		{"abcd", "ab", "cd", "c, d: unreachable (2 of 4 voters), so there is no quorum. Bring back 1 "},
+		{"abc", "x", "abc", "haven restore"},
+	} {
+		p, found := quorum.Lost(hosts(tt.voters), hosts(tt.reachable))
+		if found != (tt.lost != "") || !slices.Equal(p.Hosts, hosts(tt.lost)) || !strings.Contains(p.Text()+". "+p.Fix, tt.says) {
+			t.Errorf("voters %s, reachable %s: got %+v, want %s and %q", tt.voters, tt.reachable, p, tt.lost, tt.says)
+		}
+	}
+}
+
+func TestNoVoter(t *testing.T) {
+	p, found := quorum.NoVoter(hosts("dcba"), hosts("ac"))
+	if want := "b, d: unreachable, and no reachable host is a voter, so there is no quorum"; !found || p.Text() != want ||
+		!strings.Contains(p.Fix, "'haven fence on b'") || !strings.Contains(p.Fix, "All voters are lost") {
+		t.Errorf("got %+v, want %q", p, want)
+	}
+	if p, found := quorum.NoVoter(hosts("ab"), hosts("ba")); found {
+		t.Errorf("all hosts are reachable, but got %+v", p)
+	}
+}
+
+func TestOtherMaster(t *testing.T) {
+	hello := func(generation uint64, role *peer.RaftRole) peer.Hello {
+		return peer.Hello{Identity: peer.Identity{Host: "m"}, Master: "m", Generation: generation, Raft: role}
+	}
+	old := quorum.Own{Generation: 1, Newest: 2, Bound: true, HasLeader: true}
+	recovered := quorum.Own{Generation: 2, Newest: 2, History: "x", Bound: true, HasLeader: true}
+	for name, tt := range map[string]struct {
+		own         quorum.Own
+		hello       peer.Hello
+		other, join bool
+	}{
+		"recovered elsewhere":        {old, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, true},
+		"not ready yet":              {old, hello(2, &peer.RaftRole{History: "x", Leader: true}), true, false},
+		"a follower":                 {old, hello(2, &peer.RaftRole{History: "x"}), false, false},
+		"restored backup":            {old, hello(2, &peer.RaftRole{Leader: true, Ready: true}), false, false},
+		"the obsolete master":        {recovered, hello(1, &peer.RaftRole{Leader: true, Ready: true}), true, false},
+		"recovered twice":            {recovered, hello(2, &peer.RaftRole{History: "y", Leader: true, Ready: true}), true, false},
+		"a newer one is known":       {quorum.Own{Generation: 1, Newest: 3, Bound: true}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), true, false},
+		"no log here":                {quorum.Own{}, hello(2, &peer.RaftRole{History: "x", Leader: true, Ready: true}), false, false},
+		"older version":              {old, hello(2, nil), true, false},
+		"older version, same ledger": {old, hello(1, nil), false, false},
+	} {
+		if other, join := tt.own.IsOtherMaster(tt.hello), tt.own.MustJoin(tt.hello); other != tt.other || join != tt.join {
+			t.Errorf("%s: other master %v, join %v; want %v, %v", name, other, join, tt.other, tt.join)
+		}
+	}
+}
+
+func TestWaitingHostDoesNotSwitchBetweenEqualMasters(t *testing.T) {
+	master := func(host haven.HostID, generation uint64) peer.Hello {
+		return peer.Hello{
+			Identity: peer.Identity{Host: host}, Generation: generation,
+			Raft: &peer.RaftRole{History: string(host), Leader: true, Ready: true},
+		}
+	}
+	for _, tt := range []struct {
+		name      string
+		hasLeader bool
+		masters   []peer.Hello
+		want      haven.HostID
+	}{
+		{"both answer", false, []peer.Hello{master("b", 2), master("a", 2)}, ""},
+		{"its ledger is on the way", true, []peer.Hello{master("b", 2)}, ""},
+		{"the other one is newer", false, []peer.Hello{master("a", 2), master("b", 3)}, "b"},
+		{"its own is gone", false, []peer.Hello{master("b", 2)}, "b"},
+	} {
+		own := quorum.Own{Newest: 2, History: "a", Bound: true, HasLeader: tt.hasLeader}
+		if got, found := own.ToJoin(tt.masters); got.Host != tt.want || found != (tt.want != "") {
+			t.Errorf("%s: joins %q (%t), want %q", tt.name, got.Host, found, tt.want)
+		}
+	}
+}

@@ -1,0 +1,84 @@
+package evidence
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+// maxProbes bounds the probes kept per host: a few rounds of all three kinds from each neighbour.
+const maxProbes = 64
+
+// AddProbes records probe results for a host, and keeps the latest maxProbes.
+func (e *Store) AddProbes(host haven.HostID, ps ...detector.Probe) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	all := append(e.probes[host], ps...)
+	e.probes[host] = all[max(0, len(all)-maxProbes):]
+}
+
+// ProbesOf returns the latest probes of a host. The store only appends to them, and the caller must not
+// modify them.
+func (e *Store) ProbesOf(host haven.HostID) []detector.Probe {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clip(e.probes[host])
+}
+
+// Answered returns the hosts that answered a probe by observer that finished at or after since.
+func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.HostID {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var ids []haven.HostID
+	for id, probes := range e.probes {
+		if slices.ContainsFunc(probes, func(p detector.Probe) bool {
+			return p.Observer == observer && p.Result == haven.Yes && p.Finished >= since
+		}) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// NeighbourBeats is what a neighbour read of a suspect's heartbeats when it was asked.
+type NeighbourBeats struct {
+	Observer haven.HostID
+	Beats    []peer.BeatView
+	Asked    time.Time
+	At       time.Time
+}
+
+// AddNeighbourBeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are
+// dropped.
+func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourBeats) {
+	t.Beats = slices.DeleteFunc(t.Beats, func(b peer.BeatView) bool { return b.Host != suspect })
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.beats[suspect] == nil {
+		e.beats[suspect] = map[haven.HostID]NeighbourBeats{}
+	}
+	e.beats[suspect][t.Observer] = t
+}
+
+// NeighbourBeats returns the views received since the given time, oldest first, and deletes older ones.
+func (e *Store) NeighbourBeats(since time.Time) (all []NeighbourBeats) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for suspect, by := range e.beats {
+		for observer, t := range by {
+			if t.At.Before(since) {
+				delete(by, observer)
+			} else {
+				all = append(all, t)
+			}
+		}
+		if len(by) == 0 {
+			delete(e.beats, suspect)
+		}
+	}
+	slices.SortFunc(all, func(x, y NeighbourBeats) int { return x.At.Compare(y.At) })
+	return all
+}

@@ -1,0 +1,134 @@
+package evidence
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
+)
+
+// HostReport is the latest report of one host.
+type HostReport struct {
+	peer.Report
+	At time.Time
+	// LastInventory is the latest inventory. Not every report repeats it.
+	LastInventory   haven.Inventory
+	inventorySHA    string
+	running         []haven.VMID     // of LastInventory
+	Capabilities    haven.HostOffers // also not repeated in every report
+	capabilitiesSHA string
+	usageAt         time.Time // when Usage arrived
+}
+
+// AddReport stores a host's report. Known reports whether the store has the inventory and capabilities
+// that the report refers to, and news whether the report shows more than that the host is alive.
+func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	h := &HostReport{Report: *r, At: at}
+	old := e.reports[r.Host]
+	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
+		return old.inventorySHA == r.InventorySHA, false // see Outdated
+	}
+	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.Offers != nil || old.Leaving != r.Leaving ||
+		old.Refuses != r.Refuses || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.Released, r.Released) ||
+		!slices.Equal(old.HungGuests, r.HungGuests) ||
+		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareConditions(x, y) == 0 })
+	if old != nil && old.Boot == r.Boot && old.inventorySHA == r.InventorySHA {
+		h.LastInventory, h.inventorySHA, h.running = old.LastInventory, old.inventorySHA, old.running
+	}
+	if r.Inventory != nil {
+		h.LastInventory, h.inventorySHA, h.running = *r.Inventory, r.InventorySHA, lastalive.Running(r.Inventory)
+		e.LastAlive.ObserveStarts(r.Host, r.Boot, r.Inventory, at)
+	}
+	e.LastAlive.Observe(r.Host, lastalive.Report, lastalive.Stamp{Boot: r.Boot, At: at, VMs: h.running, Complete: h.LastInventory.Complete})
+	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
+		h.Capabilities, h.capabilitiesSHA = old.Capabilities, old.capabilitiesSHA
+	}
+	if r.Offers != nil {
+		h.Capabilities, h.capabilitiesSHA = *r.Offers, r.OffersSHA
+	}
+	h.Inventory, h.Offers = nil, nil
+	h.usageAt = at
+	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
+		h.Usage, h.usageAt = old.Usage, old.usageAt
+	}
+	e.reports[r.Host] = h
+	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.OffersSHA
+	return known, news || !known
+}
+
+// CompareConditions orders VM readiness results by VM, then by result.
+func CompareConditions(a, b peer.VMReady) int {
+	return cmp.Or(cmp.Compare(a.VM, b.VM), cmp.Compare(a.Ready, b.Ready))
+}
+
+// Outdated reports whether a newer report of the same agent process has already arrived. A report that its
+// sender gave up on can still arrive after its content was superseded.
+func (e *Store) Outdated(r *peer.Report) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	old := e.reports[r.Host]
+	return old != nil && old.Identity == r.Identity && r.Number < old.Number
+}
+
+// ReportOf returns the latest report of a host, or nil. The caller must not modify it.
+func (e *Store) ReportOf(host haven.HostID) *HostReport {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.reports[host]
+}
+
+// InventoryOf returns the inventory that a host reported last, or the zero value.
+func (e *Store) InventoryOf(host haven.HostID) haven.Inventory {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if h := e.reports[host]; h != nil {
+		return h.LastInventory
+	}
+	return haven.Inventory{}
+}
+
+// Connected returns the hosts that reported after since and are not leaving, sorted.
+func (e *Store) Connected(since time.Time) []haven.HostID {
+	return e.hostsWhere(func(h *HostReport) bool { return h.At.After(since) && h.Leaving == haven.LeaveNone })
+}
+
+// Reporting returns the hosts that reported after since, sorted. It includes those that are leaving.
+func (e *Store) Reporting(since time.Time) []haven.HostID {
+	return e.hostsWhere(func(h *HostReport) bool { return h.At.After(since) })
+}
+
+func (e *Store) hostsWhere(match func(*HostReport) bool) []haven.HostID {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var ids []haven.HostID
+	for id, h := range e.reports {
+		if match(h) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// ProtectedList is the status of the protected VMs as one host sees it, and its fingerprint.
+type ProtectedList struct {
+	VMs []haven.VMStanding
+	SHA string
+}
+
+// ProtectedFingerprint returns the fingerprint of a host's list. It is recomputed only when the list
+// changes.
+func (e *Store) ProtectedFingerprint(host haven.HostID, vms []haven.VMStanding) string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if last, ok := e.protected[host]; !ok || !slices.Equal(last.VMs, vms) {
+		e.protected[host] = ProtectedList{vms, Fingerprint(vms)}
+	}
+	return e.protected[host].SHA
+}

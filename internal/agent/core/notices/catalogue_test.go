@@ -1,0 +1,73 @@
+package notices
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/notify/email"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Every kind of notice that the recovery gives is in the catalogue, with a
+// severity and what to do (row 19).
+func TestEveryNoticeIsInTheCatalogue(t *testing.T) {
+	paths, err := filepath.Glob("../../../recovery/*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	known, given, found := notify.NewCatalogue(), map[string]bool{recovery.KindActionRequired: true}, 0
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`Kind(?::|, \w+ =)\s*"([a-z-]+)"(\s*\+)?`).FindAllStringSubmatch(string(text), -1) {
+			kinds := []string{m[1]}
+			if m[2] != "" { // "vm-" + the status of an order
+				kinds = []string{m[1] + "started", m[1] + "refused", m[1] + "failed"}
+			}
+			for _, k := range kinds {
+				found++
+				given[k] = true
+				if _, ok := known[k]; !ok {
+					t.Errorf("%s gives notices of kind %q: add it to internal/notify/kinds.go", path, k)
+				}
+			}
+		}
+	}
+	own := []string{
+		notify.KindPathLost, notify.KindPathsOK, notify.KindRollPaused, notify.KindRollDone, notify.KindClusterStarts,
+		notify.KindAdmission, notify.KindUncheckedStart, notify.KindClusterOutage, notify.KindClusterBack,
+		notify.KindTest, notify.KindSummary, notify.KindOperator, notify.KindIsolated, notify.KindCutOff, notify.KindRejoined,
+		notify.KindNoQuorum, notify.KindQuorum, notify.KindImpostor, notify.KindReleases, notify.KindReleased, notify.KindHoldAlarm, notify.KindDeviceBad, notify.KindDeviceGood,
+		notify.KindReloadBad, notify.KindWatchdogTrouble, notify.KindWatchdogWorks, notify.KindCapacityLost, notify.KindCapacityBack,
+		notify.KindCertificateEnds, notify.KindLedgerDiffers, notify.KindDataDir, notify.KindDataDirLow, notify.KindDataDirOK, notify.KindNotReady, notify.KindReady, notify.KindAutostartLost, notify.KindNeedsFullBackup, notify.KindLockReleaseFailed,
+	}
+	for name := range known {
+		if !given[name] && !slices.Contains(own, name) {
+			t.Errorf("nobody gives notices of kind %q", name)
+		}
+	}
+	if found < 20 {
+		t.Errorf("only %d kinds were found", found)
+	}
+}
+
+// What the configuration promises of templates is what mails have.
+func TestMailFieldsAgree(t *testing.T) {
+	have := slices.Sorted(maps.Keys(email.Fields(notify.Message{})))
+	promised := slices.Sorted(slices.Values(config.MailFields()))
+	if !slices.Equal(have, promised) {
+		t.Errorf("mails have %v, the configuration promises %v", have, promised)
+	}
+}

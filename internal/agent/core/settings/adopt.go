@@ -1,0 +1,202 @@
+package settings
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// adopt commits the master's file and secret files as version 1, if all hosts have the same.
+func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, error) {
+	release, err := acquire(ctx, st.changing)
+	if err != nil {
+		return client.SettingsResult{}, err
+	}
+	defer release()
+	switch base, err := st.current(ctx); {
+	case err != nil:
+		return client.SettingsResult{}, err
+	case base != nil:
+		return client.SettingsResult{Version: base.Version, Changes: []client.SettingChange{}, Warnings: []string{"the settings are in the ledger already"}}, nil
+	}
+	cfg := st.d.Config.Current()
+	if err := st.checkLevel(cfg); err != nil {
+		return client.SettingsResult{}, err
+	}
+	files := readSecretFiles(cfg.Settings())
+	if found := st.compareFiles(ctx, cfg, files); len(found) > 0 {
+		return client.SettingsResult{}, api.Refused("every host must answer, and have the same settings and secret files as the master, %s. %s", st.d.Host, found)
+	}
+	p := &Proposal{Request: q, Version: 1, Old: cfg, kind: ledger.RevisionAdopt}
+	if err := st.propose(p, config.Cache{}, p.importSecrets(cfg.Settings(), files)); err != nil {
+		return client.SettingsResult{}, err
+	}
+	if err := st.guard(ctx, p); err != nil {
+		return client.SettingsResult{}, err
+	}
+	p.warnOfAdoption()
+	return st.carryOut(ctx, p)
+}
+
+// warnOfAdoption names what leaves the protection of the file, and what still depends on the file.
+func (p *Proposal) warnOfAdoption() {
+	if keys := maskedKeys(p.Cache.Settings); len(keys) > 0 {
+		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+plain.JoinSome(keys, maxNamed))
+	}
+	if len(p.New.AllowedByFileOnly()) > 0 {
+		p.Warnings = append(p.Warnings, p.New.BeforeTrimmingFile())
+	}
+}
+
+// checkLevel refuses while the ledger cannot hold settings, and names the hosts that hold it back.
+func (st *Store) checkLevel(cfg *config.Config) error {
+	if st.d.Ledger.Level() >= ledger.SettingsLevel {
+		return nil
+	}
+	var old []haven.HostID
+	st.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range s.HostIDs() {
+			if s.Hosts[id].Level < ledger.SettingsLevel {
+				old = append(old, id)
+			}
+		}
+		old = append(old, slices.DeleteFunc(cfg.HostIDs(), func(id haven.HostID) bool { return s.Hosts[id] != nil })...)
+	})
+	if len(old) == 0 {
+		return fmt.Errorf("the ledger is about to reach level %d, which settings need: %w", ledger.SettingsLevel, haven.ErrUnavailable)
+	}
+	return api.Refused("settings need ledger level %d: first upgrade Haven and start the agent on %s", ledger.SettingsLevel, plain.JoinSome(old, maxNamed))
+}
+
+// secretFiles holds the content of secret files by path. One that cannot be read has the zero value.
+type secretFiles map[string]config.Secret
+
+func readSecretFiles(s config.Settings) secretFiles {
+	files := secretFiles{}
+	for key, path := range s {
+		if _, read := files[path]; !read && filepath.IsAbs(path) && config.NamesSecretFile(key) {
+			files[path], _, _ = config.LoadSecret(path)
+		}
+	}
+	return files
+}
+
+func (f secretFiles) digests(salt []byte) map[string]string {
+	all := map[string]string{}
+	for path, secret := range f {
+		if all[path] = ""; !secret.IsZero() {
+			mac := hmac.New(sha256.New, salt)
+			_, _ = mac.Write([]byte(secret.Reveal())) // never fails
+			all[path] = hex.EncodeToString(mac.Sum(nil)[:16])
+		}
+	}
+	return all
+}
+
+// ServeFiles describes this host's configuration file and secret files to the master.
+func (st *Store) ServeFiles(_ context.Context, _ haven.HostID, q peer.FilesRequest) (peer.Files, error) {
+	cfg := st.d.Config.Current()
+	f := peer.Files{Shared: cfg.Shared(), Problem: st.fileProblem(cfg)}
+	if digests := readSecretFiles(cfg.Settings()).digests(q.Salt); evidence.Fingerprint(digests) != q.Expect {
+		f.Secrets = digests
+	}
+	return f, nil
+}
+
+// fileProblem returns why adopting the running configuration would lose an edit of the file, or "".
+func (st *Store) fileProblem(running *config.Config) string {
+	if st.d.ReadFile == nil {
+		return ""
+	}
+	switch file, err := st.configDisk.read(st.d.ReadFile); {
+	case err != nil:
+		return "its file is not valid: " + brief(err)
+	case file.Fingerprint() != running.Fingerprint():
+		return "its file was edited after its agent started; restart havend there"
+	}
+	return ""
+}
+
+// compareFiles returns how each host differs from the master.
+func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files secretFiles) findings {
+	q := peer.FilesRequest{Salt: []byte(rand.Text())}
+	shared, digests := cfg.Shared(), files.digests(q.Salt)
+	q.Expect = evidence.Fingerprint(digests)
+	return askAll(ctx, cfg.HostIDs(), func(ctx context.Context, id haven.HostID) string {
+		f, err := st.d.Peers.SettingsFiles.Call(ctx, id, q)
+		switch sections := differing(shared, f.Shared); {
+		case err != nil:
+			return "no answer; start its agent, or remove the host"
+		case f.Problem != "":
+			return clip(f.Problem, maxProblem)
+		case len(sections) > 0:
+			return "its file differs in " + plain.JoinSome(sections, maxNamed)
+		case f.Secrets != nil:
+			return "these files differ there or cannot be read: " + plain.JoinSome(differing(digests, f.Secrets), maxNamed)
+		}
+		return ""
+	})
+}
+
+func differing(a, b map[string]string) []string {
+	return slices.DeleteFunc(allKeys(a, b), func(key string) bool { return a[key] == b[key] })
+}
+
+// importSecrets adds the secret files to the request, and returns settings that name them as secrets.
+func (p *Proposal) importSecrets(s config.Settings, files secretFiles) config.Settings {
+	names := map[string]string{}
+	p.Request.Secrets = map[string]config.Secret{}
+	maps.Copy(p.Request.Secrets, p.Old.InlineSecrets())
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		if files[path].IsZero() && path == s["platform.clouds_file"] {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s is not one line, so it stays a file that every host needs", path))
+			continue
+		}
+		if files[path].IsZero() {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s is missing, or is not a secret on one line, so the settings still name that file: keep it on every host", path))
+			continue
+		}
+		name := secretNameOf(path)
+		for n := 2; !p.Request.Secrets[name].IsZero(); n++ {
+			name = fmt.Sprintf("%s-%d", secretNameOf(path), n)
+		}
+		names[path], p.Request.Secrets[name] = name, files[path]
+	}
+	s = maps.Clone(s)
+	for key, value := range s {
+		if name := names[value]; name != "" && config.NamesSecretFile(key) {
+			s[key] = config.SecretPrefix + name
+		}
+	}
+	return s
+}
+
+// maxImportedName leaves room for a number within the length of a secret's name.
+const maxImportedName = 100
+
+// secretNameOf derives a secret's name from its file's.
+func secretNameOf(path string) string {
+	name := strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '.' || r == '_' {
+			return r
+		}
+		return '-'
+	}, strings.ToLower(filepath.Base(path)))
+	return name[:min(len(name), maxImportedName)]
+}

@@ -1,0 +1,247 @@
+package report
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
+)
+
+// Timeout bounds one report. It equals the time after which a silent host is suspected, so a lost
+// report delays the next ones no longer than that.
+const Timeout = time.Second
+
+// notReadyPause is the retry interval while no master accepts reports. It doubles with each refusal.
+const notReadyPause = 100 * time.Millisecond
+
+// Run sends reports to the master until ctx ends.
+func (rp *Reporter) Run(ctx context.Context) {
+	r := reporter{rp: rp, line: masterLine{rp: rp}}
+	defer r.line.Close()
+	var failing string
+	refused := notReadyPause
+	for {
+		every := rp.d.Config.Current().Detection.ReportInterval
+		// A change from here on may miss this report, so it triggers the next one.
+		_, _, _, inventory := rp.d.Inventory.Get()
+		_, orders := rp.d.Orders.Reports()
+		master, ok := rp.d.Consensus.Master()
+		if master == rp.d.Host {
+			r.line.Close()
+		}
+		if ok {
+			ack, err := r.send(ctx, master)
+			if err != nil && failing != err.Error() && ctx.Err() == nil && !errors.Is(err, errRedirected) {
+				rp.d.Log.Warn("cannot report to the master", "master", master, "error", err)
+				failing = err.Error()
+			}
+			if err == nil {
+				refused = notReadyPause
+				if failing != "" {
+					rp.d.Log.Info("reporting to the master again", "master", master)
+				}
+				failing = ""
+				if rp.ApplyAck(ack) {
+					rp.d.SelfFence.Watchdog.Heard(r.began, r.asked, ack)
+				}
+				every = max(every, ack.Every.Duration())
+				if ack.WantInventory {
+					r.sentTo = ""
+					every = time.Millisecond
+				}
+			} else {
+				r.sentTo = ""
+				if errors.Is(err, haven.ErrNotMaster) { // It was just elected, and is about to be ready.
+					every = min(every, refused)
+					refused = min(2*refused, rp.d.Config.Current().Detection.ReportInterval)
+				}
+			}
+		} else {
+			every = min(every, notReadyPause)
+		}
+		rp.waitToReport(ctx, every, inventory, orders)
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// reporter holds the state of the report loop. It sends the inventory and the host's capabilities only
+// when they have changed.
+type reporter struct {
+	rp   *Reporter
+	line masterLine
+	// sentTo is the master that has sentSHA and sentOffers; empty if that is not certain.
+	sentTo              haven.HostID
+	sentSHA, sentOffers string
+	sentUsage           *usage.Report
+	protected           evidence.ProtectedList // of the last answer
+	// began is a time before the last report was built; asked is its watchdog declaration.
+	began time.Duration
+	asked haven.Watchdog
+}
+
+// waitToReport returns when the next report is due, or earlier if there is a change that the master
+// should learn of at once. Such early reports are at least 20 ms apart.
+func (rp *Reporter) waitToReport(ctx context.Context, every time.Duration, inventory, orders <-chan struct{}) {
+	begun, next := time.Now(), time.NewTimer(every)
+	defer next.Stop()
+	select {
+	case <-ctx.Done():
+	case <-next.C:
+		return
+	case <-inventory:
+	case <-orders:
+	case <-rp.wakeups:
+	}
+	next.Reset(min(every, 20*time.Millisecond) - time.Since(begun))
+	select {
+	case <-ctx.Done():
+	case <-next.C:
+	}
+}
+
+func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, error) {
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	r.rp.reporting.Store(&underway{master, giveUp})
+	defer r.rp.reporting.Store(nil)
+	r.began = r.rp.d.Boottime()
+	rep := r.rp.makeReport()
+	r.asked = rep.Watchdog
+	inv, sha, _, _ := r.rp.d.Inventory.Get()
+	rep.InventorySHA = sha
+	// Read after the inventory, so that a VM which is missing there is already known as stopped.
+	rep.Released = r.rp.d.Executor.Released()
+	if r.sentTo != master || r.sentSHA != sha {
+		rep.Inventory = &inv
+	}
+	offers, name := r.rp.d.Capabilities.Offers.Get()
+	rep.OffersSHA = name
+	if r.sentTo != master || r.sentOffers != name {
+		rep.Offers = &offers
+	}
+	rep.ProtectedSHA = r.protected.SHA
+	used := r.rp.d.Inventory.Usage()
+	if r.sentTo != master || r.sentUsage != used {
+		rep.Usage = used
+	}
+	ack, err := r.rp.deliver(ctx, master, rep, r.line.Report)
+	if err != nil {
+		if context.Cause(ctx) == errRedirected { //nolint:errorlint // it is the very one
+			err = errRedirected
+		}
+		return peer.Ack{}, err
+	}
+	r.sentTo, r.sentSHA, r.sentOffers, r.sentUsage = master, sha, name, used
+	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
+		ack.Protected = r.protected.VMs
+	}
+	r.protected = evidence.ProtectedList{VMs: ack.Protected, SHA: ack.ProtectedSHA}
+	return ack, nil
+}
+
+// underway is a report in flight.
+type underway struct {
+	to     haven.HostID
+	giveUp context.CancelCauseFunc
+}
+
+var errRedirected = errors.New("the master has changed")
+
+// Redirect cancels a report to a host that is no longer the master, and triggers the next one. The old
+// master is usually dead, so the report would run into its timeout, and the new master reaches no
+// verdict until it has reports from the others.
+func (rp *Reporter) Redirect() {
+	master, known := rp.d.Consensus.Master()
+	if r := rp.reporting.Load(); r != nil && known && r.to != master {
+		r.giveUp(errRedirected)
+		rp.Soon()
+	}
+}
+
+// deliver sends a report and records whether the master now knows that this agent is leaving.
+func (rp *Reporter) deliver(ctx context.Context, master haven.HostID, rep *peer.Report, send sendReport) (peer.Ack, error) {
+	ack, err := send(ctx, master, *rep)
+	if err == nil {
+		rp.mu.Lock()
+		rp.leaveAccepted = rp.leaveAccepted || rep.Leaving == rp.leaveReason
+		rp.mu.Unlock()
+	}
+	return ack, err
+}
+
+func (rp *Reporter) makeReport() *peer.Report {
+	orders, _ := rp.d.Orders.Reports()
+	load, loadWhy := rp.d.Inventory.CurrentLoad()
+	snaps, done := rp.d.Heartbeats.BorrowSnapshots()
+	defer done()
+	rep := &peer.Report{
+		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
+		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
+		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
+	}
+	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
+	rep.Startup, _ = rp.d.Evidence.Startup.State(time.Now())
+	rep.Pace = rp.d.Transition.Pace()
+	rep.Ledger = rp.d.Consensus.LatestChecksum()
+	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
+	rep.Settings = rp.d.Settings.State()
+	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
+	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)
+	rep.DiskFaults = rp.d.DiskFaults()
+	rp.number(rep)
+	if !rp.Registered() {
+		rep.Departed, _ = rp.d.Inventory.Departed()
+	}
+	rep.LostPaths = rp.d.Paths.Lost()
+	rep.PreviousBoot = rp.previousBoot()
+	rep.DataDisk = rp.d.DataDisk.Problem()
+	switch {
+	case rp.d.Hypervisor == nil:
+		rep.Refuses = "it is a witness"
+	case rep.DataDisk != nil && rep.DataDisk.Full:
+		rep.Refuses = "its data directory is not writable: " + rep.DataDisk.Detail
+	case !rp.Registered():
+		rep.Refuses = "it is not registered with the master yet"
+	case loadWhy != "":
+		rep.Refuses = loadWhy
+	}
+	return rep
+}
+
+// number gives a report its sequence number. The watchdog declaration and the leave reason are read
+// under the same lock, so the report with the higher number has the newer values.
+func (rp *Reporter) number(rep *peer.Report) {
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	rp.made++
+	rep.Number, rep.Watchdog, rep.Leaving = rp.made, rp.d.SelfFence.Watchdog.Declared(), rp.leaveReason
+	if !rep.Watchdog.Equal(rp.watchdog) {
+		rp.watchdog, rp.watchdogSince = rep.Watchdog, rp.made
+	}
+	rep.WatchdogSince = rp.watchdogSince
+}
+
+// Soon triggers the next report.
+func (rp *Reporter) Soon() {
+	select {
+	case rp.wakeups <- struct{}{}:
+	default:
+	}
+}
+
+// ownDiskSums returns this host's disk checksums for a while after they changed. The master then knows of
+// the change even if the host dies before the definition is fetched (P10).
+func (rp *Reporter) ownDiskSums() []peer.DiskSums {
+	if !rp.d.Inventory.DisksChangedWithin(10 * time.Second) {
+		return nil
+	}
+	return []peer.DiskSums{{Host: rp.d.Host, Boot: rp.d.Boot, DiskSums: rp.d.Inventory.DiskSums(rp.d.Boottime())}}
+}

@@ -1,0 +1,73 @@
+package report
+
+import (
+	"context"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
+)
+
+// StampStore keeps a host's last sign of life across a loss of power.
+type StampStore interface {
+	Load() (lastalive.Stamp, error)
+	Save(lastalive.Stamp) error
+}
+
+// reportStampFor is how long after its registration a host still reports the stamp of its previous boot,
+// in case the master changes.
+const reportStampFor = time.Minute
+
+// KeepStamp loads the stamp of the previous boot, and returns the loop that saves those of this one.
+func (rp *Reporter) KeepStamp(store StampStore) func(context.Context) {
+	old, err := store.Load()
+	if err != nil {
+		rp.d.Log.Warn("cannot read when this host last ran; downtime may be recorded as a lower bound", "error", err)
+	}
+	if old.Boot != "" && old.Boot != rp.d.Boot {
+		rp.oldStamp.Store(&old)
+	}
+	return func(ctx context.Context) { rp.saveStamps(ctx, store) }
+}
+
+func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
+	tick := time.NewTicker(lastalive.Interval)
+	defer tick.Stop()
+	var registered time.Time
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+		}
+		switch {
+		case !registered.IsZero():
+			if time.Since(registered) > reportStampFor {
+				rp.oldStamp.Store(nil)
+			}
+		case rp.Registered():
+			registered = time.Now()
+		case rp.oldStamp.Load() != nil:
+			continue // The ledger still has that boot, so its stamp must survive another reboot.
+		}
+		inv, _, read, _ := rp.d.Inventory.Get()
+		s := lastalive.Stamp{Boot: rp.d.Boot, At: time.Now(), VMs: lastalive.Running(&inv), Complete: inv.Complete && time.Since(read) < inventory.MaxAge}
+		if ctx.Err() != nil && rp.Leaving() != haven.LeaveShutdown {
+			s = lastalive.Stamp{} // The host runs on without its agent.
+		}
+		if err := store.Save(s); err != nil { // Package datadisk raises the alarm.
+			rp.d.Log.Debug("cannot save when this host last ran", "error", err)
+		}
+	}
+}
+
+// previousBoot returns the stamp of the previous boot for a report, or nil.
+func (rp *Reporter) previousBoot() *peer.PreviousBoot {
+	s := rp.oldStamp.Load()
+	if s == nil || time.Since(s.At) <= 0 {
+		return nil
+	}
+	return &peer.PreviousBoot{Boot: s.Boot, Age: client.MillisOf(time.Since(s.At)), VMs: s.VMs, Complete: s.Complete}
+}

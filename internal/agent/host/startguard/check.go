@@ -1,0 +1,150 @@
+package startguard
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+const (
+	answerWithin   = hook.Timeout - 500*time.Millisecond
+	identifyWithin = time.Second
+	// A refusal is final only after settleWithin: the master may be about to learn that the other VM
+	// has just stopped.
+	settleWithin = 500 * time.Millisecond
+	askEvery     = 125 * time.Millisecond
+)
+
+// Serve answers the hook until ctx ends.
+func (g *Guard) Serve(ctx context.Context) {
+	if l := g.d.Hook.Listener; l != nil {
+		hook.Serve(ctx, l, g.Check)
+	}
+}
+
+// Check returns why a VM must not start on this host, or nil. It must not wait for libvirt's domains.
+func (g *Guard) Check(ctx context.Context, s hook.Start) error {
+	if s.VM == libvirt.HookTestVM {
+		return errors.New(libvirt.HookTestReply)
+	}
+	if g.d.Hook == nil || g.mode() == config.GuardOff || g.ordered(s) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	err := g.decide(ctx, s)
+	if s.Override {
+		if err != nil {
+			g.d.Log.Warn("a VM starts with an override in spite of a problem", "vm", s.Name, "uuid", s.VM, "problem", err)
+		}
+		g.soon() // for its audit entry
+		return nil
+	}
+	if err != nil {
+		g.d.Log.Warn("refused a start by hand", "vm", s.Name, "uuid", s.VM, "why", err)
+	}
+	return err
+}
+
+func (g *Guard) decide(ctx context.Context, s hook.Start) error {
+	protected := slices.Contains(g.saved.Load().Protected, s.VM)
+	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
+	q := g.request(ctx, s)
+	answer, err := g.ask(ctx, q, func(err error) bool {
+		// A protected VM waits out an election in every mode. An older master will never answer.
+		return required || protected && !s.MaybeIncoming && !errors.Is(err, haven.ErrNotFound)
+	})
+	switch {
+	case answer.Refusal != "":
+		return errors.New(answer.Refusal)
+	case err == nil:
+		if err := g.checkCurrent(ctx, s, answer.Last); err != nil {
+			return err
+		}
+		return g.placeFirmware(ctx, s, q, answer.Firmware)
+	}
+	g.d.Log.Warn("cannot check a start with the master", "vm", s.Name, "error", err)
+	if required {
+		return errors.New("it is protected, and no master has confirmed that it runs nowhere else. Try again, or run: haven status")
+	}
+	if protected && !s.Override {
+		g.notify(hook.Record{VM: s.VM, Reason: "no master answered", At: time.Now()})
+	}
+	return nil
+}
+
+func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
+	ctx, cancel := context.WithTimeout(ctx, identifyWithin)
+	defer cancel()
+	writes, err := g.d.Orders.WritableDisksOf(ctx, s.XML)
+	if err != nil {
+		g.d.Log.Warn("cannot identify the disks of a VM that is starting; check its storage", "vm", s.Name, "error", err)
+	}
+	inv, _, _, _ := g.d.Inventory.Get()
+	last, _ := inv.Find(s.VM)
+	return peer.ClaimRequest{
+		Claim:        ledger.Claim{VM: s.VM, Name: s.Name, Boot: g.d.Boot, MemoryMiB: s.MemoryMiB, VCPUs: s.VCPUs, Writes: writes},
+		Unidentified: err != nil, Override: s.Override, MaybeIncoming: s.MaybeIncoming,
+		Departed: last.State == haven.VMMigrating || last.Standing() == haven.StandingMoved,
+	}
+}
+
+// ask returns the master's last answer and the error of the last call. After an error it asks
+// again if retry says so.
+func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
+	tick := time.NewTicker(askEvery)
+	defer tick.Stop()
+	for began := time.Now(); ; {
+		err = haven.ErrNotMaster
+		if master, ok := g.d.Master(); ok {
+			var answer peer.ClaimAnswer
+			if answer, err = g.d.Peers.Claim.Call(ctx, master, q); err == nil {
+				last = answer
+			}
+		}
+		if err == nil && (last.Refusal == "" || time.Since(began) >= settleWithin) || err != nil && !retry(err) {
+			return last, err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return last, err
+		}
+	}
+}
+
+func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimRequest, sealed []byte) error {
+	if len(sealed) == 0 {
+		return nil
+	}
+	sum := sha256.Sum256(sealed)
+	if last, _ := g.overridden.Load(s.VM); s.Override && last == sum {
+		return nil // The guest may have changed it since.
+	}
+	state, err := g.d.Orders.FirmwareKeys().Open(s.VM, sealed)
+	if err == nil {
+		err = g.d.Hook.PlaceFirmware(ctx, s.XML, state)
+	}
+	if err != nil {
+		return fmt.Errorf("its UEFI variables and TPM state cannot be restored here: %w. Correct that, or start it on its last host", err)
+	}
+	if g.overridden.Delete(s.VM); s.Override {
+		g.overridden.Store(s.VM, sum)
+	}
+	q.Claim.Firmware = true
+	// Without this confirmation the ledger pins its copy, as after an unchecked start.
+	if answer, _ := g.ask(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
+		return errors.New(answer.Refusal) // The master has learned of a conflict meanwhile.
+	}
+	return nil
+}

@@ -1,0 +1,142 @@
+package startguard
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+type orders struct{ Orders }
+
+func (orders) CallsLibvirtFor(id haven.VMID) ([]byte, bool) { return nil, id == "ordered" }
+func (orders) WritableDisksOf(context.Context, []byte) ([]haven.WritableDisk, error) {
+	return nil, nil
+}
+
+func (orders) FirmwareKeys() firmware.Keys { return firmware.Keys{make([]byte, 32)} }
+
+func sealedFirmware(t *testing.T) firmware.Sealed {
+	t.Helper()
+	sealed, err := orders{}.FirmwareKeys().Seal("db", firmware.State{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return sealed
+}
+
+func newGuard(mode config.GuardMode) *Guard {
+	cfg := config.Default(config.ProfileNormal)
+	cfg.Restart.StartGuard = mode
+	host := &Host{
+		Saved: hook.Saved{Protected: []haven.VMID{"db", "ordered"}},
+		Drain: func(func(hook.Record) error) error { return nil },
+	}
+	return New(Deps{
+		Host: "a", Boot: "a1", Config: config.NewLive(cfg), Hook: host,
+		Log: slog.New(slog.DiscardHandler), Inventory: inventory.NewWatcher(nil, "a", "a1"), Orders: orders{}, Peers: peer.New("a", nil),
+		Master: func() (haven.HostID, bool) { return "a", true },
+	})
+}
+
+func TestCheck(t *testing.T) {
+	const enforce, warn = config.GuardEnforce, config.GuardWarn
+	sealed := sealedFirmware(t)
+	otherDisk := []byte("<domain><devices><disk><source file='/srv/old.img'/></disk></devices></domain>")
+	for name, tt := range map[string]struct {
+		mode  config.GuardMode
+		start hook.Start
+		// answers are the master's: yes, no, firmware state, unavailable, an older one's error, or it hangs. The last one repeats.
+		answers         string
+		refused, warned bool
+	}{
+		"conflict":           {warn, hook.Start{VM: "db"}, "n", true, false},
+		"conflict, then cut": {warn, hook.Start{VM: "db"}, "nh", true, false},
+		"just stopped":       {enforce, hook.Start{VM: "db"}, "nny", false, false},
+		"election":           {enforce, hook.Start{VM: "db"}, "eeeeeeeey", false, false},
+		"no answer":          {enforce, hook.Start{VM: "db"}, "h", true, false},
+		"election, conflict": {warn, hook.Start{VM: "db"}, "uuuuuuuun", true, false},
+		"no master":          {warn, hook.Start{VM: "db"}, "u", false, true},
+		"firmware":           {enforce, hook.Start{VM: "db"}, "fu", false, false},
+		"firmware, conflict": {enforce, hook.Start{VM: "db"}, "fn", true, false},
+		"older master":       {warn, hook.Start{VM: "db"}, "en", false, true},
+		"unprotected":        {enforce, hook.Start{VM: "other"}, "h", false, false},
+		"Haven's own":        {enforce, hook.Start{VM: "ordered"}, "", false, false},
+		"ordered, old disk":  {enforce, hook.Start{VM: "ordered", XML: otherDisk}, "n", true, false},
+		"ordered, but saved": {enforce, hook.Start{VM: "ordered", Name: "saved"}, "n", true, false},
+		"override":           {enforce, hook.Start{VM: "db", Override: true}, "n", false, false},
+		"off":                {config.GuardOff, hook.Start{VM: "db"}, "", false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, calls, warned, began := newGuard(tt.mode), 0, false, time.Now()
+			g.d.Hook.PlaceFirmware = func(context.Context, []byte, firmware.State) error { return nil }
+			g.d.Hook.HasSavedMemory = func(name string) bool { return name == "saved" }
+			g.d.Publish = func(recovery.Notice) { warned = true }
+			g.d.Peers.Claim.Serve = func(ctx context.Context, _ haven.HostID, _ peer.ClaimRequest) (a peer.ClaimAnswer, err error) {
+				switch calls++; tt.answers[min(calls, len(tt.answers))-1] {
+				case 'n':
+					a.Refusal = "no"
+				case 'f':
+					a.Firmware = sealed.Data
+				case 'u':
+					err = haven.ErrUnavailable
+				case 'e':
+					err = haven.ErrNotFound
+				case 'h':
+					<-ctx.Done()
+					err = ctx.Err()
+				}
+				return a, err
+			}
+			if err := g.Check(t.Context(), tt.start); (err != nil) != tt.refused || warned != tt.warned || time.Since(began) >= hook.Timeout {
+				t.Errorf("%s: %v after %s; warned: %t", name, err, time.Since(began), warned)
+			}
+		})
+	}
+}
+
+// The master relies on a host's guard only if the hook is called and has the list.
+func TestEnforcedIsReportedOnlyIfTrue(t *testing.T) {
+	for _, tt := range []struct{ save, test error }{{}, {save: os.ErrInvalid}, {test: os.ErrNotExist}} {
+		synctest.Test(t, func(t *testing.T) {
+			g, enforced, saved := newGuard(config.GuardEnforce), false, hook.Saved{}
+			g.d.Hook.Save = func(s hook.Saved) error { saved = s; return tt.save }
+			g.d.Hook.Test = func(context.Context, bool) error { return tt.test }
+			g.d.Peers.Guard.Serve = func(_ context.Context, _ haven.HostID, q peer.GuardReport) (peer.GuardList, error) {
+				if enforced = enforced || q.Guard.Enforced; enforced && !saved.Refuses("new") {
+					t.Error("enforced before the list was saved")
+				}
+				return peer.GuardList{Sum: "1", VMs: []haven.VMID{"new"}}, nil
+			}
+			g.Follow("1")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			if g.Run(ctx); enforced != (tt.save == nil && tt.test == nil) {
+				t.Errorf("%+v: enforced is %t", tt, enforced)
+			}
+		})
+	}
+}
+
+func TestSecondOverrideKeepsFirmwareState(t *testing.T) {
+	g, sealed, restores := newGuard(config.GuardEnforce), sealedFirmware(t), 0
+	g.d.Hook.PlaceFirmware = func(context.Context, []byte, firmware.State) error { restores++; return nil }
+	g.d.Peers.Claim.Serve = func(context.Context, haven.HostID, peer.ClaimRequest) (peer.ClaimAnswer, error) {
+		return peer.ClaimAnswer{Firmware: sealed.Data}, nil
+	}
+	for range 2 {
+		if err := g.Check(t.Context(), hook.Start{VM: "db", Override: true}); err != nil || restores != 1 {
+			t.Errorf("restored %d times, want once: %v", restores, err)
+		}
+	}
+}

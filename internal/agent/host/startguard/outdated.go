@@ -1,0 +1,46 @@
+package startguard
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// ordered reports whether a start is the one that this agent is making. A user's can reach libvirt just
+// before it, while the host still has its old definition and saved memory.
+func (g *Guard) ordered(s hook.Start) bool {
+	xml, calling := g.d.Orders.CallsLibvirtFor(s.VM)
+	if !calling {
+		return false
+	}
+	want, _ := libvirt.Drives(xml) // Both have been parsed before.
+	have, _ := libvirt.Drives(s.XML)
+	return libvirt.DiskSum(have) == libvirt.DiskSum(want) && !g.d.Hook.HasSavedMemory(s.Name)
+}
+
+// checkCurrent returns an error if a VM would start from an outdated definition or resume outdated
+// memory (P10). The claim keeps the VM from running elsewhere meanwhile.
+func (g *Guard) checkCurrent(ctx context.Context, s hook.Start, last *peer.LastRun) error {
+	if last == nil || s.Override {
+		return nil
+	}
+	start := "virsh start " + plain.ShellWord(s.Name)
+	oldMemory := last.MemoryOutdated && g.d.Hook.HasSavedMemory(s.Name)
+	if oldMemory {
+		start += " --force-boot" // libvirt then deletes the image before it calls the hook.
+	}
+	if err := g.d.Orders.CheckHandStart(ctx, s.XML, *last, start); err != nil {
+		if oldMemory {
+			return fmt.Errorf("its saved memory on this host is older than its disks, and %w", err)
+		}
+		return err
+	}
+	if oldMemory {
+		return fmt.Errorf("it has been started on another host since its memory was saved here, and resuming that would damage its disks. To discard the saved memory and boot it, run: %s", start)
+	}
+	return nil
+}

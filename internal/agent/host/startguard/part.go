@@ -1,0 +1,87 @@
+// Package startguard answers libvirt's hook: it asks the master before a VM is started by hand.
+package startguard
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Host is what the guard needs from its host.
+type Host struct {
+	// Saved is what Save got last.
+	Saved hook.Saved
+	Save  func(hook.Saved) error
+	// Test returns why libvirt's starts do not reach this agent. It may repeat its last result, unless
+	// fresh is set.
+	Test func(ctx context.Context, fresh bool) error
+	// HasSavedMemory reports whether a VM has a managed-save image here, without asking libvirt.
+	HasSavedMemory func(name string) bool
+	// Listener is nil if the socket for the hook could not be opened.
+	Listener net.Listener
+	// Drain passes on what the hook and operators have recorded.
+	Drain func(keep func(hook.Record) error) error
+	// PlaceFirmware restores a VM's UEFI variables and TPM state without asking libvirt.
+	PlaceFirmware func(ctx context.Context, xml []byte, state firmware.State) error
+}
+
+// Orders is the part of the agent that starts VMs.
+type Orders interface {
+	CallsLibvirtFor(haven.VMID) (xml []byte, ok bool)
+	WritableDisksOf(ctx context.Context, xml []byte) ([]haven.WritableDisk, error)
+	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error
+	FirmwareKeys() firmware.Keys
+}
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boot   haven.BootID
+	Config *config.Live
+	Host   haven.HostID
+	Hook   *Host // nil on a witness
+	Log    *slog.Logger
+
+	Inventory *inventory.Watcher
+	Orders    Orders
+	Peers     *peer.Calls
+	Throttle  *obs.Throttle
+
+	Master  func() (haven.HostID, bool)
+	Publish func(recovery.Notice)
+	// Audit keeps an entry until a master has recorded it.
+	Audit func(ledger.Act) error
+}
+
+// Guard is the start guard of one host.
+type Guard struct {
+	d *Deps
+
+	saved atomic.Pointer[hook.Saved] // the newest, even if it could not be written
+	sum   atomic.Value               // of the master's list, a string
+	wake  chan struct{}
+	// overridden has, for each VM, the checksum of the firmware state that an override has restored.
+	overridden sync.Map
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Guard {
+	g := &Guard{d: &d, wake: make(chan struct{}, 1)}
+	if g.saved.Store(&hook.Saved{}); d.Hook != nil {
+		g.saved.Store(&d.Hook.Saved)
+	}
+	return g
+}
+
+func (g *Guard) mode() config.GuardMode { return g.d.Config.Current().Restart.StartGuard }

@@ -1,0 +1,115 @@
+package vms
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Load reads which autostart flags earlier runs of this agent switched off.
+func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.Taken, df.d.Boot, df.d.Log) }
+
+// ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
+// Only the master may ask.
+func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
+	var ans peer.TakeOverAnswer
+	if df.d.Hypervisor == nil {
+		return ans, haven.ErrNotFound
+	}
+	if master, known := df.d.Consensus.Master(); known && from != master {
+		return ans, fmt.Errorf("take over autostart of VM %s for %s: the master is %s: %w", q.VM, from, master, haven.ErrNotMaster)
+	}
+	if err := df.d.Executor.See(q.Term); err != nil {
+		return ans, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+	defer cancel()
+	info, ok := df.d.Inventory.Refresh(ctx).Find(q.VM)
+	if !ok {
+		return ans, fmt.Errorf("take over autostart of VM %s: %w", q.VM, haven.ErrNotFound)
+	}
+	if err := df.refuseManaged(q.VM); err != nil {
+		return ans, err
+	}
+	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
+	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
+}
+
+// takeAutostart records that Haven starts a VM, and disables its autostart.
+func (df *Definitions) takeAutostart(ctx context.Context, info haven.VMInfo, vm haven.VMStanding) (Taken, error) {
+	was, err := df.takeovers.Take(ctx, info, vm, func() error {
+		err := df.d.Hypervisor.SetAutostart(ctx, info.ID, false)
+		if err == nil {
+			df.d.Log.Info("disabled libvirt autostart; Haven starts this VM now", "vm", info.Name)
+		}
+		return err
+	})
+	if err != nil {
+		return was, fmt.Errorf("take over autostart of VM %s: %w", info.Name, err)
+	}
+	return was, nil
+}
+
+// disableAutostarts disables the autostart of all protected VMs. It runs on every instruction,
+// because a user may have enabled it again.
+func (df *Definitions) disableAutostarts(ctx context.Context, w instructions) {
+	inv, _, _, _ := df.d.Inventory.Get()
+	for _, vm := range w.Protected {
+		info, ok := inv.Find(vm.VM)
+		if !ok || time.Since(w.At) > instructionsTTL {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		_, err := df.takeAutostart(ctx, info, vm)
+		if err != nil {
+			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(vm.VM),
+				"autostart of a protected VM could not be switched off", "vm", info.Name, "error", err)
+		}
+		if vm.Define && !info.Persistent {
+			df.define(ctx, info)
+		}
+		cancel()
+	}
+}
+
+// restoreAutostarts restores the autostart of VMs that are no longer protected.
+func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
+	inv, _, _, _ := df.d.Inventory.Get()
+	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
+	free, err := df.takeovers.unprotected(asking, w, inv)
+	cancel()
+	if err != nil {
+		return // The lock's holder is stuck on the disk, and reports its own error.
+	}
+	for id, was := range free {
+		info, listed := inv.Find(id)
+		if time.Since(w.At) > instructionsTTL {
+			return
+		}
+		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		err := df.takeovers.giveBack(ctx, id, func() error {
+			if !listed || !was.Here || !was.Autostart || info.Autostart {
+				return nil
+			}
+			if !was.Ours(df.d.Boot) {
+				df.d.Notices.Publish(recovery.Notice{
+					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
+					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
+				})
+				return nil
+			}
+			df.d.Log.Info("restoring autostart of a VM that is no longer protected", "vm", was.Name)
+			return df.d.Hypervisor.SetAutostart(ctx, id, true)
+		})
+		cancel()
+		if err != nil {
+			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
+				"cannot restore autostart of a VM that is no longer protected", "vm", was.Name, "error", err)
+		}
+	}
+}

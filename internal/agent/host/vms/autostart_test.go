@@ -1,0 +1,79 @@
+package vms
+
+import (
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// A VM of another host is never given back to this one's VM manager: its next boot
+// would start it a second time (P1). Nor is one that was this host's when it died: it
+// was started elsewhere, and its protection may have ended there since.
+func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
+	for _, tt := range []struct{ here, before, want bool }{{here: true, want: true}, {}, {here: true, before: true}} {
+		var d Deps
+		machine := world.New(func(string) {}).Add("kvm-01", 4096)
+		d.Boot = machine.PowerOn()
+		if _, err := machine.UserStart(world.XML(vm1, "vm1", 512)); err != nil {
+			t.Fatal(err)
+		}
+		told := d.Boot
+		if tt.before {
+			told = "an earlier one"
+		}
+		m := &memory{all: map[haven.VMID]Taken{vm1: {Name: "vm1", Autostart: true, Here: tt.here, Boot: told}}}
+		d.Hypervisor, d.Taken = machine.Hypervisor(), m
+		d.Inventory = inventory.NewWatcher(d.Hypervisor, "kvm-01", d.Boot)
+		d.Notices = notices.New(notices.Deps{Log: slog.New(slog.DiscardHandler), Consensus: consensus.New(consensus.Deps{})})
+		df := newParts(d).Definitions
+
+		df.Load()
+
+		d.Inventory.Refresh(t.Context())
+		for _, ago := range []time.Duration{unprotectedFor + time.Second, unprotectedFor / 2, 0} {
+			df.restoreAutostarts(t.Context(), instructions{At: time.Now().Add(-ago)})
+		}
+		inv := d.Inventory.Refresh(t.Context())
+		if info, _ := inv.Find(vm1); info.Autostart != tt.want || len(m.all) != 0 {
+			t.Errorf("%+v: autostart is %t, remembered %v", tt, info.Autostart, m.all)
+		}
+	}
+}
+
+// A host that booted before it gave an autostart back leaves it off (P1), and says so once.
+func TestLostAutostartIsTold(t *testing.T) {
+	told := &recorder{}
+	df := newParts(Deps{ // It has no hypervisor, so enabling autostart would panic.
+
+		Host: "kvm-01", Boot: "boot-2", Inventory: inventory.NewWatcher(nil, "kvm-01", "boot-2"),
+		Taken:   &memory{all: map[haven.VMID]Taken{vm1: {Name: "vm1", Autostart: true, Here: true, Boot: "boot-1"}}},
+		Notices: notices.New(notices.Deps{Log: slog.New(slog.DiscardHandler), Notifier: told, Consensus: consensus.New(consensus.Deps{})}),
+	}).Definitions
+
+	df.d.Inventory.Set(haven.Inventory{Complete: true, VMs: []haven.VMInfo{{ID: vm1, State: haven.VMShutOff}}}, time.Now())
+
+	df.Load()
+
+	now := time.Now()
+	for i := range 4 {
+		df.restoreAutostarts(t.Context(), instructions{At: now.Add(time.Duration(i) * unprotectedFor)})
+	}
+	if len(told.events) != 1 || told.events[0].Kind != "vm-autostart-lost" || told.events[0].VM != vm1 {
+		t.Errorf("told: %+v", told.events)
+	}
+}
+
+// recorder is a notifier that keeps its events.
+type recorder struct {
+	notices.Notifier
+	events []notify.Event
+}
+
+func (r *recorder) Notify(e notify.Event) { r.events = append(r.events, e) }

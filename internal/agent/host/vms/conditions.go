@@ -1,0 +1,189 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// Guests probes the guests of this host's VMs. All methods return when their context ends, whatever
+// the guest does.
+type Guests interface {
+	// AskAgent pings a VM's guest agent, and returns nil if it responds.
+	AskAgent(ctx context.Context, id haven.VMID) error
+	// TryPort connects to a TCP port of a VM, and returns nil if the connection is accepted.
+	TryPort(ctx context.Context, id haven.VMID, port int) error
+	// Heartbeat reports whether a VM's guest agent responds. No means that it is connected but
+	// silent. A missing agent, or any doubt, is Unknown.
+	Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error)
+	// Activity returns a counter of the guest's disk requests and network transmissions. Only
+	// changes of the value are meaningful.
+	Activity(ctx context.Context, id haven.VMID) (uint64, error)
+}
+
+// Limits of readiness probes.
+const (
+	probeTimeout  = 3 * time.Second // for one probe
+	probeInterval = time.Second     // between probes of one condition
+	maxProbes     = 4               // concurrent probes
+	maxConditions = 1024            // conditions that are watched
+)
+
+// Conditions tracks the readiness conditions that the master asked this host to probe, because
+// other VMs wait for them.
+type Conditions struct {
+	mu     sync.Mutex
+	all    map[peer.ReadyWish]*condition
+	probes int           // in flight
+	wanted chan struct{} // signals that a probe may be due
+}
+
+type condition struct {
+	met   time.Time // since when it is met; zero if it is not, or unknown
+	tried time.Time
+	busy  bool
+}
+
+// newConditions returns an empty set of conditions.
+func newConditions() *Conditions {
+	return &Conditions{all: map[peer.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
+}
+
+// Want replaces the set of conditions, and keeps the results of those that remain.
+func (c *Conditions) Want(list []peer.ReadyWish) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.all, func(w peer.ReadyWish, _ *condition) bool { return !slices.Contains(list, w) })
+	for _, w := range list[:min(len(list), maxConditions)] {
+		if c.all[w] == nil {
+			c.all[w] = &condition{}
+		}
+	}
+	c.wake()
+}
+
+// wake schedules another pass of the loop if there are any conditions. The caller holds the lock.
+func (c *Conditions) wake() {
+	if len(c.all) == 0 {
+		return
+	}
+	select {
+	case c.wanted <- struct{}{}:
+	default:
+	}
+}
+
+// due claims the conditions to probe now, least recently probed first. Each VM has at most one
+// probe in flight.
+func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadyWish) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wake()
+	busy := map[haven.VMID]bool{}
+	for w, is := range c.all {
+		busy[w.VM] = busy[w.VM] || is.busy
+	}
+	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
+	for _, w := range order {
+		is := c.all[w]
+		if c.probes >= maxProbes {
+			break
+		}
+		if w.Ready == haven.ReadyRunning || busy[w.VM] || now.Sub(is.tried) < probeInterval || running(w.VM).IsZero() {
+			continue
+		}
+		is.busy, is.tried, busy[w.VM] = true, now, true
+		c.probes++
+		due = append(due, w)
+	}
+	return due
+}
+
+// end records the result of a probe, and reports whether the condition changed.
+func (c *Conditions) end(w peer.ReadyWish, met bool, now time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.probes--
+	is := c.all[w]
+	if is == nil { // The condition was dropped meanwhile.
+		return false
+	}
+	is.busy = false
+	was := !is.met.IsZero()
+	switch {
+	case !met:
+		is.met = time.Time{}
+	case !was:
+		is.met = now
+	}
+	return met != was
+}
+
+// Report returns the conditions that are met. Results from before a VM's latest start do not count.
+func (c *Conditions) Report(now time.Time, running func(haven.VMID) time.Time) []peer.VMReady {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var all []peer.VMReady
+	for w, is := range c.all {
+		since, met := running(w.VM), is.met
+		if w.Ready == haven.ReadyRunning {
+			met = since
+		}
+		if !since.IsZero() && !met.IsZero() && !met.Before(since) {
+			all = append(all, peer.VMReady{VM: w.VM, Ready: w.Ready, For: client.MillisOf(now.Sub(met))})
+		}
+	}
+	slices.SortFunc(all, evidence.CompareConditions)
+	return all
+}
+
+// RunConditions probes the conditions until ctx ends. A hung guest delays only its own probes (P8).
+func (hl *Health) RunConditions(ctx context.Context) {
+	tick := time.NewTicker(probeInterval / 4)
+	defer tick.Stop()
+	for {
+		select { // Usually there are no conditions, and the loop sleeps here.
+		case <-ctx.Done():
+			return
+		case <-hl.Conditions.wanted:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		for _, w := range hl.Conditions.due(time.Now(), hl.d.Inventory.RunningSince) {
+			hl.d.Tasks.Go(func() {
+				err := hl.probe(ctx, w)
+				if hl.Conditions.end(w, err == nil, time.Now()) {
+					hl.d.Log.Info("the readiness of a VM that others start after has changed",
+						"vm", w.VM, "name", hl.d.Inventory.Name(w.VM), "condition", w.Ready, "met", err == nil, "error", err)
+					hl.d.ReportSoon()
+				}
+			})
+		}
+	}
+}
+
+func (hl *Health) probe(ctx context.Context, w peer.ReadyWish) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	kind, port, err := w.Ready.Parse()
+	switch {
+	case err != nil:
+		return err
+	case kind == haven.ReadyAgent:
+		return hl.d.Guests.AskAgent(ctx, w.VM)
+	case kind == haven.ReadyTCP:
+		return hl.d.Guests.TryPort(ctx, w.VM, port)
+	}
+	return errors.New("this condition cannot be checked")
+}

@@ -1,0 +1,105 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmwaresync"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+// Firmware reads and writes the UEFI variables and TPM state of this host's VMs.
+type Firmware interface {
+	firmwaresync.Store
+	Restore(ctx context.Context, state firmware.State, keepLocal bool) error
+	// Locate returns where this host keeps the firmware state of the VM that xml defines.
+	Locate(ctx context.Context, xml []byte) (firmware.Location, error)
+}
+
+// FirmwareKeys returns the keys that encrypt firmware state: those of the gossip keyring.
+func (od *Orders) FirmwareKeys() (keys firmware.Keys) {
+	for _, k := range od.d.Consensus.Gossip.Ring() {
+		keys = append(keys, k)
+	}
+	return keys
+}
+
+// RunFirmwareReplication keeps the ledger's copies of this host's VMs current.
+func (od *Orders) RunFirmwareReplication(ctx context.Context) {
+	r := firmwaresync.Replicator{Store: od.d.Firmware, Send: od.sendFirmware, Log: od.d.Log}
+	r.Locate = func(ctx context.Context, id haven.VMID) (firmware.Location, error) {
+		xml, err := od.d.Hypervisor.Definition(ctx, id)
+		if err != nil {
+			return firmware.Location{}, err
+		}
+		return od.d.Firmware.Locate(ctx, xml)
+	}
+	tick := time.NewTicker(firmwaresync.Every)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			r.Round(ctx, now, od.replicatedVMs(), od.FirmwareKeys())
+			od.restoreFirmware(ctx)
+		}
+	}
+}
+
+// replicatedVMs lists the VMs whose firmware state the master last asked this host for.
+func (od *Orders) replicatedVMs() (vms []firmwaresync.VM) {
+	wanted := od.definitions.protectedVMs()
+	if wanted == nil {
+		return nil
+	}
+	inv, _, _, _ := od.d.Inventory.Get()
+	for _, w := range *wanted {
+		if !w.Firmware {
+			continue
+		}
+		if info, ok := inv.Find(w.VM); ok {
+			vms = append(vms, firmwaresync.VM{VMInfo: info, Digest: w.FirmwareDigest})
+		}
+	}
+	return vms
+}
+
+func (od *Orders) sendFirmware(ctx context.Context, u peer.FirmwareUpdate) error {
+	master, ok := od.d.Consensus.Master()
+	if !ok {
+		return haven.ErrNotMaster
+	}
+	_, err := od.d.Peers.SaveFirmware.Call(ctx, master, u)
+	return err
+}
+
+// ServeReadFirmware returns the encrypted state that a VM has left on this host, or why there is
+// none. Only the master may ask.
+func (od *Orders) ServeReadFirmware(ctx context.Context, from haven.HostID, q peer.FirmwareRequest) (peer.FirmwareUpdate, error) {
+	master, _ := od.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
+		return peer.FirmwareUpdate{}, fmt.Errorf("read firmware state: %w", err)
+	}
+	state, err := od.captureFirmware(ctx, q.XML)
+	if err != nil {
+		return peer.FirmwareUpdate{VM: q.VM, Problem: err.Error()}, ctx.Err()
+	}
+	return firmwaresync.Seal(q.VM, state, od.FirmwareKeys())
+}
+
+func (od *Orders) captureFirmware(ctx context.Context, xml []byte) (firmware.State, error) {
+	if od.d.Hypervisor == nil {
+		return firmware.State{}, errors.New("this host keeps no firmware state")
+	}
+	location, err := od.d.Firmware.Locate(ctx, xml)
+	if err != nil {
+		return firmware.State{}, err
+	}
+	return od.d.Firmware.Capture(ctx, location)
+}

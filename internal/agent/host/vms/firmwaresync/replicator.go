@@ -1,0 +1,185 @@
+// Package firmwaresync sends the UEFI variables and TPM state of this host's VMs to the master
+// whenever they differ from the copies in the ledger.
+package firmwaresync
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+const (
+	// Every is how often Round should be called.
+	Every = time.Second
+	// patience is how long the state of a running VM may be unreadable before its copy is
+	// marked outdated. A guest that is writing makes it unreadable for a moment.
+	patience = 3 * time.Second
+	// resendAfter is the pause before an update that the master took is sent again. The ledger's
+	// digest comes back later, with the answer to a report, and never if the ledger is full.
+	resendAfter = 30 * time.Second
+	callTimeout = 3 * time.Second
+)
+
+// Store reads firmware state on this host; see firmware.Store.
+type Store interface {
+	Stamp(l firmware.Location) firmware.Stamp
+	Capture(ctx context.Context, l firmware.Location) (firmware.State, error)
+}
+
+// VM is a VM whose state this host is asked to replicate.
+type VM struct {
+	haven.VMInfo
+	// Digest is that of the ledger's copy; empty without a current one.
+	Digest string
+}
+
+// Replicator keeps the ledger's copies current. It is for one goroutine.
+type Replicator struct {
+	Store Store
+	// Locate finds the files of a VM on this host.
+	Locate func(ctx context.Context, id haven.VMID) (firmware.Location, error)
+	// Send has the master commit an update.
+	Send func(ctx context.Context, u peer.FirmwareUpdate) error
+	Log  *slog.Logger
+
+	vms map[haven.VMID]*tracked
+}
+
+// tracked is what is known about one VM's files.
+type tracked struct {
+	location firmware.Location
+	located  string // the definition and state for which location holds
+	hasRun   bool
+
+	// digest is that of the state that the files had at stamp, with the key keyID.
+	stamp         firmware.Stamp
+	digest, keyID string
+	failingSince  time.Time
+
+	sent   string // names the last update that the master took
+	sentAt time.Time
+	// problem is what the master was last told to be wrong.
+	problem string
+}
+
+// Round looks at each VM once. While nothing changes it costs a few stat calls for each.
+func (r *Replicator) Round(ctx context.Context, now time.Time, vms []VM, keys firmware.Keys) {
+	if r.vms == nil {
+		r.vms = map[haven.VMID]*tracked{}
+	}
+	maps.DeleteFunc(r.vms, func(id haven.VMID, _ *tracked) bool {
+		return !slices.ContainsFunc(vms, func(vm VM) bool { return vm.ID == id })
+	})
+	for _, vm := range vms {
+		if r.vms[vm.ID] == nil {
+			r.vms[vm.ID] = &tracked{}
+		}
+		if !r.replicate(ctx, now, vm, r.vms[vm.ID], keys) {
+			return
+		}
+	}
+}
+
+// replicate returns false when the master does not answer, so that the round can end.
+func (r *Replicator) replicate(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) bool {
+	// QEMU writes the variables of a VM that a migration brought only when it lets the VM run.
+	if t.hasRun = t.hasRun || vm.State == haven.VMRunning; !t.hasRun && vm.Standing() == haven.StandingMoving {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	u, err := r.update(ctx, now, vm, t, keys)
+	if err != nil {
+		u = t.failed(now, vm, err)
+	} else {
+		t.failingSince = time.Time{}
+	}
+	if u == nil || t.justSent(now, u.Replaces, u.Digest+u.Problem) {
+		return true
+	}
+	if u.Problem != "" {
+		r.Log.Error("cannot replicate the UEFI variables or TPM state of a VM: it will not fail over", "vm", vm.Name, "error", u.Problem)
+	}
+	sending, done := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	defer done()
+	if err := r.Send(sending, *u); err != nil {
+		r.Log.Debug("cannot send firmware state to the master", "vm", vm.Name, "error", err)
+		return sending.Err() == nil
+	}
+	t.sent, t.sentAt, t.problem = u.Replaces+">"+u.Digest+u.Problem, now, u.Problem
+	return true
+}
+
+func (t *tracked) justSent(now time.Time, replaces, content string) bool {
+	return t.sent == replaces+">"+content && now.Sub(t.sentAt) < resendAfter
+}
+
+// update returns what the master should be sent, or nil if the ledger has the present state.
+func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracked, keys firmware.Keys) (*peer.FirmwareUpdate, error) {
+	if key := vm.DefinitionSHA + string(vm.State); key != t.located {
+		location, err := r.Locate(ctx, vm.ID)
+		if err != nil {
+			return nil, err
+		}
+		// A file on shared storage may have been replaced while the VM was down. No stamp shows that.
+		t.located, t.location, t.digest = key, location, ""
+	}
+	stamp := r.Store.Stamp(t.location)
+	unchanged := t.digest != "" && stamp == t.stamp && t.keyID == keys.PrimaryID()
+	if unchanged && (t.digest == vm.Digest || t.justSent(now, vm.Digest, t.digest)) {
+		return nil, nil
+	}
+	state, err := r.Store.Capture(ctx, t.location)
+	if err != nil {
+		return nil, err
+	}
+	u, err := Seal(vm.ID, state, keys)
+	if err != nil {
+		return nil, err
+	}
+	if t.stamp, t.digest, t.keyID = stamp, u.Digest, u.KeyID; u.Digest == vm.Digest {
+		return nil, nil
+	}
+	u.Replaces = vm.Digest
+	return &u, nil
+}
+
+// failed returns the update that marks the copy outdated, once that is due. The files of a VM
+// that does not run change no more: if they are damaged or gone, the copy is the best there is.
+func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
+	if t.failingSince.IsZero() || vm.State != haven.VMRunning {
+		t.failingSince = now
+	}
+	if now.Sub(t.failingSince) < patience {
+		return nil
+	}
+	problem := Problem(err)
+	if problem == t.problem && vm.Digest == "" {
+		return nil
+	}
+	return &peer.FirmwareUpdate{VM: vm.ID, Replaces: vm.Digest, Problem: problem}
+}
+
+// Problem returns an error's text, cut to the length that the ledger accepts.
+func Problem(err error) string {
+	text := err.Error()
+	return strings.ToValidUTF8(text[:min(len(text), ledger.MaxFirmwareProblem)], "")
+}
+
+// Seal encrypts a state for the master.
+func Seal(id haven.VMID, state firmware.State, keys firmware.Keys) (peer.FirmwareUpdate, error) {
+	sealed, err := keys.Seal(id, state)
+	if err != nil {
+		return peer.FirmwareUpdate{}, fmt.Errorf("encrypt firmware state: %w", err)
+	}
+	return peer.FirmwareUpdate{VM: id, Digest: sealed.Digest, KeyID: sealed.KeyID, Data: sealed.Data}, nil
+}

@@ -1,0 +1,155 @@
+package historysync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+var (
+	errNoCopies = errors.New("the ledger keeps no snapshot metadata for this VM")
+	errLater    = errors.New("the VM is starting or has a job")
+)
+
+// fetch returns the ledger's copy and its content. A copy that cannot be opened counts as empty.
+func (s *Syncer) fetch(ctx context.Context, id haven.VMID) (peer.HistoryAnswer, vmrestart.History, error) {
+	ans, err := s.Master.Fetch(ctx, id)
+	if errors.Is(err, haven.ErrNotFound) {
+		err = errNoCopies
+	}
+	if err != nil {
+		return ans, vmrestart.History{}, err
+	}
+	saved, err := Open(s.Keys(), id, ans.Copy.Data)
+	if err != nil {
+		s.Log.Warn("cannot open the copy of a VM's snapshot metadata", "vm", id, "error", err)
+	}
+	return ans, saved, nil
+}
+
+// sync restores the ledger's copy if this host lacks it, repairs the checkpoints, and saves and
+// returns what libvirt then has. With handOver it leaves the repair to the next host, and saves
+// the copy without a holder.
+func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmrestart.History, err error) {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	ans, saved, err := s.fetch(ctx, t.id)
+	if err != nil {
+		return local, err
+	}
+	if ans.LastHost == "" { // It has not been read since an upgrade from level 2.
+		return local, errNoCopies
+	}
+	if ans.LastHost != s.Host {
+		return local, errLater
+	}
+	old, next := ans.Copy, ans.Copy
+	if err := s.restore(ctx, t, old, saved); err != nil {
+		return local, s.report(ctx, t, old, err)
+	}
+	next.Holder, next.Boot, next.HandedOver, next.Problem = s.Host, s.Boot, handOver, ""
+	next.NeedsFullBackup = old.NeedsFullBackup || t.lost
+	if local, err = s.Libvirt.History(ctx, t.id); err != nil {
+		return local, err
+	}
+	var repairErr error
+	switch {
+	case handOver:
+		next.Holder, next.Boot = "", ""
+	case len(local.Checkpoints) == 0:
+		t.validated = true
+	case t.running && (!t.validated || next.NeedsFullBackup):
+		// Until the full backup, a backup tool may define the broken ones again from its own files.
+		repairErr = s.repair(ctx, t, &next)
+		if local, err = s.Libvirt.History(ctx, t.id); err != nil {
+			return local, err
+		}
+	}
+	if old.Revision == 0 && local.Empty() && !next.NeedsFullBackup {
+		return local, nil
+	}
+	if !local.Equal(saved) || local.Empty() {
+		next.Snapshots, next.Checkpoints = len(local.Snapshots), len(local.Checkpoints)
+		next.Data, err = Seal(s.Keys(), t.id, local)
+	}
+	if err == nil {
+		err = s.save(ctx, t, old, next)
+	}
+	if err != nil {
+		return local, s.report(ctx, t, old, fmt.Errorf("replicate snapshots and checkpoints: %w", err))
+	}
+	return local, repairErr
+}
+
+// restore gives libvirt the saved metadata, unless this host has the original.
+func (s *Syncer) restore(ctx context.Context, t *tracked, c ledger.HistoryCopy, saved vmrestart.History) error {
+	if c.Revision == 0 || t.restored == c.Revision || c.Holder == s.Host && c.Boot == s.Boot {
+		return nil
+	}
+	if c.Holder == s.Host {
+		// A reboot keeps the metadata, unless the VM was transient or the host was reinstalled.
+		if local, err := s.Libvirt.History(ctx, t.id); err != nil || !local.Empty() {
+			return err
+		}
+	}
+	if err := s.Libvirt.RestoreHistory(ctx, t.id, saved, c.HandedOver); err != nil {
+		return err
+	}
+	t.restored, t.validated = c.Revision, false
+	return nil
+}
+
+// repair deletes broken checkpoints, and notes the result in next.
+func (s *Syncer) repair(ctx context.Context, t *tracked, next *ledger.HistoryCopy) error {
+	if job, err := s.Libvirt.Job(ctx, t.id); err != nil || job != "" {
+		return cmp.Or(err, errLater)
+	}
+	broken, valid, err := s.Libvirt.RepairCheckpoints(ctx, t.id)
+	if broken+valid > 0 {
+		t.lost, next.NeedsFullBackup = valid == 0, valid == 0
+	}
+	if err != nil {
+		next.Problem = problem(err)
+		return err
+	}
+	t.validated = true
+	if broken > 0 {
+		s.Log.Warn("deleted backup checkpoints whose bitmaps were lost", "vm", t.id, "deleted", broken, "valid", valid)
+	}
+	return nil
+}
+
+// save replaces old by next, if they differ.
+func (s *Syncer) save(ctx context.Context, t *tracked, old, next ledger.HistoryCopy) error {
+	if !next.Same(old) {
+		next.Revision = old.Revision + 1
+		if err := s.Master.Save(ctx, peer.HistoryUpdate{VM: t.id, Copy: next}); err != nil {
+			return err
+		}
+		if t.restored == old.Revision || next.HandedOver && old.Holder == s.Host {
+			t.restored = next.Revision
+		}
+	}
+	t.lost = false
+	return nil
+}
+
+// report shows err to operators, leaves the saved metadata as it is, and returns err.
+func (s *Syncer) report(ctx context.Context, t *tracked, old ledger.HistoryCopy, err error) error {
+	next := old
+	next.Problem, next.NeedsFullBackup = problem(err), old.NeedsFullBackup || t.lost
+	_ = s.save(ctx, t, old, next) // The caller retries because of err.
+	return err
+}
+
+func problem(err error) string {
+	text := err.Error()
+	return strings.ToValidUTF8(text[:min(len(text), ledger.MaxHistoryProblem)], "")
+}

@@ -1,0 +1,133 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
+)
+
+// Time limits of disk checks. The host stops reading before the master gives up, so that partial
+// results are returned.
+const (
+	ExamineTimeout = 5 * time.Second
+	readTimeout    = 4 * time.Second
+)
+
+// ServeExamine reports which disks this host can read. Only the master or this host may ask: the
+// caller chooses the paths, and could otherwise probe for files.
+func (od *Orders) ServeExamine(ctx context.Context, from haven.HostID, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
+	master, _ := od.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil && from != od.d.Host {
+		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: %w", err)
+	}
+	return od.examine(ctx, q)
+}
+
+// examine checks the disks for an authorized caller. It uses the reader processes of the disk
+// probe, not the one that VM starts depend on.
+func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.ExamineAnswer, error) {
+	if od.d.Hypervisor == nil {
+		return peer.ExamineAnswer{}, fmt.Errorf("examine disks: this host runs no VMs: %w", haven.ErrNotFound)
+	}
+	if len(q.Disks) > recovery.MaxExamined {
+		return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("%d disks, want at most %d", len(q.Disks), recovery.MaxExamined))
+	}
+	disks := make([]string, len(q.Disks))
+	for i, disk := range q.Disks { // Paths in definitions need not be clean.
+		if disks[i] = path.Clean(disk); !path.IsAbs(disk) || strings.Contains(disk+"/", "/../") {
+			return peer.ExamineAnswer{}, api.BadRequest(fmt.Errorf("disk %q: want an absolute path without '..'", disk))
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	answer := peer.ExamineAnswer{Readable: make([]haven.Tri, len(q.Disks))}
+	for i, err := range od.d.Disks.Read(ctx, disks) {
+		switch {
+		case err == nil, errors.Is(err, fs.ErrPermission):
+			// With root_squash, libvirt's user may have access that root lacks. The storage
+			// responds, which is all that matters here.
+			answer.Readable[i] = haven.Yes
+			continue
+		case errors.Is(err, fs.ErrNotExist):
+			answer.Readable[i] = haven.No
+		}
+		if answer.Why == "" {
+			answer.Why = fmt.Sprintf("%s: %v", q.Disks[i], err)
+		}
+	}
+	od.d.DiskProbe.Reads.Used()
+	od.d.Capabilities.Offers.Refresh()
+	return answer, nil
+}
+
+// Needs lists what the VMs of this host require, and checks what those of others do.
+type Needs interface {
+	// Of lists the needs of a VM on this host.
+	Of(ctx context.Context, xml []byte) ([]haven.Need, error)
+	// Check returns one result for each need, by the end of ctx at the latest.
+	Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck
+}
+
+// listNeedsTimeout leaves time to answer a master that waits for a definition.
+const listNeedsTimeout = 3 * time.Second
+
+// listNeeds adds a VM's needs to its facts. If that fails, the VM is still protected, and the
+// master asks again.
+func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, needs *haven.VMNeeds) {
+	ctx, cancel := context.WithTimeout(ctx, listNeedsTimeout)
+	defer cancel()
+	defer od.d.DiskProbe.Reads.Used()
+	list, err := od.d.Needs.Of(ctx, xml)
+	if err == nil {
+		needs.Writes, err = od.d.WritableDisks(ctx, xml)
+	}
+	if err != nil {
+		od.d.Throttle.Warn(ctx, od.d.Log, "needs/"+string(vm.ID), "cannot list a VM's host requirements", "vm", vm.Name, "error", err)
+		return
+	}
+	if needs.FirmwareState {
+		// State on shared storage is needed like a disk. If it cannot be read, its replication says so.
+		if state, err := od.captureFirmware(ctx, xml); err == nil {
+			list = append(list, state.Needs()...)
+		}
+	}
+	needs.Host, needs.Listed = list, true
+}
+
+// ServeNeeds reports which needs this host meets. Only the master may ask, because the
+// answers reveal which files exist here.
+func (od *Orders) ServeNeeds(ctx context.Context, from haven.HostID, q peer.NeedsRequest) (peer.NeedsAnswer, error) {
+	master, _ := od.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
+		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: %w", err)
+	}
+	if od.d.Hypervisor == nil {
+		return peer.NeedsAnswer{}, fmt.Errorf("check host requirements: this host runs no VMs: %w", haven.ErrNotFound)
+	}
+	if len(q.Needs) > hostcheck.MaxNeeds {
+		return peer.NeedsAnswer{}, api.BadRequest(fmt.Errorf("%d requirements, want at most %d", len(q.Needs), hostcheck.MaxNeeds))
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	defer od.d.DiskProbe.Reads.Used()
+	return peer.NeedsAnswer{Checks: od.d.Needs.Check(ctx, q.Needs, false)}, nil
+}
+
+// Unreadable returns the check result for a disk that does not exist on a host.
+func Unreadable(disk string) haven.NeedCheck {
+	return haven.NeedCheck{
+		Met: haven.No, Problem: fmt.Sprintf("the disk %s does not exist", disk),
+		Remedy: fmt.Sprintf("mount %s there, or move the disk to shared storage", path.Dir(disk)),
+	}
+}

@@ -1,0 +1,111 @@
+package revision
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// onPurpose points to the command with which the hook ends every refusal.
+const onPurpose = "If you chose these disks on purpose, allow the start as shown below"
+
+// CheckHandStart returns why a definition that libvirt is about to start is outdated, and what to do.
+// start is the command that starts the VM once its definition is right. It does not ask libvirt about
+// domains, because libvirt is waiting for the result.
+func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
+	own := diskSum(xml)
+	current := own == last.Disks || last.SameDisks
+	edited := last.Home && !current && own != last.Abandoned
+	if last.Disks == 0 || edited || current && last.Confirmed {
+		return nil
+	}
+	known := xml
+	if !current {
+		recorded, err := last.Definition.Unpack()
+		if err != nil {
+			return fmt.Errorf("its definition here is outdated, and Haven cannot read the current one: %w. Start it on %s", err, last.Host)
+		}
+		if known = h.rebuild(ctx, recorded, last.Disks); diskSum(known) != last.Disks {
+			return fmt.Errorf("its disks have changed on %s, and its definition here has other ones. Start it there, or copy its definition from there. %s", last.Host, onPurpose)
+		}
+	}
+	found, err := h.unexplainedImages(ctx, known, last.Unused)
+	if err != nil && !last.Confirmed {
+		return fmt.Errorf("it last ran on %s, and Haven cannot check here whether it switched to other disks: %w. Check this host's storage, and try again", last.Host, err)
+	}
+	if last.Confirmed { // libvirt would have recorded the end of a block commit.
+		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
+	}
+	newer, _ := withImages(known, found) // Without a result, the advice names no file.
+	switch {
+	case diskSum(newer) == own:
+		return nil
+	case len(found) > 0 && !last.Confirmed:
+		return fmt.Errorf("its definition here may be outdated: %s. %s. If the VM had switched to %s, %s",
+			found[0], onPurpose, found[0].Path, h.redefine(newer, start))
+	}
+	return fmt.Errorf("its definition here is outdated: %s. %s. To start it with its current disks, %s",
+		difference(xml, known, last.Host), onPurpose, h.redefine(known, start))
+}
+
+// redefine saves a definition, and returns the advice to start the VM from it.
+func (h Host) redefine(xml []byte, start string) string {
+	if persistent, err := libvirt.Persistent(xml); err == nil && diskSum(persistent) == diskSum(xml) {
+		xml = persistent // It lacks what was only for the last boot, such as an installation medium.
+	}
+	file, err := h.Hypervisor.SaveDefinition(xml)
+	if err != nil {
+		h.Log.Warn("cannot save the current definition of a VM whose start was refused", "error", err)
+		return "correct them with 'virsh edit', and run: " + start
+	}
+	return fmt.Sprintf("run: virsh define %s && %s", plain.ShellWord(file), start)
+}
+
+// difference describes the first writable drive in which a definition differs from the current one.
+func difference(xml, current []byte, host haven.HostID) string {
+	here, _ := libvirt.Drives(xml) // Both have been parsed before.
+	there, _ := libvirt.Drives(current)
+	for _, d := range slices.Concat(there, here) {
+		if a, b := writtenImage(here, d.Target), writtenImage(there, d.Target); a != b {
+			return fmt.Sprintf("drive %s has %s, but the VM last had %s on %s", d.Target, a, b, host)
+		}
+	}
+	return fmt.Sprintf("the VM last had other disks on %s", host)
+}
+
+// writtenImage names the image to which a drive writes. It leaves out the address of a network disk,
+// which may hold a secret.
+func writtenImage(drives []libvirt.Drive, target string) string {
+	i := slices.IndexFunc(drives, func(d libvirt.Drive) bool { return d.Target == target && d.Writable })
+	if i < 0 {
+		return "no writable image"
+	}
+	switch top := drives[i].Layers[0]; {
+	case top.Path != "":
+		return top.Path
+	case top.Volume.Name != "":
+		return "the volume " + top.Volume.Pool + "/" + top.Volume.Name
+	}
+	return "a network disk"
+}
+
+// abandonedSum returns the checksum of a persistent definition's disks if a snapshot or a block commit
+// lies between one of them and the running VM's, and otherwise 0.
+func abandonedSum(stored []byte, running []libvirt.Drive) haven.DiskSum {
+	drives, _ := libvirt.Drives(stored) // A transient VM has none.
+	basedOn := func(a, b libvirt.Drive) bool {
+		return slices.ContainsFunc(a.Layers[1:], func(l libvirt.Layer) bool { return l.Name == b.Layers[0].Name })
+	}
+	for _, d := range drives {
+		related := func(r libvirt.Drive) bool { return r.Writable && (basedOn(r, d) || basedOn(d, r)) }
+		if d.Writable && slices.ContainsFunc(running, related) {
+			return libvirt.DiskSum(drives)
+		}
+	}
+	return 0
+}

@@ -1,0 +1,88 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Revisions keeps VMs from starting with outdated disks; see package revision.
+type Revisions interface {
+	Describe(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error)
+	Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error)
+	SaveStored(ctx context.Context, id haven.VMID) error
+	CheckDisks(ctx context.Context, o haven.Order, xml []byte, check peer.DiskCheck) error
+	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error
+}
+
+// CheckHandStart returns why a definition that a user is starting is outdated. Its advice ends with the
+// command start.
+func (od *Orders) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
+	defer od.d.DiskProbe.Reads.Used()
+	return od.d.Revisions.CheckHandStart(ctx, xml, last, start)
+}
+
+// describeSource tells what a definition of a VM on this host is made from.
+func (od *Orders) describeSource(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error) {
+	if info.Manager != "" {
+		return haven.DefinitionSource{SHA: info.SourceSHA}, nil
+	}
+	defer od.d.DiskProbe.Reads.Used()
+	return od.d.Revisions.Describe(ctx, info, xml)
+}
+
+// ServeRevise looks for a newer definition of a waiting VM. Only the master may ask, because the answer
+// reveals which files exist here.
+func (od *Orders) ServeRevise(ctx context.Context, from haven.HostID, q peer.ReviseRequest) (peer.ReviseAnswer, error) {
+	master, _ := od.d.Consensus.Master()
+	if err := consensus.CheckMaster(from, master, q.Term, od.d.Executor.Highest()); err != nil {
+		return peer.ReviseAnswer{}, fmt.Errorf("revise definition: %w", err)
+	}
+	if od.d.Hypervisor == nil {
+		return peer.ReviseAnswer{}, fmt.Errorf("revise definition: this host runs no VMs: %w", haven.ErrNotFound)
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	defer od.d.DiskProbe.Reads.Used()
+	return od.d.Revisions.Revise(ctx, q)
+}
+
+// checkedStart is a start that first looks for newer images than the VM's disks.
+type checkedStart struct {
+	vmrestart.Starter
+	d       *Deps
+	request peer.OrderRequest
+	checked bool
+}
+
+func (s *checkedStart) Prepare(ctx context.Context) error {
+	if err := s.Starter.Prepare(ctx); err != nil {
+		return err
+	}
+	return s.check(ctx)
+}
+
+func (s *checkedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
+	if !s.checked { // An earlier attempt may have started the VM, which has changed and ended since.
+		err := s.check(ctx)
+		if errors.Is(err, vmrestart.ErrSuperseded) {
+			err = fmt.Errorf("%w; check the VM's disks on %s, and start it there with virsh", vmrestart.ErrSuperseded, s.d.Host)
+		}
+		if err != nil { // The order stays open, because that attempt may also be waiting in libvirt (P1).
+			return vmrestart.Failed, nil, fmt.Errorf("%w: %w", haven.ErrUnavailable, err)
+		}
+	}
+	return s.Starter.Start(ctx)
+}
+
+func (s *checkedStart) check(ctx context.Context) error {
+	defer s.d.DiskProbe.Reads.Used()
+	err := s.d.Revisions.CheckDisks(ctx, s.request.Order, s.request.XML, *s.request.Start.CheckDisks)
+	s.checked = err == nil
+	return err
+}

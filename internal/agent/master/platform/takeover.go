@@ -1,0 +1,168 @@
+package platform
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/takeover"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// idle is the period of the loops while nothing changes.
+const idle = time.Second
+
+// runner carries out the decisions of a takeover.Machine for one master term. It runs beside the
+// reconcile loop, so a slow manager delays no order.
+type runner struct {
+	*Manager
+	term    *consensus.Leadership
+	machine *takeover.Machine
+	results chan takeover.Result
+	jobs    sync.WaitGroup
+}
+
+// RunTakeovers has the cloud manager recover guests whenever this agent is the master.
+func (p *Manager) RunTakeovers(ctx context.Context) {
+	for ctx.Err() == nil {
+		cfg, replaced := p.d.Config.Watch()
+		term := p.d.Consensus.Leading()
+		if term != nil && (cfg.Platform.Type != "" || p.unfinished()) {
+			r := &runner{Manager: p, term: term, machine: takeover.New(), results: make(chan takeover.Result)}
+			r.run(ctx)
+			continue
+		}
+		pause := idle
+		if cfg.Platform.Type != "" {
+			pause = idle / 10 // The failed host may have been the master.
+		}
+		select {
+		case <-ctx.Done():
+		case <-replaced:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// unfinished reports whether a takeover is open or a host is marked down, which must end even without a manager.
+func (p *Manager) unfinished() (found bool) {
+	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, in := range s.Incidents {
+			found = found || s.TakingOver(in)
+		}
+		for _, h := range s.Hosts {
+			found = found || h.Platform != nil && h.Platform.Marked != ""
+		}
+	})
+	return found
+}
+
+// run returns when the term or the context has ended, and all jobs with it.
+func (r *runner) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer r.jobs.Wait()
+	defer cancel()
+	var results []takeover.Result
+	for ctx.Err() == nil && r.d.Consensus.Leading() == r.term {
+		changed := r.d.Ledger.Changed()
+		pause := r.step(ctx, results)
+		results = nil
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-time.After(pause):
+		case result := <-r.results:
+			results = append(results, result)
+		}
+	}
+}
+
+// step commits the machine's decisions and starts its jobs. It returns the pause until the next.
+func (r *runner) step(ctx context.Context, results []takeover.Result) time.Duration {
+	in := takeover.Input{Self: r.d.Host, Term: r.term.Term, Config: r.d.Config.Current(), Hosts: r.d.Hosts(r.term), Results: results, Now: time.Now()}
+	var out takeover.Output
+	r.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(s, in) })
+	for _, read := range out.Reads {
+		r.start(ctx, func() takeover.Result { return r.read(ctx, read) })
+	}
+	commands := out.Commands
+	for _, send := range out.Sends {
+		commands = append(commands, send.Record)
+	}
+	rejections, err := r.d.Consensus.Commit(ctx, commands...)
+	for i, send := range out.Sends {
+		unrecorded := err
+		if err == nil {
+			unrecorded = rejections[len(out.Commands)+i]
+		}
+		r.start(ctx, func() takeover.Result { return r.send(ctx, send, unrecorded) })
+	}
+	if err == nil { // The other commands of a rejected one are committed, and their notices are not made again.
+		for _, n := range out.Notices {
+			r.d.Notices.Publish(n)
+		}
+	}
+	if err = errors.Join(append(rejections, err)...); err != nil {
+		// A rejected command changes the ledger's position too, which would start the next step at once.
+		select {
+		case <-ctx.Done():
+		case <-time.After(idle / 4):
+		}
+		return 0
+	}
+	return out.Wake
+}
+
+func (r *runner) start(ctx context.Context, job func() takeover.Result) {
+	r.jobs.Go(func() {
+		select {
+		case r.results <- job():
+		case <-ctx.Done():
+		}
+	})
+}
+
+// send makes a call that the ledger has. Its deadline starts before leadership is verified, so a
+// later master knows how long the call can be on its way.
+func (r *runner) send(ctx context.Context, s takeover.Send, unrecorded error) takeover.Result {
+	result, left := takeover.Result{Key: s.Key, Err: unrecorded}, false
+	ctx, cancel := context.WithTimeout(ctx, s.Record.Call.Timeout)
+	defer cancel()
+	if unrecorded == nil {
+		result.Err = r.call(ctx, func(ctx context.Context, client vmrestart.Platform) (err error) {
+			if err = r.permit(ctx, s.Record); err != nil {
+				return err
+			}
+			left = true
+			result.Job, err = client.Send(ctx, s.Call)
+			return err
+		})
+	}
+	if !left {
+		result.Err = fmt.Errorf("%w: %w", vmrestart.ErrNotSent, result.Err)
+	}
+	r.d.Log.Info("call to the cloud manager", "step", s.Call.Step, "host", s.Call.Host, "guest", s.Call.Guest.Name, "job", result.Job, "error", result.Err)
+	return result
+}
+
+// permit returns an error unless this agent still leads (P3), and the call is still allowed.
+func (r *runner) permit(ctx context.Context, call ledger.BeginPlatformCall) error {
+	if err := r.d.Consensus.VerifyLeadership(ctx, r.term); err != nil {
+		return fmt.Errorf("verify leadership: %w", err)
+	}
+	view := r.d.Hosts(r.term)[call.Host]
+	var err error
+	r.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if err = call.Forbids(s); err != nil || call.Purpose != ledger.PurposeDown && call.Purpose != ledger.PurposeRecover {
+			return
+		}
+		if hold := takeover.Objection(s, s.Hosts[call.Host].Takeover().Incident, view); hold.Reason != "" {
+			err = errors.New("held, " + hold.Reason)
+		}
+	})
+	return err
+}

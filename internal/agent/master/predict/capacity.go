@@ -1,0 +1,150 @@
+package predict
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/failover"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
+)
+
+const (
+	// capacityInterval is how often the master checks whether host failures would be survived.
+	capacityInterval = 10 * time.Second
+	// These are the minimum ratios of the pause after a check to its duration. Together, the two
+	// checks use at most a tenth of one CPU.
+	capacityIdle, readinessIdle = 30, 15
+)
+
+// CapacityCache holds the latest capacity check. It is informational, and never blocks a recovery.
+type CapacityCache struct {
+	found atomic.Pointer[CapacityResult]
+}
+
+// CapacityResult is the result of one capacity check.
+type CapacityResult struct {
+	by      *master.Term
+	outlook recovery.Outlook
+	View    client.Capacity
+	at      time.Time
+}
+
+// Latest returns the latest result of the given term, or nil.
+func (c *CapacityCache) Latest(m *master.Term) *CapacityResult {
+	if found := c.found.Load(); found != nil && m != nil && found.by == m {
+		return found
+	}
+	return nil
+}
+
+// RegisterCapacityMetrics registers the capacity metrics. Those that need a check have values on the master
+// only.
+func (pl *Planner) RegisterCapacityMetrics(m *prom.Metrics) {
+	read := func(value func(client.Capacity) float64) func(emit func(v float64, labels ...string)) {
+		return func(emit func(v float64, labels ...string)) {
+			if found := pl.CapacityCache.Latest(pl.d.Master.CurrentTerm()); found != nil {
+				emit(value(found.View))
+			}
+		}
+	}
+	m.GaugesFunc("survived_host_failures",
+		"Number of simultaneous host failures after which all VMs would still fit, up to restart.host_failures.", nil,
+		read(func(c client.Capacity) float64 { return float64(c.Survived) }))
+	m.GaugeFunc("planned_host_failures",
+		"The value of restart.host_failures.", func() float64 { return float64(pl.d.Config.Current().Restart.HostFailures) })
+	m.GaugesFunc("capacity_missing_bytes", "Memory that would be missing in the worst failure of restart.host_failures hosts.", nil,
+		read(func(c client.Capacity) float64 {
+			if len(c.Worst) == 0 {
+				return 0
+			}
+			return float64(c.Worst[0].MissingMiB) * (1 << 20)
+		}))
+}
+
+// RunCapacity checks the capacity periodically while this agent is the master, until ctx ends.
+func (pl *Planner) RunCapacity(ctx context.Context) {
+	var alarm failover.CapacityAlarm
+	timer := time.NewTimer(capacityInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		begun := time.Now()
+		if m := pl.d.Master.CurrentTerm(); m == nil {
+			alarm = failover.CapacityAlarm{}
+		} else if found := pl.checkCapacity(m); found != nil {
+			if n := alarm.Step(begun, found.View); n != nil {
+				pl.d.Notices.Publish(*n)
+			}
+		}
+		timer.Reset(max(capacityInterval, capacityIdle*time.Since(begun)))
+	}
+}
+
+// assessedOutlook returns the current input for placement, and the assessments that restrict it. It
+// returns false before the term's first reconcile pass.
+func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all master.Assessments, ok bool) {
+	in := m.LastInput()
+	if in == nil {
+		return o, nil, false
+	}
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		o, all = recovery.Look(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, in.Hosts)
+		hostcheck.Restrict(&o, s, all)
+	})
+	return o, all, true
+}
+
+// checkCapacity updates the cached result. It plans again only if the input has changed.
+func (pl *Planner) checkCapacity(m *master.Term) *CapacityResult {
+	o, assessed, ok := pl.assessedOutlook(m)
+	if !ok {
+		return nil
+	}
+	for i := range o.Hosts {
+		o.Hosts[i].LoadPercent = 0 // It changes constantly, and affects only the order of hosts.
+	}
+	found := &CapacityResult{by: m, outlook: o, at: time.Now()}
+	if last := pl.CapacityCache.Latest(m); last != nil && reflect.DeepEqual(last.outlook, o) {
+		found.View = last.View
+	} else {
+		o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed)
+		var checked client.Capacity
+		assessed.Summarize(&checked)
+		found.View = failover.Capacity(o, checked, pl.d.Config.Current().Restart.HostFailures)
+	}
+	pl.CapacityCache.found.Store(found)
+	return found
+}
+
+// ViewCapacity returns the latest result for the API.
+func (pl *Planner) ViewCapacity() (any, error) {
+	m := pl.d.Master.CurrentTerm()
+	if m == nil {
+		return nil, fmt.Errorf("only the master can check the capacity: %w", haven.ErrUnavailable)
+	}
+	v := client.Capacity{Failures: pl.d.Config.Current().Restart.HostFailures, Sentence: "Capacity has not been checked yet."}
+	if found := pl.CapacityCache.Latest(m); found != nil {
+		v = found.View
+		v.Age = client.MillisOf(time.Since(found.at))
+		v.Sentence += pl.QuorumWarning()
+	} else if v.Failures == 0 {
+		v.Sentence = "It is not watched: restart.host_failures is 0."
+	}
+	if _, assessed, ok := pl.assessedOutlook(m); ok {
+		assessed.Summarize(&v)
+	}
+	return v, nil
+}

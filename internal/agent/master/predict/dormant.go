@@ -1,0 +1,44 @@
+package predict
+
+import (
+	"context"
+	"sync"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+// askDormant asks the hosts that report an incomplete inventory, as the master does before a start.
+// Only that answer shows whether libvirt is stopped there, and which VMs have left files.
+func (pl *Planner) askDormant(ctx context.Context, m *master.Term) {
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	asked, views := 0, m.LastInput().Hosts
+	for _, id := range pl.d.Hosts.Hypervisors() {
+		if !views[id].Connected || views[id].Inventory.Complete || asked == peer.MaxStandbyHosts {
+			pl.dormant.Delete(id)
+			continue
+		}
+		asked++
+		wg.Go(func() {
+			if inv, err := pl.d.Actions.Inventory(ctx, id); err == nil && inv.Dormant {
+				pl.dormant.Store(id, &inv)
+			} else {
+				pl.dormant.Delete(id)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// dormantInventory returns the answer of a host whose libvirt is stopped, or nil.
+func (pl *Planner) dormantInventory(m *master.Term, id haven.HostID) *haven.Inventory {
+	stored, _ := pl.dormant.Load(id)
+	inv, _ := stored.(*haven.Inventory)
+	if view := m.LastInput().Hosts[id]; !view.Connected || view.Inventory.Complete {
+		return nil
+	}
+	return inv
+}

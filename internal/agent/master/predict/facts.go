@@ -1,0 +1,175 @@
+package predict
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+const (
+	// guessedVote is the time from a missed Raft heartbeat timeout to a master that acts.
+	guessedVote = 200 * time.Millisecond
+	// voterLag is how long a voter may be silent, or lack committed entries, before its vote is not counted on.
+	voterLag = 5 * time.Second
+)
+
+// readyTerm returns the current term if this agent is the master and has evaluated the hosts, or nil.
+func (pl *Planner) readyTerm() *master.Term {
+	if m := pl.d.Master.CurrentTerm(); m != nil && m.LastInput() != nil && pl.d.Detector.Latest() != nil {
+		return m
+	}
+	return nil
+}
+
+// predict gathers the facts, and calls use while the ledger is held for reading.
+func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Predictor)) {
+	now, cfg, j := time.Now(), pl.d.Config.Current(), pl.d.Detector.Latest()
+	others := pl.standbys.current(m, now)
+	f := pl.voterFacts(others)
+	reached, living := pl.d.SelfCheck.Reach()
+	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
+	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
+	pl.dropouts.expire(now)
+	unseen := pl.disksUnseen(m, others)
+	for _, id := range pl.d.Hosts.All() {
+		h := f.Hosts[id]
+		judged, _ := j.Host(id)
+		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), judged.Troubled(), unseen[id]
+		h.Stores, h.StoreIDs = pl.storesOf(id, now)
+		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
+		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
+			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
+		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
+		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
+		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
+			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")
+		}
+		h.Dormant = pl.dormantInventory(m, id)
+		f.Hosts[id] = h
+	}
+	rc := pl.d.Master.RecoveryConfig()
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { use(s, recovery.NewPredictor(s, *m.LastInput(), rc, f)) })
+}
+
+// onlyMasterMisses reports whether a host has not reported for a while, although its agent answers other hosts.
+func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.HostID]standby) bool {
+	for _, a := range others {
+		if slices.Contains(a.missed, id) {
+			return false
+		}
+	}
+	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.Disowned) == 0 && view.SuspectedFor > standbyValidFor
+}
+
+// mayLeadThroughStore reports whether the other one of two hosts runs, although it does not keep up with this master.
+func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery.HostFacts, view recovery.HostView) bool {
+	if view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated {
+		return true
+	}
+	beat, advances := pl.d.Consensus.OtherHeartbeat(store)
+	return advances && beat.Host == id && beat.Left == haven.LeaveNone && (!view.Connected || !h.Reached)
+}
+
+func (pl *Planner) electionTime() time.Duration {
+	return pl.d.Config.Current().Raft.Heartbeat + guessedVote
+}
+
+// voterFacts returns the facts that the quorum depends on.
+func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
+	f := recovery.Facts{Hosts: map[haven.HostID]recovery.HostFacts{}}
+	reached, _ := pl.d.SelfCheck.Reach()
+	masterFor, _ := pl.d.Consensus.MasterFor()
+	status := pl.d.Consensus.Election.Status()
+	f.VotingStore = status.Store.Name
+	for _, srv := range status.Servers {
+		if !srv.Voter {
+			continue
+		}
+		j, _ := pl.d.Detector.Latest().Host(srv.Host)
+		// Such a host may still answer probes.
+		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped || j.Verdict == haven.VerdictShutdown
+		_, answers := others[srv.Host] // An agent runs on while its host's shutdown is stuck.
+		agentless = agentless && !srv.Self && (!answers || time.Since(others[srv.Host].at) > 2*standbyInterval)
+		if srv.BehindMS < 0 { // It has never caught up with this master.
+			srv.BehindMS = masterFor.Milliseconds()
+		}
+		storeError := cmp.Or(others[srv.Host].StoreVoteError, status.Store.OtherError)
+		if srv.Self {
+			storeError = status.Store.Error
+		}
+		f.Voters = append(f.Voters, srv.Host)
+		f.Hosts[srv.Host] = recovery.HostFacts{
+			Votes: reached.Has(srv.Host) && !agentless, Unreachable: others[srv.Host].Unreachable, StoreVoteError: storeError,
+			Behind: !srv.Self && max(srv.ContactMS, srv.BehindMS) > voterLag.Milliseconds(),
+		}
+	}
+	return f
+}
+
+// QuorumWarning returns a warning if the loss of one voter would lose the quorum, or "". No VM would
+// be restarted then, whatever the capacity.
+func (pl *Planner) QuorumWarning() string {
+	f := pl.Quorum()
+	if why := f.NoQuorum(pl.d.Host, pl.d.Host); why != "" {
+		return " But if one more voter failed, nothing would be restarted: " + why + "."
+	}
+	return ""
+}
+
+func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]haven.Tri, ids map[string]string) {
+	rep := pl.d.Evidence.ReportOf(id)
+	if rep == nil || now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
+		return nil, nil
+	}
+	stores, ids = map[string]haven.Tri{}, map[string]string{}
+	for _, s := range rep.Observer.Stores {
+		if stores[s.Store] = s.OwnBack; s.Hung {
+			stores[s.Store] = haven.No
+		}
+		if s.ID != "" && stores[s.Store] == haven.Yes {
+			ids[s.Store] = s.ID
+		}
+	}
+	return stores, ids
+}
+
+// devicesOf returns a host's fence devices as the other hosts see them.
+func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, others map[haven.HostID]standby) (levels [][]recovery.Device, storage []recovery.Device) {
+	trust, configured := pl.d.Power.LedgerTrust(id), slices.Concat(pl.d.Power.Levels(id)...)
+	for _, w := range pl.d.Power.ViewDevices(id, trust, now) {
+		var refusedOn haven.HostID
+		if id == pl.d.Host || unreachable(w) {
+			var found bool
+			w, refusedOn, found = survivorsTest(now, id, w, others)
+			if !found && now.Sub(m.Since) > standbyValidFor && len(pl.d.Consensus.KnownVoters()) > 1 {
+				w.Tested = time.Time{}
+			}
+		}
+		d := recovery.Device{
+			Name: w.Device, Tested: !w.Tested.IsZero(), Took: w.Took.Duration(), Failure: fencing.Failure(w.Failed),
+			RefusedOn: refusedOn, Trusted: w.Trusted, Why: w.Why, Identified: w.GUID != "" && w.GUID == trust.GUID,
+		}
+		if w.Storage {
+			d.DropsLocks = pl.d.Config.Current().Hosts[id].Fencing.Devices[w.Device].Driver == "nfs"
+			storage = append(storage, d)
+			continue
+		}
+		if i := slices.IndexFunc(configured, func(c power.Device) bool { return c.Name == w.Device }); i >= 0 {
+			d.BMC, d.Completes = configured[i].Chassis, configured[i].Completion > 0
+		}
+		for len(levels) < w.Level {
+			levels = append(levels, nil)
+		}
+		levels[w.Level-1] = append(levels[w.Level-1], d)
+	}
+	return levels, storage
+}

@@ -1,0 +1,68 @@
+package predict
+
+import (
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/failover"
+)
+
+// addHealth adds what is known about each host's storage and helper.
+func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
+	health := make(map[haven.HostID]*failover.Health, len(hosts))
+	for i := range hosts {
+		h := &hosts[i]
+		if !m.LastInput().Hosts[h.ID].Connected {
+			continue // Its last answers are out of date.
+		}
+		health[h.ID] = &h.Health
+		_, h.Health.HelperDown = pl.helpersDown.Load(h.ID)
+		h.Health.Unguarded = pl.unguarded(h.ID)
+		if rep := pl.d.Evidence.ReportOf(h.ID); rep != nil {
+			h.Health.Stores = rep.Observer.Stores
+		}
+	}
+	for _, a := range m.Assessed() {
+		vm := failover.VM{Name: a.Name}
+		if h := health[a.Owner]; h != nil {
+			if a.OwnStorage.Problem != "" {
+				h.OwnStorage = withVM(h.OwnStorage, a.OwnStorage, vm)
+			}
+			if a.Overdue {
+				h.Overdue = append(h.Overdue, vm)
+			}
+		}
+		for _, p := range a.Storage {
+			switch h := health[p.Host]; {
+			case h == nil:
+			case !p.Missing:
+				h.OtherStorage = withVM(h.OtherStorage, p.NeedCheck, vm)
+			case a.State == client.FailoverReady: // Otherwise the disk may be a local one, and the VM is reported.
+				h.MissingDisks = append(h.MissingDisks, vm)
+			}
+		}
+	}
+}
+
+func withVM(faults map[haven.NeedCheck][]failover.VM, fault haven.NeedCheck, vm failover.VM) map[haven.NeedCheck][]failover.VM {
+	if faults == nil {
+		faults = map[haven.NeedCheck][]failover.VM{}
+	}
+	faults[fault] = append(faults[fault], vm)
+	return faults
+}
+
+// unguarded returns why a host's start guard does not work, if it should be enforced.
+func (pl *Planner) unguarded(id haven.HostID) (problem string) {
+	if pl.d.Config.Current().Restart.StartGuard != config.GuardEnforce {
+		return ""
+	}
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Hosts[id]; h != nil && h.Guard.Boot == h.Boot {
+			problem = h.Guard.Problem
+		}
+	})
+	return problem
+}

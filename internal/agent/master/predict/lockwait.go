@@ -1,0 +1,112 @@
+package predict
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/failover/drill"
+	"github.com/haven-ha/haven/internal/recovery/lockrelease"
+)
+
+// askPlacesTimeout bounds the question to one host about its mounts, for which it takes up to a second.
+const askPlacesTimeout = 1500 * time.Millisecond
+
+var errNoLedger = errors.New("only a voter knows the disks of protected VMs")
+
+// LockWaits returns how long the locks of these hosts would outlive them.
+func (pl *Planner) LockWaits(ctx context.Context, failed []haven.HostID) []client.LockWait {
+	if !pl.d.HasMounts {
+		return nil // a simulated host has no mounts
+	}
+	waits := make([][]client.LockWait, len(failed))
+	var wg sync.WaitGroup
+	for i, host := range failed {
+		wg.Go(func() { waits[i] = pl.lockWaitsOf(ctx, host) })
+	}
+	wg.Wait()
+	return slices.Concat(waits...)
+}
+
+// lockWaitsOf asks a host about its mounts. If it does not answer, is too old or has no ledger, the
+// mounts of another hypervisor stand in for them.
+func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []client.LockWait) {
+	var vms []haven.VMID
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, vm := range s.VMs {
+			if vm.Owner == host && !vm.Passenger {
+				vms = append(vms, id)
+			}
+		}
+	})
+	slices.Sort(vms)
+	if len(vms) == 0 {
+		return nil
+	}
+	var places []doctor.LockPlace
+	voters, err := pl.d.Consensus.KnownVoters(), errNoLedger
+	if slices.Contains(voters, host) {
+		places, err = pl.askLockPlaces(ctx, host, host)
+	}
+	from := ""
+	others := slices.DeleteFunc(slices.Clone(pl.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return id == host || !slices.Contains(voters, id) })
+	if err != nil && len(others) > 0 {
+		other := others[max(0, slices.Index(others, pl.d.Host))]
+		from = fmt.Sprintf("; based on the mounts of %s, because %s did not report its own", other, host)
+		places, err = pl.askLockPlaces(ctx, other, host)
+	}
+	if err != nil {
+		w := client.LockWait{
+			Host: host, VMs: vms, End: client.LockEndUnknown, Advice: "Run 'haven doctor'.",
+			Sentence: fmt.Sprintf("unknown storage: no host reported its mounts (%s)", peer.ShortError(err)),
+		}
+		return []client.LockWait{w}
+	}
+	pl.AddOutlooks(host, places)
+	for _, p := range places {
+		w := p.Wait(host)
+		w.Sentence += from
+		waits = append(waits, w)
+	}
+	return waits
+}
+
+func (pl *Planner) askLockPlaces(ctx context.Context, asked, of haven.HostID) (places []doctor.LockPlace, err error) {
+	ctx, cancel := context.WithTimeout(ctx, askPlacesTimeout)
+	defer cancel()
+	return pl.d.Peers.LockPlaces.Call(ctx, asked, of)
+}
+
+// drillLocks returns the waits that a drill can play: those of unknown length are left out.
+func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
+	for _, w := range waits {
+		if w.End == client.LockEndNever || w.Wait > 0 {
+			locks = append(locks, drill.Lock{
+				Place: w.Place, VMs: w.VMs, Wait: w.Wait.Duration(), Released: w.End == client.LockEndRelease, Forever: w.End == client.LockEndNever,
+			})
+		}
+	}
+	return locks
+}
+
+// AddOutlooks adds to a host's places whether their releases can be counted on.
+func (pl *Planner) AddOutlooks(host haven.HostID, places []doctor.LockPlace) {
+	settings := lockrelease.SettingsOf(pl.d.Config.Current())
+	master, _ := pl.d.Consensus.Master()
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for i, p := range places {
+			places[i].BuiltIn = doctor.ReleaseOutlook(settings.NFSOutlook(s, host, p.Mount.Point))
+			if p.Release != "" {
+				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, master, p.Release))
+			}
+		}
+	})
+}

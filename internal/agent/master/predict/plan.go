@@ -1,0 +1,106 @@
+package predict
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/failover"
+)
+
+// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
+const planSurveyTimeout = 1200 * time.Millisecond
+
+// HypervisorsNamed parses a comma-separated list of hypervisors, and drops duplicates.
+func (pl *Planner) HypervisorsNamed(names string) ([]haven.HostID, error) {
+	var all []haven.HostID
+	for name := range strings.SplitSeq(names, ",") {
+		id := haven.HostID(name)
+		if h, ok := pl.d.Config.Current().Host(id); !ok || h.Role == haven.RoleWitness {
+			return nil, fmt.Errorf("fail: %q is not a hypervisor of this cluster", name)
+		}
+		if !slices.Contains(all, id) {
+			all = append(all, id)
+		}
+	}
+	return all, nil
+}
+
+// Plan rechecks the needs of the named hosts' VMs, and returns what would happen if those hosts
+// failed now. The default cause is a hang.
+func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
+	failed, err := pl.HypervisorsNamed(names)
+	if err != nil {
+		return nil, api.BadRequest(err)
+	}
+	how := cmp.Or(recovery.Cause(cause), recovery.Hung)
+	if !slices.Contains(recovery.Causes(), how) {
+		return nil, api.BadRequest(fmt.Errorf("unknown cause %q; use hung, power-lost or mains-lost", cause))
+	}
+	f, err := pl.Fail(ctx, failed, true)
+	if err != nil {
+		return nil, err
+	}
+	return f.Plan(how), nil
+}
+
+// Fail predicts the failure of these hosts. It contacts no fence device. With recheck, or if answers
+// are missing, it first asks the other hosts about the needs of the VMs, unless the master is busy.
+func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
+	m := pl.readyTerm()
+	if m == nil {
+		return nil, errNoMaster()
+	}
+	waits := pl.LockWaits(ctx, failed)
+	busy := len(pl.planning) > 0
+	select {
+	case pl.planning <- struct{}{}:
+		defer func() { <-pl.planning }()
+	case <-ctx.Done():
+		return nil, errBusy()
+	}
+	if !pl.budget.wait(ctx) {
+		return nil, errBusy()
+	}
+	if (recheck || anyUnchecked(m.Assessed(), failed)) && !busy && !pl.startingVMs() {
+		round, cancel := context.WithTimeout(ctx, planSurveyTimeout)
+		pl.d.Survey.Round(round, m, failed)
+		cancel()
+	}
+	defer pl.budget.charge(time.Now())
+	o, assessed, _ := pl.assessedOutlook(m)
+	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) { f = failover.Fail(s, p, o, failed) })
+	f.Locks, f.Unchecked = waits, func(id haven.VMID) bool {
+		return assessed[id].State == client.FailoverUnchecked && !assessed[id].Overdue
+	}
+	if slices.Contains(failed, pl.d.Host) {
+		f.Election = pl.electionTime()
+	}
+	return f, nil
+}
+
+func anyUnchecked(all master.Assessments, hosts []haven.HostID) bool {
+	for _, a := range all {
+		if a.State == client.FailoverUnchecked && slices.Contains(hosts, a.Owner) {
+			return true
+		}
+	}
+	return all == nil
+}
+
+func errBusy() error {
+	return fmt.Errorf("the master is busy with other predictions; try again: %w", haven.ErrUnavailable)
+}
+
+func errNoMaster() error {
+	return fmt.Errorf("only a master can predict a failover, and none is ready; see 'haven status': %w", haven.ErrUnavailable)
+}

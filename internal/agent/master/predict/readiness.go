@@ -1,0 +1,164 @@
+package predict
+
+import (
+	"context"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/failover"
+)
+
+// readinessInterval is the shortest pause between two rounds of planning for each host's failure.
+const readinessInterval = 2 * time.Second
+
+// placements holds the planned outcome of each host's failure. It is immutable.
+type placements struct {
+	by        *master.Term
+	stranded  map[haven.HostID][]failover.VM
+	unchecked map[haven.HostID]int
+	locks     map[haven.HostID]hostLocks
+	offline   map[haven.HostID][]string
+}
+
+// runReadiness refreshes the expensive readiness facts while this agent is the master, and sends
+// notifications when readiness changes. It returns when ctx ends.
+func (pl *Planner) runReadiness(ctx context.Context) {
+	var alarm failover.Alarm
+	timer := time.NewTimer(readinessInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		var worked time.Duration
+		if m := pl.d.Master.CurrentTerm(); m == nil {
+			alarm = failover.Alarm{}
+		} else {
+			worked = pl.planEachFailure(ctx, m)
+			begun := time.Now()
+			if n, due := alarm.Step(begun, pl.Readiness()); due {
+				pl.d.Notices.Publish(n)
+			}
+			worked += time.Since(begun)
+		}
+		timer.Reset(max(readinessInterval, readinessIdle*worked))
+	}
+}
+
+// planEachFailure plans for the failure of each host. It returns the time spent computing, without
+// the wait for other hosts.
+func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Duration {
+	begun := time.Now()
+	o, assessed, ok := pl.assessedOutlook(m)
+	if !ok {
+		return 0
+	}
+	p := &placements{by: m, unchecked: map[haven.HostID]int{}}
+	for i, vm := range o.VMs {
+		if assessed[vm.ID].State == client.FailoverUnchecked {
+			p.unchecked[vm.Last]++
+			o.VMs[i].Priority = haven.PriorityOff // It is not planned for, but its groups still bind others.
+		}
+	}
+	last := pl.placementsOf(m)
+	if last == nil {
+		last = &placements{}
+	}
+	unplaced := o.Unplaced()
+	p.offline = o.RestartedOffline(unplaced)
+	worked := time.Since(begun)
+	p.locks = pl.refreshLocks(ctx, o, last.locks)
+	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
+	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
+	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= refreshHosts {
+		pl.checkCapacity(m) // The status shows both, and they should agree.
+	}
+	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
+		pl.placements.Store(p)
+	}
+	return worked
+}
+
+// Readiness returns the cluster's readiness. The status, metrics and notifications all use it.
+func (pl *Planner) Readiness() client.Readiness {
+	m := pl.readyTerm()
+	if m == nil {
+		return pl.readinessWithoutMaster()
+	}
+	return failover.Assess(pl.readinessFacts(m))
+}
+
+func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
+	cfg, in := pl.d.Config.Current(), m.LastInput()
+	f := failover.Facts{
+		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
+		Starting: slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
+	}
+	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
+		for _, id := range pl.d.Hosts.All() {
+			h := failover.Predicted(p, id)
+			h.Down = !in.Hosts[id].Connected
+			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, pl.dormantInventory(m, id) != nil
+			if known := s.Hosts[id]; known != nil {
+				h.Impostor = pl.d.Master.Boots.Impostor(known)
+			}
+			f.Hosts = append(f.Hosts, h)
+		}
+		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
+		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
+	})
+	p := pl.placementsOf(m)
+	f.Planned, f.Platform = p != nil, pl.d.Platform.Problems()
+	if p != nil {
+		f.Networks.Offline = p.offline
+	}
+	for i := range f.Hosts {
+		h := &f.Hosts[i]
+		pl.addReportedFacts(h, f.Now)
+		if p != nil {
+			h.Stranded, h.Unchecked = p.stranded[h.ID], p.unchecked[h.ID]
+			h.Locks = p.locks[h.ID].Waits
+		}
+	}
+	f.PathLost, f.PathLostWhy = pl.d.Paths.Warning()
+	pl.addOtherMasters(f.Hosts)
+	pl.addHealth(m, f.Hosts)
+	return f
+}
+
+// addReportedFacts adds the facts from a host's latest report.
+func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
+	pl.addDataDisk(h, now)
+	rep := pl.d.Evidence.ReportOf(h.ID)
+	if rep == nil {
+		return
+	}
+	if h.InService || h.Witness {
+		h.CertificateEnds = rep.CertificateEnds
+	}
+	if now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
+		return
+	}
+	var managed bool
+	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
+	// Another version has other keys and defaults, so its fingerprint says nothing.
+	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
+		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
+	h.StoreWorks, h.StoreWhy = failover.StoreWorks(rep.Observer.Stores)
+}
+
+func (pl *Planner) placementsOf(m *master.Term) *placements {
+	if p := pl.placements.Load(); p != nil && p.by == m {
+		return p
+	}
+	return nil
+}

@@ -1,0 +1,80 @@
+package predict
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/core/consensus/quorum"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/recovery/failover"
+)
+
+// MasterProblems explains why this agent has no master that it could follow.
+func (pl *Planner) MasterProblems() (all []client.ReadinessProblem) {
+	for _, other := range pl.d.Consensus.ViewOtherMasters() {
+		all = append(all, other.Problem(pl.d.Ledger.Generation()))
+	}
+	if _, known := pl.d.Consensus.Master(); !known && len(all) == 0 {
+		if p, found := pl.lostQuorum(); found {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// lostQuorum returns the problem if this agent reaches too few voters to elect a master.
+func (pl *Planner) lostQuorum() (client.ReadinessProblem, bool) {
+	voters, live := pl.d.Consensus.KnownVoters(), pl.d.Consensus.LiveHosts()
+	if len(voters) == 0 && pl.d.Consensus.NewestGeneration() > 0 {
+		return quorum.NoVoter(pl.d.Hosts.All(), live)
+	}
+	p, found := quorum.Lost(voters, live)
+	if store := pl.d.Consensus.Election.Store(); found && store.ID != "" && len(p.Hosts) == 1 {
+		return quorum.LostInPair(p, store)
+	}
+	return p, found
+}
+
+// readinessWithoutMaster returns the readiness as seen by an agent that is not the master.
+func (pl *Planner) readinessWithoutMaster() client.Readiness {
+	self := failover.Host{ID: pl.d.Host, CertificateEnds: pl.d.Credentials.NotAfter()}
+	pl.addDataDisk(&self, time.Now())
+	return failover.WithoutMasterBecause(time.Now(), self, pl.MasterProblems())
+}
+
+// addOtherMasters marks the hosts that follow a second master.
+func (pl *Planner) addOtherMasters(hosts []failover.Host) {
+	for _, other := range pl.d.Consensus.ViewOtherMasters() {
+		fix := other.Problem(pl.d.Ledger.Generation()).Fix
+		for i := range hosts {
+			if h := &hosts[i]; slices.Contains(other.Hosts, h.ID) {
+				h.OtherMaster, h.OtherMasterFix = other.Master, fix
+			}
+		}
+	}
+}
+
+// addDataDisk adds the state of a host's data disk. A master that cannot write its log exits at
+// once, and the next master has no report from it; gossip still has the earlier warning.
+func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
+	var disk *peer.DataDisk
+	switch rep, m := pl.d.Evidence.ReportOf(h.ID), pl.d.Consensus.Gossip.Member(h.ID); {
+	case h.ID == pl.d.Host:
+		disk = pl.d.DataDisk.Problem()
+	case rep != nil && now.Sub(rep.At) <= pl.d.Hosts.ConnectedFor():
+		disk = rep.DataDisk
+	case (h.InService || h.Witness) && m.State == cluster.StateDead && m.Meta.DataDiskLow:
+		disk = &peer.DataDisk{Full: true, Detail: "probably so, as it had little or no space left when the agent stopped responding"}
+	}
+	if disk == nil {
+		return
+	}
+	h.DataDisk, h.DataDiskWhy = failover.DiskLow, notices.Clip(disk.Detail, power.MaxDetail)
+	if disk.Full {
+		h.DataDisk = failover.DiskFull
+	}
+}

@@ -1,0 +1,231 @@
+package predict
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// The master's own tests do not show what the cluster could do without it, so it asks the other voters.
+
+const (
+	standbyInterval = 5 * time.Second
+	// greetTimeout is how long a voter waits for another one.
+	greetTimeout = time.Second
+	// standbyValidFor is how long a voter's answer counts. It is also how long a new master lets its
+	// own tests stand in for missing answers.
+	standbyValidFor = 30 * time.Second
+)
+
+// standbys holds the voters' latest answers.
+type standbys struct {
+	mu      sync.Mutex
+	answers map[haven.HostID]standby
+}
+
+type standby struct {
+	peer.StandbyAnswer
+	by *master.Term
+	at time.Time
+	// tooOld is set for an agent that does not know the request.
+	tooOld bool
+	// missed are the voters that it failed to reach in this round. Unreachable has those that it
+	// missed twice, so that one lost packet changes nothing.
+	missed []haven.HostID
+}
+
+func (st *standbys) record(id haven.HostID, a standby) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	a.missed = slices.Clone(a.Unreachable)
+	a.Unreachable = slices.DeleteFunc(a.Unreachable, func(v haven.HostID) bool { return !slices.Contains(st.answers[id].missed, v) })
+	st.answers[id] = a
+}
+
+// current returns the answers that still count, and drops the others.
+func (st *standbys) current(m *master.Term, now time.Time) map[haven.HostID]standby {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	maps.DeleteFunc(st.answers, func(_ haven.HostID, a standby) bool { return a.by != m || now.Sub(a.at) > standbyValidFor })
+	return maps.Clone(st.answers)
+}
+
+// runStandby asks the other voters regularly while this agent is the master, until ctx ends.
+func (pl *Planner) runStandby(ctx context.Context) {
+	tick := time.NewTicker(standbyInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if m := pl.readyTerm(); m != nil {
+			round, cancel := context.WithTimeout(ctx, greetTimeout+peer.OperatorTimeout)
+			pl.askStandbys(round, m, false)
+			cancel()
+		}
+	}
+}
+
+// askStandbys asks about this host's fence devices, and about those that it cannot reach itself.
+func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) {
+	q := peer.StandbyRequest{Hosts: []haven.HostID{pl.d.Host}, Fresh: fresh}
+	for _, id := range pl.d.Hosts.All() {
+		if id == pl.d.Host || fresh && !m.LastInput().Hosts[id].Connected {
+			continue // A test must not occupy a device that a fence needs.
+		}
+		if len(q.Hosts) < peer.MaxStandbyHosts && slices.ContainsFunc(pl.d.Power.ViewDevices(id, ledger.PowerTrust{}, time.Now()), unreachable) {
+			q.Hosts = append(q.Hosts, id)
+		}
+	}
+	q.Watched = pl.watchedHosts(m)
+	q.Watched = q.Watched[:min(len(q.Watched), peer.MaxStandbyHosts)]
+	var wg sync.WaitGroup
+	wg.Go(func() { pl.testDisks(ctx, q.Watched) })
+	wg.Go(func() { pl.askDormant(ctx, m) })
+	for _, id := range pl.d.Consensus.KnownVoters() {
+		if id == pl.d.Host || !m.LastInput().Hosts[id].Connected {
+			continue
+		}
+		wg.Go(func() {
+			ask := q
+			ask.Retest = pl.refusalIsOutdated(m, id)
+			answer, err := pl.d.Peers.Standby.Call(ctx, id, ask)
+			if err == nil || errors.Is(err, haven.ErrNotFound) {
+				pl.standbys.record(id, standby{StandbyAnswer: answer, by: m, at: time.Now(), tooOld: err != nil})
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// refusalIsOutdated reports whether a device of this host was repaired after it refused a voter,
+// which would not try again for a long time.
+func (pl *Planner) refusalIsOutdated(m *master.Term, voter haven.HostID) bool {
+	now := time.Now()
+	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceWord) bool {
+		w, tested := pl.standbys.current(m, now)[voter].testOf(now, pl.d.Host, own)
+		return tested && power.Refused(fencing.Failure(w.Failed)) && repairedAfter(own, w)
+	})
+}
+
+func unreachable(w client.DeviceWord) bool { return w.Failed == string(fencing.FailureUnreachable) }
+
+// ServeStandby tells the master which voters and fence devices this agent reaches.
+func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.StandbyRequest) (a peer.StandbyAnswer, err error) {
+	if leader, _ := pl.d.Consensus.Master(); leader != from {
+		return a, fmt.Errorf("%s is not the master: %w", from, haven.ErrNotMaster)
+	}
+	q.Hosts = q.Hosts[:min(len(q.Hosts), peer.MaxStandbyHosts)]
+	voters := slices.DeleteFunc(slices.Clone(pl.d.Consensus.KnownVoters()), func(id haven.HostID) bool { return id == from || id == pl.d.Host })
+	errs := make([]error, len(voters))
+	var wg sync.WaitGroup
+	for i, id := range voters {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, greetTimeout)
+			defer cancel()
+			_, errs[i] = pl.d.Peers.Hello.Call(ctx, id, peer.None{})
+		})
+	}
+	if q.Retest {
+		pl.d.Power.Retest()
+	}
+	wg.Go(func() { a.DisksUnseen = pl.testDisks(ctx, q.Watched[:min(len(q.Watched), peer.MaxStandbyHosts)]) })
+	if q.Fresh {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, power.OperatorWait)
+			defer cancel()
+			pl.d.LockTests.Refresh(ctx)
+		})
+		pl.d.Power.Refresh(ctx, q.Hosts)
+	}
+	wg.Wait()
+	for i, err := range errs {
+		if err != nil {
+			a.Unreachable = append(a.Unreachable, voters[i])
+		}
+	}
+	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
+	a.Devices = map[haven.HostID][]client.DeviceWord{}
+	for _, id := range q.Hosts {
+		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())
+	}
+	return a, nil
+}
+
+// survivorsTest returns the test of a host's device that counts after that host has failed, given
+// the master's own.
+//   - One survivor that reaches the device is enough, because it relays for the others.
+//   - A login that is refused is not relayed, and any survivor may become the master. refusedOn names such a one.
+//   - A passed test no longer counts once the device has begun to fail for the master, or repeatedly for a survivor.
+func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, others map[haven.HostID]standby) (test client.DeviceWord, refusedOn haven.HostID, found bool) {
+	if own.Failed != "" && !unreachable(own) {
+		return own, "", true
+	}
+	var all []client.DeviceWord
+	for _, id := range slices.Sorted(maps.Keys(others)) {
+		switch w, tested := others[id].testOf(now, host, own); {
+		case !tested || id == host:
+		case power.Refused(fencing.Failure(w.Failed)) && !repairedAfter(own, w):
+			return w, id, true
+		default:
+			all = append(all, w)
+		}
+	}
+	if slices.ContainsFunc(all, func(w client.DeviceWord) bool { return w.Failed == "" }) {
+		all = slices.DeleteFunc(all, func(w client.DeviceWord) bool { return w.Failed != "" && w.Since.Equal(w.Tested) })
+	}
+	if unreachable(own) {
+		all = append(all, own)
+	}
+	if len(all) == 0 {
+		return own, "", false
+	}
+	age := func(w client.DeviceWord) time.Duration {
+		if w.Failed == "" {
+			return w.Age.Duration()
+		}
+		return lasted(w)
+	}
+	test = slices.MinFunc(all, func(a, b client.DeviceWord) int { return cmp.Compare(age(a), age(b)) })
+	if repairedAfter(own, test) {
+		return own, "", true
+	}
+	if own.Failed == "" && !own.Tested.IsZero() {
+		test.Trusted, test.Why = own.Trusted, own.Why
+	}
+	return test, "", true
+}
+
+// testOf returns a voter's test of the device that own is about.
+func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord) (client.DeviceWord, bool) {
+	for _, w := range a.Devices[host] {
+		if w.Device == own.Device && w.Level == own.Level {
+			w.Age += client.MillisOf(now.Sub(a.at))
+			return w, !w.Tested.IsZero()
+		}
+	}
+	return own, a.tooOld
+}
+
+// lasted returns for how long a device has had its present result.
+func lasted(w client.DeviceWord) time.Duration { return w.Age.Duration() + w.Tested.Sub(w.Since) }
+
+// repairedAfter reports whether a device has just begun to work for the master, after another voter's test.
+func repairedAfter(own, test client.DeviceWord) bool {
+	return own.Failed == "" && !own.Tested.IsZero() && lasted(own) < min(test.Age.Duration(), time.Minute)
+}

@@ -1,0 +1,332 @@
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/sys/fileform"
+)
+
+// MachineTimeout bounds the reading of this host's files.
+const MachineTimeout = 4 * time.Second
+
+// Machine reads facts about this host from the kernel and from files. It changes nothing.
+type Machine struct {
+	// Locks runs the checks that must touch shared storage. Without it they are skipped.
+	Locks *LockProber
+
+	mounts  fs.FS // see MountsOnly
+	root    string
+	options []config.Option
+	// turn holds a token while no read is running, so a hung disk blocks only one goroutine however
+	// many requests arrive.
+	turn chan struct{}
+}
+
+// NewMachine returns a Machine that reads below root, normally "/". The options are those with
+// which the agent loads its configuration.
+func NewMachine(root string, options ...config.Option) *Machine {
+	m := &Machine{root: root, options: options, turn: make(chan struct{}, 1)}
+	m.turn <- struct{}{}
+	return m
+}
+
+// MountsOnly returns a Machine that reads the mount tables from root and examines nothing else,
+// for a simulated host.
+func MountsOnly(root fs.FS) *Machine { return &Machine{mounts: root} }
+
+// MachineFacts are the results of [Machine.Examine].
+type MachineFacts struct {
+	doctor.Facts
+	// Next is the configuration now in the file, or nil if it is invalid.
+	Next   *config.Config
+	Mounts string // the text of /proc/self/mountinfo
+	locks  string // lock_manager in qemu.conf
+}
+
+// Examine reads all facts. It returns when ctx ends, even if a read hangs.
+func (m *Machine) Examine(ctx context.Context, file string, running *config.Config, host haven.HostID) (MachineFacts, error) {
+	if m.mounts != nil {
+		return MachineFacts{Mounts: m.text("proc/self/mountinfo")}, nil
+	}
+	select {
+	case <-m.turn:
+	case <-ctx.Done():
+		return MachineFacts{}, errors.New("an earlier check of this host's files has not finished: a disk is not responding")
+	}
+	done := make(chan MachineFacts, 1)
+	go func() {
+		defer func() { m.turn <- struct{}{} }()
+		done <- m.read(file, running, host)
+	}()
+	select {
+	case t := <-done:
+		return t, nil
+	case <-ctx.Done():
+		return MachineFacts{}, errors.New("the check of this host's files timed out: a disk is not responding")
+	}
+}
+
+func (m *Machine) read(file string, running *config.Config, host haven.HostID) (t MachineFacts) {
+	cfg := running
+	if file != "" {
+		t.Next = m.readConfig(&t.Config, file)
+		if running == nil {
+			cfg = t.Next
+		} else if t.Next != nil {
+			t.Config.Waiting = slices.DeleteFunc(running.Changes(t.Next), func(key string) bool {
+				return t.Next.Managed() && config.Within(key, "allowed_programs") // A reload is enough.
+			})
+		}
+	}
+	t.Mounts = m.text("proc/self/mountinfo")
+	if t.locks = setting(m.text("etc/libvirt/qemu.conf"), "lock_manager"); t.locks == "nop" {
+		t.locks = "" // libvirt's name for no lock manager
+	}
+	t.Clock.Synchronised = synchronised()
+	t.Boot = doctor.Boot{
+		Gate: m.unitEnabled("haven-gate.service"), Guests: m.unitEnabled("libvirt-guests.service"), OnShutdown: m.onShutdown(),
+	}
+	t.Watchdog.Present, t.Watchdog.Users = m.watchdogs()
+	if cfg == nil {
+		return t
+	}
+	t.Boot.Unguarded = m.unguardedDir(cfg.DataDir)
+	shareConfig(&t.Config, cfg)
+	self, _ := cfg.Host(host)
+	examineAddresses(&t.Config, self)
+	t.Watchdog.Configured = self.Fencing.Watchdog.Device
+	if _, err := (watchdog.Finder{AllowSoft: self.Fencing.Watchdog.AllowSoftdog, Sys: m.path("sys"), Dev: m.path("dev")}).Choose(); err != nil {
+		t.Watchdog.Unusable = err.Error()
+	}
+	t.System = m.system(cfg, host, t.Mounts)
+	t.Certificates = certificates(cfg)
+	t.Data = volume(cfg.DataDir)
+	return t
+}
+
+// readConfig validates the file as the agent and 'haven config check' do.
+func (m *Machine) readConfig(c *doctor.Config, file string) *config.Config {
+	c.File = file
+	next, problems, warnings, err := config.Examine(file, m.options...)
+	if err != nil {
+		c.Problems = []doctor.Problem{{What: err.Error(), Do: "For details, run 'haven config check'."}}
+		return nil
+	}
+	c.Problems, c.Warnings = problemsOf(problems), problemsOf(warnings)
+	return next
+}
+
+func problemsOf(all []config.Problem) (out []doctor.Problem) {
+	for _, p := range all {
+		at := p.File
+		if p.Line > 0 {
+			at = fmt.Sprintf("%s:%d", p.File, p.Line)
+		}
+		if p.Key != "" {
+			at += ": " + p.Key
+		}
+		out = append(out, doctor.Problem{At: at, What: p.Message, Do: p.Advice})
+	}
+	return out
+}
+
+// shareConfig fills in the settings that must be the same on all hosts.
+func shareConfig(c *doctor.Config, cfg *config.Config) {
+	c.Shared, c.Managed, c.Settings.Version = cfg.Shared(), cfg.Managed(), cfg.Version()
+	c.Notifies = haven.TriOf(cfg.Notify.HasTarget())
+	for _, id := range cfg.HostIDs() {
+		h, _ := cfg.Host(id)
+		c.Hosts = append(c.Hosts, doctor.Member{Host: id, Role: h.Role, Zone: h.Zone})
+	}
+}
+
+func (m *Machine) path(name string) string { return filepath.Join(m.root, name) }
+
+// text returns the content of a system file, or "" if it cannot be read.
+func (m *Machine) text(name string) string {
+	if m.mounts != nil {
+		data, _ := fs.ReadFile(m.mounts, name) // A missing file counts as empty.
+		return string(data)
+	}
+	data, err := os.ReadFile(m.path(name))
+	if err != nil {
+		return ""
+	}
+	return string(data)
+}
+
+// setting returns the last value of name in a file of NAME=VALUE lines, without quotes.
+func setting(text, name string) (value string) {
+	for line := range strings.Lines(text) {
+		if k, v, ok := strings.Cut(line, "="); ok && strings.TrimSpace(k) == name {
+			value = strings.Trim(strings.TrimSpace(v), `"'`)
+		}
+	}
+	return value
+}
+
+// unitEnabled reports whether systemd starts a unit at boot. It is unknown without systemd.
+func (m *Machine) unitEnabled(unit string) haven.Tri {
+	if _, err := os.Stat(m.path("run/systemd/system")); err != nil {
+		return haven.Unknown
+	}
+	if to, err := os.Readlink(m.path("etc/systemd/system/" + unit)); err == nil && to == os.DevNull {
+		return haven.No // masked
+	}
+	// A package may ship the link.
+	for _, dir := range []string{"etc", "run", "usr/lib", "lib"} {
+		if links, err := filepath.Glob(m.path(dir + "/systemd/system/*.wants/" + unit)); err == nil && len(links) > 0 {
+			return haven.Yes
+		}
+	}
+	return haven.No
+}
+
+// unguardedDir returns the agent's data directory if the boot gate checks a different one, or is
+// skipped because a different one is missing. Otherwise it returns "".
+func (m *Machine) unguardedDir(dataDir string) string {
+	const unit = "systemd/system/haven-gate.service"
+	text := cmp.Or(m.text("etc/"+unit), m.text("usr/lib/"+unit), m.text("lib/"+unit))
+	if text == "" {
+		return "" // There is no such unit, or it cannot be read.
+	}
+	for _, dir := range []string{"usr/lib/", "run/", "etc/"} {
+		more, _ := filepath.Glob(m.path(dir + unit + ".d/*.conf")) // the pattern is valid
+		for _, path := range more {
+			text += "\n" + m.text(strings.TrimPrefix(path, m.path("")))
+		}
+	}
+	var starts, wants []string // An empty value resets the list.
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		list := map[string]*[]string{"ExecStart": &starts, "ConditionPathExists": &wants}[name]
+		switch {
+		case list == nil:
+		case value == "":
+			*list = nil
+		default:
+			*list = append(*list, value)
+		}
+	}
+	elsewhere := func(path string) bool { return filepath.Dir(path) != dataDir }
+	if slices.ContainsFunc(starts, func(cmd string) bool { return strings.HasSuffix(cmd, " --boot-gate "+dataDir) }) &&
+		!slices.ContainsFunc(wants, elsewhere) {
+		return ""
+	}
+	return dataDir
+}
+
+// watchdogs returns the host's watchdog devices and the other processes that have one open.
+func (m *Machine) watchdogs() (devices, users []string) {
+	found, _ := filepath.Glob(m.path("dev/watchdog*")) // the pattern is valid
+	for _, path := range found {
+		devices = append(devices, "/dev/"+filepath.Base(path))
+	}
+	if len(devices) == 0 {
+		return nil, nil
+	}
+	own := fmt.Sprint(os.Getpid())
+	open, _ := filepath.Glob(m.path("proc/[0-9]*/fd/*")) // likewise
+	ours := map[string]bool{}                            // A device opens only once, so whoever else has one of these keeps it open for Haven.
+	others := map[string][]string{}
+	for _, fd := range open {
+		to, err := os.Readlink(fd)
+		if err != nil || !strings.HasPrefix(to, "/dev/watchdog") {
+			continue
+		}
+		dir := filepath.Dir(filepath.Dir(fd))
+		name, err := os.ReadFile(filepath.Join(dir, "comm"))
+		who := strings.TrimSpace(string(name)) + " (process " + filepath.Base(dir) + ")"
+		if filepath.Base(dir) == own || strings.TrimSpace(string(name)) == "havend" {
+			ours[to] = true
+		} else if err == nil {
+			others[to] = append(others[to], who)
+		}
+	}
+	for device, who := range others {
+		if !ours[device] {
+			users = append(users, who...)
+		}
+	}
+	slices.Sort(users)
+	return devices, slices.Compact(users)
+}
+
+// synchronised reports whether the kernel considers the clock synchronised by a time daemon.
+func synchronised() haven.Tri {
+	var t unix.Timex // Modes is 0, so this only reads.
+	if _, err := unix.Adjtimex(&t); err != nil {
+		return haven.Unknown
+	}
+	return haven.TriOf(t.Status&unix.STA_UNSYNC == 0)
+}
+
+// certificates returns the expiry times of the certificates that the configuration names.
+func certificates(cfg *config.Config) (all []doctor.Certificate) {
+	files := []string{cfg.API.CAFile, cfg.API.CertFile}
+	if !cfg.Helper.Plain {
+		files = append(files, cfg.Helper.CertFile)
+	}
+	slices.Sort(files)
+	for _, file := range slices.Compact(files) {
+		if file == "" || config.IsCredential(file) {
+			continue
+		}
+		data, err := os.ReadFile(file)
+		if errors.Is(err, os.ErrNotExist) {
+			continue // The configuration check reports this.
+		}
+		if err != nil {
+			all = append(all, doctor.Certificate{File: file, Error: err.Error()})
+		}
+		all = append(all, certificatesIn(file, data)...)
+	}
+	return all
+}
+
+func certificatesIn(file string, data []byte) (all []doctor.Certificate) {
+	found, _ := fileform.Certificates(data) // Loading the certificates reports a file without any.
+	for _, der := range found {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			all = append(all, doctor.Certificate{File: file, Error: err.Error()})
+			continue
+		}
+		of := cert.Subject.CommonName
+		if cert.IsCA {
+			of = "the authority " + of
+		}
+		all = append(all, doctor.Certificate{File: file, Of: of, Ends: cert.NotAfter})
+	}
+	return all
+}
+
+func volume(path string) doctor.Volume {
+	v := doctor.Volume{Path: path}
+	var st unix.Statfs_t
+	if err := unix.Statfs(path, &st); err != nil {
+		if !errors.Is(err, unix.ENOENT) { // The agent creates it at startup.
+			v.Error = err.Error()
+		}
+		return v
+	}
+	block := uint64(max(st.Bsize, 1))
+	v.FreeMiB, v.TotalMiB = st.Bavail*block>>20, st.Blocks*block>>20
+	return v
+}

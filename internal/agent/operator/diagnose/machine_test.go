@@ -1,0 +1,125 @@
+package diagnose
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+)
+
+// machineFiles are those of a host, with a configuration that has one problem.
+func machineFiles(t *testing.T) string {
+	t.Helper()
+	root := t.TempDir()
+	for name, text := range map[string]string{
+		"proc/self/mountinfo":        "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n",
+		"proc/77/comm":               "sbd\n",
+		"etc/libvirt/qemu.conf":      "#lock_manager = \"sanlock\"\nlock_manager = \"lockd\"\n",
+		"etc/default/libvirt-guests": "ON_BOOT=ignore\n#ON_SHUTDOWN=suspend\nON_SHUTDOWN=shutdown\n",
+		"run/systemd/system/x":       "",
+		"usr/lib/systemd/system/multi-user.target.wants/haven-gate.service": "",
+		"dev/watchdog0":        "",
+		"etc/haven/haven.yaml": "cluster: prod-a\nhosts: {kvm-01: {address: 10.0.0.1}}\nnonsense: 1\n",
+	} {
+		path := filepath.Join(root, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.MkdirAll(filepath.Join(root, "proc/77/fd"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Symlink("/dev/watchdog0", filepath.Join(root, "proc/77/fd/4")); err != nil {
+		t.Fatal(err)
+	}
+	return root
+}
+
+// TestMachine: what files tell of a host is read as it stands there.
+func TestMachine(t *testing.T) {
+	root := machineFiles(t)
+	f, err := NewMachine(root).Examine(t.Context(), filepath.Join(root, "etc/haven/haven.yaml"), nil, "kvm-01")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := (doctor.Boot{Gate: haven.Yes, Guests: haven.No, OnShutdown: "shutdown"}); f.Boot != want {
+		t.Errorf("boot %+v, want %+v", f.Boot, want)
+	}
+	gate := filepath.Join(root, "usr/lib/systemd/system/haven-gate.service")
+	if err := os.WriteFile(gate, []byte("[Unit]\nConditionPathExists=/var/lib/haven/taken-over.json\n[Service]\nExecStart=/usr/sbin/havend --boot-gate /var/lib/haven\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if m := NewMachine(root); m.unguardedDir("/var/lib/haven") != "" || m.unguardedDir("/srv/haven") != "/srv/haven" {
+		t.Error("the boot gate's directory is not read as it is")
+	}
+	drop := filepath.Join(gate+".d", "override.conf")
+	for text, want := range map[string]string{
+		"[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven\n":                                                               "/srv/haven", // the old condition stands
+		"[Unit]\nConditionPathExists=\n[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven\n":                                 "",
+		"[Unit]\nConditionPathExists=\nConditionPathExists=/srv/haven/x\n[Service]\nExecStart=\nExecStart=/usr/sbin/havend --boot-gate /srv/haven": "",
+	} {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(drop), 0o755), os.WriteFile(drop, []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		if got := NewMachine(root).unguardedDir("/srv/haven"); got != want {
+			t.Errorf("%q: unguarded is %q, want %q", text, got, want)
+		}
+	}
+	if err := errors.Join(os.MkdirAll(filepath.Join(root, "etc/systemd/system"), 0o755), os.Symlink("/dev/null", filepath.Join(root, "etc/systemd/system/haven-gate.service"))); err != nil {
+		t.Fatal(err)
+	}
+	if got := NewMachine(root).unitEnabled("haven-gate.service"); got != haven.No {
+		t.Errorf("a unit that is masked is enabled: %s", got)
+	}
+	if f.locks != "lockd" || !strings.Contains(f.Mounts, "ext4") {
+		t.Errorf("locks %q, mounts %q", f.locks, f.Mounts)
+	}
+	if !slices.Equal(f.Watchdog.Present, []string{"/dev/watchdog0"}) || !slices.Equal(f.Watchdog.Users, []string{"sbd (process 77)"}) {
+		t.Errorf("watchdog %+v", f.Watchdog)
+	}
+	if !slices.ContainsFunc(f.Config.Problems, func(p doctor.Problem) bool { return strings.Contains(p.At, "haven.yaml:3: nonsense") }) {
+		t.Errorf("problems %+v", f.Config.Problems)
+	}
+}
+
+// TestMachineHangs guards P8: a file that never answers costs the doctor its time once,
+// and one goroutine however often it is asked.
+func TestMachineHangs(t *testing.T) {
+	root := t.TempDir()
+	path := filepath.Join(root, "haven.yaml")
+	if err := unix.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	m := NewMachine(root)
+	for range 3 {
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		if _, err := m.Examine(ctx, path, nil, "kvm-01"); err == nil || !strings.Contains(err.Error(), "a disk is not responding") {
+			t.Errorf("got %v", err)
+		}
+		cancel()
+	}
+	if len(m.turn) != 0 {
+		t.Error("the look that hangs gave its turn back")
+	}
+	// The one reader ends when the file answers.
+	w, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	m.turn <- <-m.turn
+}

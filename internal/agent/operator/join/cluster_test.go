@@ -1,0 +1,315 @@
+package join_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/election"
+	"github.com/haven-ha/haven/fencing/ipmi"
+	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/agent/host/keyring"
+	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/api/enroll"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/testkit/fakehost"
+	"github.com/haven-ha/haven/internal/testkit/simnet"
+	"github.com/haven-ha/haven/internal/testkit/world"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	clusterPassword = "cluster-bmc-secret"
+	helperPassword  = "a-long-password-for-the-helpers"
+	seed            = `
+cluster: prod
+helper: {username: haven}
+fence_without_store: true
+fencing:
+  action: off
+  levels: [[bmc]]
+  devices: {bmc: {driver: ipmi, username: haven, password_file: "secret:bmc"}}
+hosts:
+  h1: {address: 10.0.0.1, fencing: {devices: {bmc: {address: 10.1.0.1}}}}
+`
+	localFile = `
+cluster: prod
+data_dir: %[1]s
+gossip: {key_file: %[1]s/gossip.key}
+api: {ca_file: %[1]s/ca.pem, cert_file: %[1]s/host.pem, key_file: %[1]s/host.key}
+helper: {cert_file: %[1]s/host.pem, key_file: %[1]s/host.key, password_file: %[1]s/helper.password}
+`
+)
+
+// site is a cluster of real agents with real files, on a simulated network and in virtual time. It
+// starts as 'haven init' leaves it: with the one host h1.
+type site struct {
+	t     *testing.T
+	net   *simnet.Net
+	world *world.World
+	ca    *pki.CA
+	hosts map[int]*host
+	desk  *simnet.Process // the operator's machine
+
+	mu  sync.Mutex
+	log bytes.Buffer
+}
+
+// host is machine n: hN at 10.0.0.N, with its BMC at 10.1.0.N.
+type host struct {
+	id      haven.HostID
+	addr    netip.Addr
+	dir     string
+	machine *simnet.Machine
+	key     []byte
+	agent   *agent.Agent
+	creds   *pki.Credentials
+	stop    func()
+}
+
+func got[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func (s *site) must(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *site) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.Write(p)
+}
+
+func (s *site) logged() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.log.String()
+}
+
+func onSite(t *testing.T, withSigner bool, run func(*site)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		s := &site{t: t, net: simnet.New(1, simnet.Link{Latency: time.Millisecond}), world: world.New(func(string) {}), hosts: map[int]*host{}}
+		t.Cleanup(func() {
+			if t.Failed() {
+				t.Log(s.logged())
+			}
+			time.Sleep(5 * time.Minute) // Lets the timers of closed connections run out.
+			s.net.Close()
+		})
+		s.desk = s.plugIn("10.0.0.200").Process()
+		t.Cleanup(s.desk.Kill)
+		first := s.host(1, clusterPassword)
+		f := got(pki.NewCluster("prod", first.id, []netip.Addr{first.addr}))
+		s.ca, first.key = got(pki.ParseCA(f.CA)), f.Host.Key
+		if withSigner {
+			s.must(pki.SaveSigner(f.Signer, first.dir))
+		}
+		key := bytes.Repeat([]byte{7}, 32)
+		s.start(first, enroll.Grant{
+			Certificate: f.Host.Cert, CA: f.CA.Cert, GossipKeys: base64.StdEncoding.AppendEncode(nil, key), HelperPassword: []byte(helperPassword),
+			Cache: config.EncodeCache(config.Cache{
+				Version: 1, Seed: true, Settings: got(config.ParseSettings("seed", []byte(seed))),
+				Secrets: map[string][]byte{"bmc": got(config.SealSecret([][]byte{key}, "bmc", config.NewSecret(clusterPassword)))},
+			}),
+		})
+		s.until("the settings are in the ledger", func() bool { return s.state(first).Settings != nil })
+		run(s)
+	})
+}
+
+func (s *site) plugIn(addr string) *simnet.Machine {
+	m := s.net.Add(netip.MustParseAddr(addr))
+	m.PowerOn()
+	return m
+}
+
+// host adds machine n, and a BMC with the given password.
+func (s *site) host(n int, password string) *host {
+	h := &host{id: haven.HostID(fmt.Sprint("h", n)), addr: netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), dir: s.t.TempDir(), key: got(pki.NewHostKey())}
+	h.machine, s.hosts[n] = s.plugIn(h.addr.String()), h
+	at := fmt.Sprint("10.1.0.", n)
+	bmc := got(ipmitest.Serve(got(s.plugIn(at).Process().ListenPacket("udp", at+":623")), ipmitest.Config{
+		Accounts: []ipmitest.Account{{Name: "haven", Password: password, Privilege: ipmitest.Operator}},
+		GUID:     [16]byte{0xa1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, byte(n)},
+	}))
+	s.t.Cleanup(func() { _ = bmc.Close() })
+	return h
+}
+
+// start writes a grant's files and starts the host's agent from them.
+func (s *site) start(h *host, g enroll.Grant) {
+	s.t.Helper()
+	for name, data := range map[string][]byte{
+		"haven.yaml": fmt.Appendf(nil, localFile, h.dir), "ca.pem": g.CA, "host.pem": g.Certificate, "host.key": h.key,
+		"gossip.key": g.GossipKeys, "helper.password": g.HelperPassword, filepath.Base(config.CachePath(h.dir)): g.Cache,
+	} {
+		s.must(os.WriteFile(filepath.Join(h.dir, name), data, 0o600))
+	}
+	cfg, cache := got(config.Load(filepath.Join(h.dir, "haven.yaml"))), got(config.ReadCache(h.dir))
+	log, process, began := slog.New(slog.NewTextHandler(s, nil)).With("on", h.id), h.machine.Process(), time.Now()
+	h.creds = got(pki.LoadCredentials("prod", pki.Files{CA: cfg.API.CAFile, Cert: cfg.API.CertFile, Key: cfg.API.KeyFile}, log))
+	machine := s.world.Add(h.id, 4096)
+	machine.PowerOn()
+	_, boot := machine.On()
+	d := agent.Deps{
+		Config: cfg, Host: h.id, Boot: boot, Version: "test", State: haven.StateID("state-" + h.id), Incarnation: 1,
+		Net: process, Credentials: h.creds, GossipKeys: got(keyring.LoadGossipKeys(cfg.Gossip.KeyFile)), GossipKeyFile: cfg.Gossip.KeyFile,
+		RereadGossipKeys: func() ([]cluster.Key, error) { return keyring.LoadGossipKeys(cfg.Gossip.KeyFile) },
+		Raft:             election.NewMemStorage(), Journal: vmrestart.FileJournal{Path: filepath.Join(h.dir, "orders.json")},
+		Boottime: func() time.Duration { return time.Since(began) }, Metrics: prom.NewMetrics(), Log: log,
+		Secrets: config.NewSecrets(log), Settings: &cache, SignerFile: pki.SignerFile(h.dir), Fences: bmcs(process),
+	}
+	fakehost.Attach(&d, machine)
+	keys, _, err := config.LoadGossipKeys(cfg.Gossip.KeyFile)
+	s.must(err)
+	d.Secrets.Replace(got(config.OpenSecrets(keys, cache.Secrets)))
+	h.agent = got(agent.New(d))
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- h.agent.Run(ctx) }()
+	h.stop = sync.OnceFunc(func() {
+		cancel()
+		if err := <-ended; err != nil {
+			log.Warn("agent ended", "error", err)
+		}
+		process.Kill()
+	})
+	s.t.Cleanup(h.stop)
+}
+
+// udpDialer adds connected UDP sockets to the simulated network.
+type udpDialer struct{ *simnet.Process }
+
+type udpConn struct {
+	net.PacketConn
+	to net.Addr
+}
+
+func (d udpDialer) DialContext(_ context.Context, network, addr string) (net.Conn, error) {
+	socket, err := d.ListenPacket(network, "0.0.0.0:0")
+	return udpConn{socket, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(addr))}, err
+}
+
+func (c udpConn) RemoteAddr() net.Addr        { return c.to }
+func (c udpConn) Write(p []byte) (int, error) { return c.WriteTo(p, c.to) }
+
+func (c udpConn) Read(p []byte) (int, error) {
+	n, _, err := c.ReadFrom(p)
+	return n, err
+}
+
+func bmcs(from *simnet.Process) power.Builder {
+	return func(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (power.HostDevices, error) {
+		d := cfg.Hosts[id].Fencing.Devices["bmc"]
+		if len(cfg.Hosts[id].Fencing.Levels) == 0 {
+			return power.HostDevices{}, nil
+		}
+		at := d.Address.String() + ":623"
+		driver, err := ipmi.New(ipmi.Config{Net: udpDialer{from}, Address: at, Username: d.Username, Password: secrets.File(d.PasswordFile).Text})
+		return power.HostDevices{Levels: [][]power.Device{{{Name: "bmc", Key: at, Address: at, Driver: driver, Chassis: true}}}}, err
+	}
+}
+
+func (s *site) until(what string, is func() bool) {
+	s.t.Helper()
+	for end := time.Now().Add(2 * time.Minute); !is(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func (s *site) state(h *host) *ledger.State {
+	state, _, err := ledger.ReadSnapshot(got(h.agent.Ledger().Snapshot()))
+	s.must(err)
+	return state
+}
+
+// as sends a request to a host's agent with the given credentials. A nil body makes it a GET.
+func (s *site) as(creds *pki.Credentials, to *host, path string, in, out any) error {
+	transport := tlsmux.NewTransport(s.desk, creds, func(haven.HostID) (string, bool) { return net.JoinHostPort(to.addr.String(), "7947"), true })
+	defer transport.CloseIdleConnections()
+	method := http.MethodPost
+	if in == nil {
+		method = http.MethodGet
+	}
+	return client.New(transport).Do(s.t.Context(), to.id, method, path, in, out, client.MaxAnswerBytes)
+}
+
+func (s *site) admin(to *host, path string, in, out any) error {
+	return s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator("maria", pki.RoleAdmin, time.Hour)))), to, path, in, out)
+}
+
+// invite invites a host, with its BMC unless it is a witness.
+func (s *site) invite(h *host, q client.InviteAct) enroll.Token {
+	s.t.Helper()
+	if q.Host = h.id; !q.Witness {
+		q.BMC = strings.Replace(h.addr.String(), "10.0.", "10.1.", 1)
+	}
+	var answer client.NewInvitation
+	s.must(s.admin(s.hosts[1], client.PathInvitations, q, &answer))
+	return got(enroll.ParseToken(answer.Token))
+}
+
+func (s *site) dial(from *host, t enroll.Token) (*enroll.Client, error) {
+	process := from.machine.Process()
+	s.t.Cleanup(process.Kill)
+	return enroll.Dial(s.t.Context(), process.DialContext, t)
+}
+
+func (s *site) redeem(h *host, t enroll.Token, a enroll.Applicant) (enroll.Grant, error) {
+	c, err := s.dial(h, t)
+	if err != nil {
+		return enroll.Grant{}, err
+	}
+	if a.Key == nil {
+		a.Key = h.key
+	}
+	return c.Redeem(s.t.Context(), a)
+}
+
+// join redeems a token, starts the agent and waits until it has registered.
+func (s *site) join(h *host, t enroll.Token) {
+	s.t.Helper()
+	g, err := s.redeem(h, t, enroll.Applicant{})
+	s.must(err)
+	s.start(h, g)
+	s.until(string(h.id)+" is registered", func() bool { return s.state(s.hosts[1]).Hosts[h.id] != nil || s.state(h).Hosts[h.id] != nil })
+}
+
+// refused fails the test unless err is the given error, if any, and contains the text.
+func (s *site) refused(what string, err, is error, text string) {
+	s.t.Helper()
+	if err == nil || is != nil && !errors.Is(err, is) || !strings.Contains(err.Error(), text) {
+		s.t.Errorf("%s: got %v, want %v with %q", what, err, is, text)
+	}
+}

@@ -1,0 +1,113 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// Guard refuses a change of the settings that changes the host list in a wrong way. If it is only
+// too early, the error wraps [haven.ErrUnavailable].
+func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
+	change, err := members.CheckChange(p.Old, p.New, p.Origin)
+	if err != nil {
+		return api.Refused("%s", err)
+	}
+	if change == (members.Change{}) {
+		return nil
+	}
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = checkLedger(s, change, p) })
+	if err != nil {
+		return err
+	}
+	hosts := k.standings(p.Old.HostIDs())
+	if err := members.CheckStranded(hosts, change); err != nil {
+		return api.Refused("%s", err)
+	}
+	if err := members.CheckSettled(hosts, change); err != nil && !p.DryRun {
+		return fmt.Errorf("the host list cannot change yet: %w: %w", err, haven.ErrUnavailable)
+	}
+	return nil
+}
+
+// checkLedger keeps the ledger's hosts among the listed ones.
+func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error {
+	leavesLedger := slices.ContainsFunc(p.With, func(cmd ledger.Command) bool {
+		r, ok := cmd.(ledger.RemoveHost)
+		return ok && r.Host == c.Removed
+	})
+	switch {
+	case s.Hosts[c.Added] != nil:
+		return api.Refused("the ledger still has an earlier host %s: run 'haven host remove %[1]s' first", c.Added)
+	case s.Hosts[c.Removed] != nil && !leavesLedger && !p.DryRun:
+		return api.Refused("the agent of host %s has started: run 'haven host remove %[1]s'", c.Removed)
+	}
+	return nil
+}
+
+// standings describes the listed hosts as the master sees them.
+func (k *Keeper) standings(hosts []haven.HostID) []members.Standing {
+	runs := map[haven.HostID]uint64{}
+	for _, h := range k.d.Settings.Hosts() {
+		runs[h.Host] = h.Version
+	}
+	connected := k.d.Evidence.Connected(time.Now().Add(-k.d.Hosts.ConnectedFor()))
+	all := make([]members.Standing, len(hosts))
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		since, joined := listedSince(s.Settings), joinedIn(s.Settings)
+		for i, id := range hosts {
+			h := s.Hosts[id]
+			_, reports := slices.BinarySearch(connected, id)
+			all[i] = members.Standing{
+				Host: id, Registered: h != nil, Over: h != nil && h.Over(), Connected: reports,
+				Current: runs[id] >= since, Joined: joined[id], Runs: runs[id],
+			}
+		}
+	})
+	return all
+}
+
+// listedSince returns a version from which on the settings have had their present host list.
+func listedSince(s *ledger.Settings) uint64 {
+	if s == nil {
+		return 0
+	}
+	since := s.Version
+	for _, r := range slices.Backward(s.History) {
+		since = r.Version
+		if r.From == 0 || slices.ContainsFunc(r.Changes, changesList) {
+			break
+		}
+	}
+	return since
+}
+
+// joinedIn returns the version that last added or removed each host, as far as the history goes.
+func joinedIn(s *ledger.Settings) map[haven.HostID]uint64 {
+	joined := map[haven.HostID]uint64{}
+	if s == nil {
+		return joined
+	}
+	for _, r := range s.History {
+		for _, c := range r.Changes {
+			if id, _, _ := config.SplitHostKey(c.Key); changesList(c) {
+				joined[id] = r.Version
+			}
+		}
+	}
+	return joined
+}
+
+// changesList reports whether a change adds or removes a host. Every host has an address.
+func changesList(c ledger.SettingChange) bool {
+	_, key, ofHost := config.SplitHostKey(c.Key)
+	return ofHost && key == "address" && (c.Old == "" || c.New == "")
+}

@@ -1,0 +1,209 @@
+package membership
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// removalEvery is how often the master looks at a removal.
+const removalEvery = time.Second
+
+type action int
+
+const (
+	wait     action = iota
+	handOver        // make another voter the master
+	finish          // take the host out of the ledger and the settings
+)
+
+// step is what the master does next about the host that is being removed. It follows from the
+// ledger and the host's report alone, so any master can continue (P7).
+type step struct {
+	host    haven.HostID // empty if there is no removal
+	do      action
+	waiting string // for the operator
+	removal ledger.Removal
+	boot    haven.BootID
+}
+
+// facts is what the master knows about that host besides the ledger.
+type facts struct {
+	report    *evidence.HostReport // nil unless it is fresh
+	leads     bool
+	inRaft    bool // it votes, or is being sent the log
+	voters    int
+	inventory func(haven.HostID) haven.Inventory
+}
+
+// plan decides the next step of a removal.
+func plan(s *ledger.State, h *ledger.Host, f facts) step {
+	next := step{host: h.ID, removal: *h.Removal, boot: h.Boot}
+	then := func(do action, format string, args ...any) step {
+		next.do, next.waiting = do, fmt.Sprintf(format, args...)
+		return next
+	}
+	running, stopped := vmsOf(s, h.ID)
+	switch {
+	case !h.Over() && (f.report == nil || !s.Knows(h.ID, f.report.Boot, f.report.State)):
+		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
+	case len(running) > 0:
+		return then(wait, "VMs are still on it: %s", plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
+	case len(stopped) > 0 && !h.Removal.Stopped:
+		return then(wait, "protected VMs are shut off on it: %s; start them, or repeat the command with --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
+	case s.CheckEmpty(h, h.Removal.Stopped) != nil:
+		return then(wait, "an incident or a migration of it is still open")
+	case h.Over():
+		return then(finish, "it is being taken out of the settings")
+	case h.Excluded():
+		return then(wait, "it is cut off from its storage; see 'haven hosts %s'", h.ID)
+	}
+	switch why := keepsCopies(s, h.ID, f); {
+	case why != "":
+		return then(wait, "%s", why)
+	case f.leads && f.voters == 1:
+		return then(wait, "another host is getting a vote, so that it can become the master")
+	case f.leads:
+		return then(handOver, "another host is becoming the master")
+	case f.inRaft:
+		return then(wait, "it is giving up its vote, which needs a majority of the other voters; see 'haven raft'")
+	case h.Watchdog.Armed() || !f.report.Removable:
+		return then(wait, "its agent is preparing to leave, and disarms its watchdog")
+	}
+	return then(finish, "it is being taken out of the settings")
+}
+
+// keepsCopies returns why a host may still run, or start by itself, a VM that stays in the cluster.
+// Nobody asks it about that VM after its removal (P1).
+func keepsCopies(s *ledger.State, host haven.HostID, f facts) string {
+	inv := f.report.LastInventory
+	if s.Hosts[host].Role == haven.RoleWitness {
+		return ""
+	}
+	if !inv.Complete {
+		return "libvirt does not list its VMs: " + inv.Why
+	}
+	for _, info := range inv.VMs {
+		if vm := s.VMs[info.ID]; vm != nil && (inv.Has(info.ID) != haven.No || info.Autostart && vm.Owner != host) {
+			return fmt.Sprintf("it has a copy of %s that is active or starts at boot", vm.Name)
+		}
+	}
+	if len(recovery.Instruct(s, host, inv, f.inventory).SetAside) > 0 {
+		return "it is setting aside the definitions of VMs that left it"
+	}
+	return ""
+}
+
+// vmsOf returns the names of the ledger's VMs on a host.
+func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
+	for _, vm := range s.VMs {
+		switch {
+		case vm.Owner != host || vm.Passenger && vm.Phase == ledger.PhaseFreed:
+		case vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredStopped:
+			stopped = append(stopped, vm.Name)
+		default:
+			running = append(running, vm.Name)
+		}
+	}
+	return running, stopped
+}
+
+func (k *Keeper) freshReport(host haven.HostID) *evidence.HostReport {
+	if rep := k.d.Evidence.ReportOf(host); rep != nil && time.Since(rep.At) <= k.d.Hosts.ConnectedFor() {
+		return rep
+	}
+	return nil
+}
+
+func (k *Keeper) nextStep() (next step) {
+	voters := len(k.d.Consensus.Voters())
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if h := s.Removing(); h != nil {
+			next = plan(s, h, facts{
+				report: k.freshReport(h.ID), leads: h.ID == k.d.Host, inRaft: k.d.Consensus.Election.HasServer(h.ID), voters: voters,
+				inventory: k.d.Evidence.InventoryOf,
+			})
+		}
+	})
+	return next
+}
+
+// RunRemovals carries out removals while this agent is the master, until ctx ends.
+func (k *Keeper) RunRemovals(ctx context.Context) {
+	for sleep(ctx, removalEvery) {
+		if !k.d.Consensus.IsMaster() {
+			continue
+		}
+		if err := k.take(ctx, k.nextStep()); err != nil {
+			k.failure.Store(&err)
+		} else {
+			k.failure.Store(nil)
+		}
+	}
+}
+
+func (k *Keeper) take(ctx context.Context, s step) error {
+	switch s.do {
+	case wait:
+	case handOver:
+		k.d.Log.Info("this master is being removed, and hands over to another voter")
+		return k.d.Consensus.Election.Transfer(ctx, "")
+	case finish:
+		return k.unlist(ctx, s.host, s.removal.By, s.removal.Reason, false,
+			ledger.RemoveHost{Host: s.host, Boot: s.boot, Stopped: s.removal.Stopped, Listed: true, By: s.removal.By, At: time.Now()})
+	}
+	return nil
+}
+
+// Withdraw takes back the join of a host whose agent has never registered. The commands are
+// committed with it. It does nothing if the host is not listed.
+func (k *Keeper) Withdraw(ctx context.Context, host haven.HostID, by string, with ...ledger.Command) error {
+	if !k.d.Hosts.Has(host) {
+		return nil
+	}
+	return k.unlist(ctx, host, by, "the join of "+string(host)+" was taken back", false, with...)
+}
+
+// unlist takes a host out of the settings, with the secrets that only it uses.
+func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason string, dryRun bool, with ...ledger.Command) error {
+	cache, ok := k.d.Settings.Latest()
+	if !ok {
+		return fmt.Errorf("the settings are not in the ledger yet: %w", haven.ErrUnavailable)
+	}
+	section := config.HostKey(host, "")
+	rest, err := cache.Settings.Unset(section)
+	if err != nil {
+		return fmt.Errorf("take host %s out of the settings: %w", host, err)
+	}
+	used := rest.SecretNames()
+	if reason == "" {
+		reason = "remove host " + string(host)
+	}
+	_, err = k.d.Settings.Change(ctx, settings.Request{
+		Base: cache.Version, Unset: []string{section}, Origin: members.OriginRemove, With: with,
+		RemoveSecrets: slices.DeleteFunc(cache.Settings.SecretNames(), func(name string) bool { return slices.Contains(used, name) }),
+		By:            by, Reason: reason, Admin: true, DryRun: dryRun,
+	})
+	return err
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}

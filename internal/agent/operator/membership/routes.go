@@ -1,0 +1,163 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+)
+
+// Routes returns the routes that remove a host.
+func (k *Keeper) Routes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "POST /v1/hosts/{host}/remove", Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: k.serveRemove,
+			Summary: "Removes a host. For a host that is alive the status is \"begun\", and the master continues by itself.",
+			Body:    client.Act{}, Answer: client.Done{}, Errors: []int{http.StatusNotFound, http.StatusConflict},
+		},
+		{
+			Pattern: "GET /v1/hosts/{host}/removal", Need: api.NeedViewer, Serve: k.serveRemoval,
+			Summary: "Whether a host is a member, and what its removal waits for.", Answer: client.Removal{},
+		},
+	}
+}
+
+func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
+	var q client.Act
+	if err := c.Decode(&q); err != nil {
+		return nil, err
+	}
+	if err := k.d.Audit.Sign(&q, c); err != nil {
+		return nil, err
+	}
+	if !k.d.Consensus.IsMaster() {
+		return k.d.Audit.Forward(ctx, c, q)
+	}
+	begun, err := k.remove(ctx, haven.HostID(c.Path("host")), q, c)
+	if err != nil {
+		return nil, err
+	}
+	k.d.Audit.Acted(c, q)
+	if begun {
+		return client.Done{Status: client.StatusBegun}, nil
+	}
+	return client.Done{Status: "done"}, nil
+}
+
+// remove removes a host that is dead or never started, and begins to remove one that is alive.
+func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *api.Call) (begun bool, err error) {
+	var h ledger.Host
+	gone := false
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if known := s.Hosts[id]; known != nil {
+			h = *known
+		}
+		gone = joinedIn(s.Settings)[id] != 0
+	})
+	listed := k.d.Hosts.Has(id)
+	managed := listed && k.d.Settings.Managed()
+	alive := h.ID != "" && !h.Over() && k.freshReport(id) != nil
+	switch {
+	case h.ID == "" && !listed && gone && !q.Cancel:
+		return false, nil // The command is repeated.
+	case h.ID == "" && !listed:
+		return false, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	case q.Cancel && h.Removal == nil:
+		return false, api.Refused("host %s is not being removed", id)
+	case q.Cancel:
+		return false, k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, By: q.By, Reason: q.Reason, At: c.At})
+	case managed && slices.Equal(k.d.Hosts.Hypervisors(), []haven.HostID{id}):
+		return false, api.Refused("%s is the only hypervisor: add another first, or end the cluster with 'haven reset' on each witness and then on %[1]s", id)
+	case managed && h.ID == "":
+		return false, k.unlist(ctx, id, q.By, q.Reason, false)
+	case managed && (alive || h.Removal != nil):
+		return true, k.begin(ctx, id, q, c, alive)
+	case managed && h.Boot != "" && !h.Over() && h.Released == "":
+		if k.d.Commands.CheckConfirmation(ctx, id, client.Act{}) != nil {
+			return false, api.Refused("%s is not confirmed off and may be running, but its agent does not report. Start the agent, "+
+				"or power the host off, and repeat this command. If the agent does not start, run there: haven doctor", id)
+		}
+		return false, api.Refused("the agent of %s does not report, and the host is not confirmed off. %s", id, holds.ConfirmOff().For(id, ""))
+	case q.Drain && alive:
+		return false, api.Refused("the host list is in each host's file, so a host that is alive cannot be removed: "+
+			"run 'haven config adopt' first, or empty %s with 'haven maintenance on %[1]s --migrate' and power it off", id)
+	}
+	if err := k.d.Commands.CheckConfirmation(ctx, id, q); err != nil {
+		return false, err
+	}
+	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, Stopped: q.Stopped, Listed: managed, By: q.By, At: c.At}
+	if managed {
+		return false, k.unlist(ctx, id, q.By, q.Reason, false, cmd)
+	}
+	return false, k.d.Audit.Commit(ctx, cmd)
+}
+
+// begin records the removal of a host that is alive, unless it is clear that it cannot end.
+func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *api.Call, alive bool) (err error) {
+	if err := k.unlist(ctx, id, q.By, q.Reason, true); err != nil {
+		return err
+	}
+	var running, stopped []string
+	var again ledger.Removal
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		running, stopped = vmsOf(s, id)
+		if h := s.Hosts[id]; h != nil && h.Removal != nil {
+			again = *h.Removal
+		}
+	})
+	switch {
+	case len(stopped) > 0 && !q.Stopped && !again.Stopped:
+		return api.Refused("protected VMs are shut off on %s: %s. Start them, so that --drain moves them, or add --forget to leave them there unprotected. Nothing was changed",
+			id, plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
+	case again.By != "" && (!q.Drain || !alive):
+	case q.Drain:
+		err = k.d.Commands.CheckDrain(id)
+	case len(running) > 0:
+		err = api.Refused("protected VMs run on %s: %s. Add --drain to migrate them first. Nothing was changed", id, plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
+	}
+	if err != nil {
+		return err
+	}
+	return k.d.Audit.Commit(ctx, ledger.SetRemoval{Host: id, On: true, Drain: q.Drain, Stopped: q.Stopped, By: q.By, Reason: q.Reason, At: c.At})
+}
+
+func (k *Keeper) serveRemoval(ctx context.Context, c *api.Call) (any, error) {
+	id := haven.HostID(c.Path("host"))
+	if id == k.d.Host && k.removed.Load() {
+		return client.Removal{Host: id, State: client.RemovalDone}, nil
+	}
+	return k.d.Audit.AtMaster(func(stale bool) (any, error) {
+		if stale {
+			return nil, fmt.Errorf("no master can be reached: %w", haven.ErrUnavailable)
+		}
+		return k.viewRemoval(id), nil
+	})(ctx, c)
+}
+
+func (k *Keeper) viewRemoval(id haven.HostID) client.Removal {
+	v := client.Removal{Host: id, State: client.RemovalNone}
+	member := false
+	step := k.nextStep() // first, so that a removal that ends in between is not taken for a cancelled one
+	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		member = s.Hosts[id] != nil || s.Settings == nil && k.d.Hosts.Has(id) || s.Settings != nil && s.Settings.Values[config.HostKey(id, "address")] != ""
+	})
+	switch {
+	case !member:
+		v.State = client.RemovalDone
+	case step.host == id:
+		v.State, v.Waiting = client.RemovalWaiting, step.waiting
+		if failure := k.failure.Load(); step.do != wait && failure != nil && !errors.Is(*failure, haven.ErrNotMaster) {
+			v.Waiting = (*failure).Error()
+		}
+	}
+	return v
+}

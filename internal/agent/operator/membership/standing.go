@@ -1,0 +1,160 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// A host that the master does not answer may have an old host list: it may have been removed, or may
+// not know the master, which joined while it was away. It asks the hosts that it knows. This has a
+// protocol of its own, the only one for which a removed host's certificate is accepted.
+
+// ErrRemoved is returned by Agent.Run on a host that was removed from the cluster.
+var ErrRemoved = errors.New("this host was removed from the cluster")
+
+const (
+	// askAfter is how long the master must have been silent before other hosts are asked, and
+	// askEvery the time between two questions.
+	askAfter, askEvery = 2 * time.Second, time.Second
+	// fileAskEvery replaces both on a host that runs its file, whose cluster may have no settings to give.
+	fileAskEvery = 10 * time.Second
+	askTimeout   = 2 * time.Second
+	maxAnswers   = 16 // that are written at once
+	// linger is how long a removed agent still answers, for a command that waits on this host.
+	linger       = 5 * time.Second
+	leaveTimeout = 10 * time.Second
+	// drainedFor is how long the master's last list of this host's VMs is relied on. A host that was cut
+	// off for longer may have been declared dead, and its VMs started elsewhere (P1).
+	drainedFor = 20 * time.Second
+)
+
+// standing tells a host whether it is in the newest settings that another host has.
+type standing struct {
+	Settings ledger.Stamp `json:"settings"`
+	Listed   bool         `json:"listed"`
+}
+
+// ServeStandings answers hosts that ask whether they are members, until the port closes.
+func (k *Keeper) ServeStandings(context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	turns := make(chan struct{}, maxAnswers)
+	for {
+		conn, from, err := k.d.Mux.Standings().Accept()
+		if err != nil {
+			return
+		}
+		turns <- struct{}{}
+		running.Go(func() {
+			defer func() { _ = conn.Close(); <-turns }()
+			stamp, cfg := k.stamp(), k.d.Config.Current()
+			if cfg.Version() != stamp.Version {
+				return // A version is just being applied. An older list would tell a new host that it was removed.
+			}
+			_, listed := cfg.Host(from)
+			_ = conn.SetDeadline(time.Now().Add(askTimeout))
+			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: listed}) // The host asks again.
+		})
+	}
+}
+
+// WatchStanding fetches newer settings from other hosts while no master answers. If those lack this
+// host, it leaves the cluster and returns ErrRemoved.
+func (k *Keeper) WatchStanding(ctx context.Context) error {
+	last, quiet := k.d.Host, time.Now()
+	for sleep(ctx, askEvery) {
+		if k.d.Consensus.IsMaster() || time.Since(k.d.Evidence.LastAck().At) < askAfter {
+			quiet = time.Now()
+			continue
+		}
+		managed := k.d.Config.Current().Managed()
+		if !managed && time.Since(quiet) < fileAskEvery {
+			continue
+		}
+		if last = k.hostAfter(last); last == "" {
+			continue
+		}
+		if !managed { // It may have lost its cache after an adoption.
+			k.pull(ctx, last)
+			quiet = time.Now()
+			continue
+		}
+		answer, err := k.ask(ctx, last)
+		switch {
+		case err != nil || !answer.Settings.After(k.stamp()):
+		case !answer.Listed:
+			k.leave(ctx, last, answer.Settings)
+			return ErrRemoved
+		default:
+			k.pull(ctx, last)
+		}
+	}
+	return nil
+}
+
+func (k *Keeper) pull(ctx context.Context, from haven.HostID) {
+	if err := k.d.Settings.Pull(ctx, from); err != nil {
+		k.d.Log.Debug("newer settings could not be fetched", "from", from, "error", err)
+	}
+}
+
+func (k *Keeper) stamp() ledger.Stamp { return k.d.Settings.State().Runs.Stamp }
+
+// hostAfter returns the next other host by name: one that gossip has alive, if there is any.
+func (k *Keeper) hostAfter(last haven.HostID) haven.HostID {
+	hosts := members.Without(k.d.Consensus.Gossip.Live(), k.d.Host)
+	if len(hosts) == 0 {
+		hosts = members.Without(k.d.Hosts.All(), k.d.Host)
+	}
+	if len(hosts) == 0 {
+		return ""
+	}
+	i, found := slices.BinarySearch(hosts, last)
+	if found {
+		i++
+	}
+	return hosts[i%len(hosts)]
+}
+
+func (k *Keeper) ask(ctx context.Context, host haven.HostID) (answer standing, err error) {
+	addr, ok := k.d.Hosts.APIAddress(host)
+	if !ok {
+		return answer, haven.ErrNotFound
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	conn, err := k.d.Mux.Standings().Dial(ctx, host, addr)
+	if err != nil {
+		return answer, err
+	}
+	defer func() { _ = conn.Close() }()
+	if err := conn.SetDeadline(time.Now().Add(askTimeout)); err != nil {
+		return answer, err
+	}
+	err = json.NewDecoder(io.LimitReader(conn, 1<<10)).Decode(&answer)
+	return answer, err
+}
+
+// leave ends this agent's part in the cluster. Its VMs keep running.
+func (k *Keeper) leave(ctx context.Context, from haven.HostID, settings ledger.Stamp) {
+	k.d.Log.Warn("this host was removed from the cluster", "told_by", from, "settings_version", settings.Version)
+	limited, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	if k.d.Reporter.Drained() && time.Since(k.d.Evidence.LastAck().At) < drainedFor {
+		k.d.GiveBack(limited)
+	}
+	if err := k.d.Reporter.LeaveForGood(limited); err != nil {
+		k.d.Log.Error("this host did not leave the cluster cleanly", "error", err)
+	}
+	k.removed.Store(true)
+	sleep(ctx, linger)
+}

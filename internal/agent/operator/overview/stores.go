@@ -1,0 +1,70 @@
+package overview
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// stores returns each host's access to each store: as the host reports it or, if it is silent, as
+// its heartbeat shows it here.
+func (o *Overview) stores() []client.Store {
+	cfg, snaps := o.d.Config.Current(), o.d.Heartbeats.Snapshots()
+	hosts := slices.SortedFunc(slices.Values(o.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })
+	all := []client.Store{}
+	for _, conf := range cfg.Heartbeat.Stores {
+		s := client.Store{Store: conf.Name, Type: conf.Type, Hosts: make([]client.StoreHost, len(hosts))}
+		var snap storagebeat.Snapshot
+		if i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == conf.Name }); i >= 0 {
+			snap = snaps[i]
+		}
+		for i, id := range hosts {
+			if rep := o.d.Evidence.ReportOf(id); rep != nil && time.Since(rep.At) <= o.d.Hosts.ConnectedFor() {
+				s.Hosts[i] = reportedAccess(rep.Observer.Stores, conf.Name, cfg.Heartbeat.Interval)
+			} else {
+				s.Hosts[i] = observedAccess(snap.Host(id))
+			}
+			s.Hosts[i].Host = id
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// reportedAccess describes a host's own view of a store. It is slow if an operation takes longer
+// than the interval between two heartbeats.
+func reportedAccess(views []peer.StoreView, store string, interval time.Duration) client.StoreHost {
+	i := slices.IndexFunc(views, func(v peer.StoreView) bool { return v.Store == store })
+	if i < 0 {
+		return client.StoreHost{State: client.PathNone, Text: "Not used by this host"}
+	}
+	v := views[i]
+	h := client.StoreHost{State: client.PathOK, Text: "Heartbeat OK", ReadMicros: v.ReadMicros, WriteMicros: v.WriteMicros}
+	switch {
+	case v.Hung:
+		return client.StoreHost{State: client.PathDown, Text: "Not responding"}
+	case v.OwnBack == haven.No:
+		return client.StoreHost{State: client.PathDown, Text: "Not working: " + cmp.Or(v.Why, "the host cannot read back its heartbeat")}
+	case v.OwnBack == haven.Unknown:
+		h.State, h.Text = client.PathUnknown, "Not checked yet"
+	case max(v.ReadMicros, v.WriteMicros) > interval.Microseconds():
+		h.State, h.Text = client.PathWarn, "Slow"
+	}
+	return h
+}
+
+func observedAccess(v storagebeat.HostView) client.StoreHost {
+	switch {
+	case v.Agent.Moving == haven.Yes, v.Helper.Moving == haven.Yes:
+		return client.StoreHost{State: client.PathOK, Text: "Heartbeat OK"}
+	case v.Agent.Moving == haven.No, v.Helper.Moving == haven.No, v.Agent.Left != haven.LeaveNone:
+		return client.StoreHost{State: client.PathDown, Text: "No heartbeat"}
+	}
+	return client.StoreHost{State: client.PathUnknown, Text: "Not known"}
+}

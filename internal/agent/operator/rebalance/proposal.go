@@ -1,0 +1,135 @@
+package rebalance
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/recovery/hostcheck"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// reuseFactor is for how many times its cost a proposal is reused, so that viewers cannot occupy a core.
+const reuseFactor = 5
+
+// proposal is immutable.
+type proposal struct {
+	term      *master.Term
+	after     int // the number of the latest run
+	keepUntil time.Time
+
+	input     vmrestart.Balance
+	blocked   error
+	failed    []string // the VMs that are left out after a failed migration
+	moves     []ledger.RebalanceMove
+	remaining []string
+}
+
+// gather returns a proposal that has its input, or is blocked.
+func (b *Balancer) gather(m *master.Term) *proposal {
+	p := &proposal{term: m}
+	// Until a host has reported, it would seem to have no room for a failover.
+	collecting := time.Since(m.ReadyAt) < b.d.Hosts.ConnectedFor()
+	in, reports := b.d.Master.CurrentInput(m)
+	cfg := b.d.Master.RecoveryConfig()
+	b.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if p.after, p.blocked = s.Rebalance.Number(), recovery.CheckQuiet(s); p.blocked != nil {
+			return
+		}
+		if collecting {
+			p.blocked = errors.New("a new master is still collecting the hosts' reports")
+			return
+		}
+		b.d.Master.FillLedgerViews(s, &in, reports)
+		o, assessed := recovery.Look(s, in, cfg), m.Assess(s, in.Hosts)
+		for _, vm := range o.VMs {
+			if a := assessed[vm.ID]; a.State == client.FailoverUnchecked && !a.Overdue {
+				p.blocked = errors.New("the master is still checking which hosts can run " + vm.Name)
+				return
+			}
+			if recovery.RebalanceFailed(s, s.VMs[vm.ID], in.Now) {
+				p.failed = append(p.failed, vm.Name)
+			}
+		}
+		hostcheck.Restrict(&o, s, assessed)
+		p.input = o.Balance(s, in, cfg, b.d.Config.Current().Restart.HostFailures)
+	})
+	return p
+}
+
+// propose returns the present proposal. It searches again only if the input has changed.
+func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, error) {
+	select {
+	case b.planning <- struct{}{}:
+		defer func() { <-b.planning }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("the master is busy with another proposal; try again: %w", haven.ErrUnavailable)
+	}
+	begun, last := time.Now(), b.cached(m, b.currentRun())
+	if last != nil && begun.Before(last.keepUntil) {
+		return last, nil
+	}
+	p := b.gather(m)
+	switch {
+	case p.blocked != nil:
+	case last != nil && reflect.DeepEqual(last.input, p.input):
+		p.moves, p.remaining = last.moves, last.remaining
+	default:
+		p.moves, p.remaining = plan(p.input)
+	}
+	p.keepUntil = time.Now().Add(reuseFactor * time.Since(begun))
+	b.latest.Store(p)
+	return p, nil
+}
+
+// cached returns the latest proposal, unless another term or run has begun since.
+func (b *Balancer) cached(m *master.Term, run *ledger.Rebalance) *proposal {
+	if p := b.latest.Load(); p != nil && p.term == m && p.after == run.Number() {
+		return p
+	}
+	return nil
+}
+
+func plan(input vmrestart.Balance) (moves []ledger.RebalanceMove, remaining []string) {
+	found := vmrestart.Rebalance(input)
+	for _, m := range found.Moves {
+		vm := input.VMs[slices.IndexFunc(input.VMs, func(vm vmrestart.BalanceVM) bool { return vm.ID == m.VM })]
+		moves = append(moves, ledger.RebalanceMove{VM: m.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, From: m.From, To: m.To, Goal: string(m.Goal), Why: m.Why})
+	}
+	return moves, found.Remaining
+}
+
+// automatic returns the moves of an automatic run, which leaves alone the VMs that migrated recently.
+func (p *proposal) automatic() []ledger.RebalanceMove {
+	if len(p.moves) == 0 {
+		return nil
+	}
+	input := p.input
+	input.VMs = slices.Clone(input.VMs)
+	for i, vm := range input.VMs {
+		input.VMs[i].Fixed = vm.Fixed || vm.MovedRecently
+	}
+	moves, _ := plan(input)
+	return moves
+}
+
+// id identifies the moves, whatever their reasons.
+func (p *proposal) id() string {
+	if len(p.moves) == 0 {
+		return ""
+	}
+	sum := sha256.New()
+	for _, m := range p.moves {
+		fmt.Fprintln(sum, m.VM, m.From, m.To)
+	}
+	return fmt.Sprintf("%.4x", sum.Sum(nil))
+}

@@ -1,0 +1,213 @@
+package rolling
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery/rollout"
+)
+
+const (
+	stepEvery   = time.Second
+	callTimeout = 4 * time.Second
+	maxFailure  = 500 // bytes of another host's error
+)
+
+// outcome is what the master's latest decision led to.
+type outcome struct {
+	position string // see positionOf
+	waiting  string
+	job      peer.JobAnswer
+	failure  string
+}
+
+// positionOf identifies the step that is in progress, or returns "" if there is nothing to do.
+func positionOf(s *ledger.State) string {
+	switch r := s.Rollout; {
+	case s.Shutdown.Active():
+		return fmt.Sprint(s.Shutdown.At.UnixNano(), "/", s.Shutdown.Phase)
+	case r.Active() && (r.State == ledger.RollRunning || r.Step == ledger.RollDrain):
+		return fmt.Sprint(r.ID, "/", r.Revision)
+	}
+	return ""
+}
+
+// outcomeOf returns the latest outcome of the step that is in progress.
+func (dr *Driver) outcomeOf(s *ledger.State) outcome {
+	if last := dr.last.Load(); last != nil && last.position == positionOf(s) {
+		return *last
+	}
+	return outcome{position: positionOf(s)}
+}
+
+// Run advances a roll or cluster shutdown while this agent is the master, until ctx ends.
+func (dr *Driver) Run(ctx context.Context) {
+	timer := time.NewTimer(stepEvery)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		}
+		begun := time.Now()
+		if m := dr.d.Master.CurrentTerm(); m != nil {
+			dr.step(ctx, m)
+		}
+		timer.Reset(max(stepEvery, min(time.Since(begun), callTimeout)))
+	}
+}
+
+func (dr *Driver) step(ctx context.Context, m *master.Term) {
+	var before, last outcome
+	var roll ledger.RollProgress
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if before = dr.outcomeOf(s); s.Rollout != nil && !s.Shutdown.Active() {
+			roll = s.Rollout.RollProgress
+		}
+	})
+	if before.position == "" {
+		return
+	}
+	problems := dr.problemsFor(ctx, roll, before.waiting == "")
+	var d rollout.Decision
+	err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) error {
+		last = dr.outcomeOf(s)
+		f.Problems, f.Job, f.Failure = problems, last.job, last.failure
+		if s.Shutdown.Active() {
+			d = rollout.StepShutdown(s, f)
+		} else {
+			d = rollout.StepRoll(s, f)
+		}
+		return nil
+	})
+	if err != nil || last.position != before.position {
+		return
+	}
+	if d.Command != nil {
+		dr.commit(ctx, d)
+		return
+	}
+	last.waiting = d.Waiting
+	last.job, last.failure = dr.act(ctx, m, d, last.position)
+	dr.last.Store(&last)
+}
+
+// problemsFor returns the readiness problems, for the steps that wait for them. A host that is back is
+// tested again first, because the last results may be from before its update.
+func (dr *Driver) problemsFor(ctx context.Context, at ledger.RollProgress, first bool) []client.ReadinessProblem {
+	switch at.Step {
+	case ledger.RollPrepare, ledger.RollReturn:
+		return dr.d.Planner.Readiness().Problems
+	case ledger.RollReady:
+		if first {
+			dr.d.Planner.Refresh(ctx)
+		}
+		return append(dr.d.Planner.Readiness().Problems, dr.d.Planner.FenceFaults(at.Host)...)
+	default:
+		return nil
+	}
+}
+
+// withFacts calls use while the ledger is held for reading. It leaves out the readiness problems.
+func (dr *Driver) withFacts(use func(*ledger.State, *rollout.Facts) error) (err error) {
+	m := dr.d.Master.CurrentTerm()
+	if m == nil || m.LastInput() == nil {
+		return fmt.Errorf("the master is changing; try again in a moment: %w", haven.ErrUnavailable)
+	}
+	in, reports := dr.d.Master.CurrentInput(m)
+	f := rollout.Facts{Input: in, Config: dr.d.Master.RecoveryConfig(), MasterFor: in.Now.Sub(m.Since), Quorum: dr.d.Planner.Quorum()}
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		dr.d.Master.FillLedgerViews(s, &f.Input, reports)
+		err = use(s, &f)
+	})
+	return err
+}
+
+func (dr *Driver) commit(ctx context.Context, d rollout.Decision) {
+	rejected, err := dr.d.Consensus.Commit(ctx, d.Command)
+	if err = errors.Join(append(rejected, err)...); err != nil {
+		dr.d.Log.Info("a step of planned work was not committed", "error", err)
+		if d.Notice != nil {
+			dr.d.Notices.PublishOnceRecorded(*d.Notice, d.Recorded)
+		}
+		return
+	}
+	dr.d.Detector.Wake()
+	if d.Notice != nil {
+		dr.d.Notices.Publish(*d.Notice)
+	}
+}
+
+// act performs a decision's action, if this agent is still the master and the step is still in progress (P3).
+func (dr *Driver) act(ctx context.Context, m *master.Term, d rollout.Decision, position string) (job peer.JobAnswer, failure string) {
+	if d.Action == rollout.Nothing || dr.d.Consensus.VerifyLeadership(ctx, m.Leadership) != nil {
+		return job, ""
+	}
+	current := false
+	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { current = positionOf(s) == position })
+	if !current {
+		return job, ""
+	}
+	failures := callAll(ctx, slices.Sorted(maps.Keys(d.Boots)), func(ctx context.Context, host haven.HostID) string {
+		var err error
+		switch d.Action {
+		case rollout.HandOver:
+			if err := dr.d.Consensus.Election.Transfer(ctx, ""); err != nil {
+				return plain.Error(err)
+			}
+		case rollout.RunJob: // on one host
+			job, err = dr.d.Peers.RunJob.Call(ctx, host, peer.JobRequest{Boot: d.Boots[host], Term: m.Term, Unit: d.Unit, Argv: d.Argv})
+		default:
+			_, err = dr.d.Peers.Halt.Call(ctx, host, peer.HaltRequest{Boot: d.Boots[host], Term: m.Term, PowerOff: d.Action == rollout.PowerOff})
+		}
+		return whyFailed(err)
+	})
+	return job, plain.Some(failures, 3)
+}
+
+// callAll calls all hosts at once, so that dead ones delay no others. It returns the failures, with
+// equal ones merged.
+func callAll(ctx context.Context, hosts []haven.HostID, call func(context.Context, haven.HostID) (failure string)) (failures []string) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	results := make([]string, len(hosts))
+	var wg sync.WaitGroup
+	for i, host := range hosts {
+		wg.Go(func() { results[i] = notices.Clip(call(ctx, host), maxFailure) })
+	}
+	wg.Wait()
+	failed := map[string][]haven.HostID{}
+	for i, why := range results {
+		if why != "" {
+			failed[why] = append(failed[why], hosts[i])
+		}
+	}
+	for why, on := range failed {
+		slices.Sort(on)
+		failures = append(failures, plain.JoinSome(on, 5)+": "+why)
+	}
+	slices.Sort(failures)
+	return failures
+}
+
+func whyFailed(err error) string {
+	if answer, ok := errors.AsType[*client.Error](err); ok && answer.Detail != "" {
+		return answer.Detail
+	} else if err != nil {
+		return "the agent does not answer"
+	}
+	return ""
+}

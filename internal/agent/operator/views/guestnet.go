@@ -1,0 +1,32 @@
+package views
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// guestNetworks returns the state of the guests' networks on a host, sorted by name.
+func (vw *Views) guestNetworks(host haven.HostID) (all []client.GuestNetwork) {
+	for n, network := range vw.d.Master.CurrentTerm().Networks().Networks {
+		if st, ok := network.Hosts[host]; ok {
+			all = append(all, client.GuestNetwork{Name: n.String(), State: st.Word(), Detail: st.Detail})
+		}
+	}
+	slices.SortFunc(all, func(a, b client.GuestNetwork) int { return natural.Compare(a.Name, b.Name) })
+	return all
+}
+
+// addNetworkProblem says whether a VM is cut off.
+func (vw *Views) addNetworkProblem(v *client.VM, s *ledger.State, vm *ledger.VM, cfg *recovery.Config) {
+	if m := vw.d.Master.CurrentTerm(); m != nil && m.LastInput() != nil {
+		v.NetworkProblem, v.NetworkResponse = recovery.NetworkStatus(s, vm, m.LastInput(), cfg)
+	}
+	if m := vm.Migration; m != nil && m.Errand.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && v.NetworkProblem == "" {
+		v.Migration = nil // The network is back, so it no longer waits.
+	}
+}

@@ -1,0 +1,290 @@
+package views
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// Hosts returns the views of all configured hosts, sorted by name.
+func (vw *Views) Hosts() []client.Host {
+	out := []client.Host{}
+	vw.read(func(r *reading) {
+		newest := r.newestIncidents()
+		for _, id := range r.hostIDs() {
+			out = append(out, r.describedHost(id, newest[id]))
+		}
+	})
+	return out
+}
+
+// hostIDs returns the configured hosts, sorted by name.
+func (r *reading) hostIDs() []haven.HostID {
+	return slices.SortedFunc(slices.Values(r.vw.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })
+}
+
+// describedHost returns a host's view with its summary and its texts in plain words.
+func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client.Host {
+	v := r.host(id)
+	var latest *client.Incident
+	if newest != nil && (newest.Open() || v.Proof != nil) {
+		in := r.bareIncident(newest)
+		latest = &in
+	}
+	v.GuestNetworks = r.vw.guestNetworks(id)
+	v.Summary, v.ExplanationText, v.HoldText = r.facts.OfHost(v, latest), v.Explanation, holdText(r.s, v.Hold)
+	v.QuarantineText, v.WrongDeviceText, v.Devices = v.Quarantine, v.WrongDevice, DescribeDevices(v.Devices)
+	return v
+}
+
+// DescribeDevices adds the texts in plain words to devices, and returns them.
+func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
+	for i := range devices {
+		d := &devices[i]
+		d.DetailText, d.WhyText = d.Detail, d.Why
+	}
+	return devices
+}
+
+// host returns a host's view without its summary and rendered texts.
+func (r *reading) host(id haven.HostID) client.Host {
+	if v, ok := r.hosts[id]; ok {
+		return v
+	}
+	vw, s, j, now := r.vw, r.s, r.latest, r.facts.Now
+	conf, _ := vw.d.Config.Current().Host(id)
+	distrust := ""
+	v := client.Host{
+		Host: id, Role: conf.Role, Zone: conf.Zone, Address: conf.Address.String(), Verdict: haven.VerdictUnknown,
+		VMs: len(r.protectedOn(id)), Vote: r.votes[id],
+	}
+	jh, evaluated := j.Host(id)
+	if evaluated {
+		v.Verdict, v.VerdictAge, v.Explanation = jh.Verdict, client.MillisOf(vw.d.Clock.At(now)-jh.Since), jh.Why
+		v.Missing, v.Hold, v.Evidence, v.Left = jh.Missing, vw.d.Detector.HoldOf(jh.Hold), jh.Evidence, jh.Left
+		if jh.Flapping {
+			v.Quarantine = cmp.Or(jh.Quarantine.Detail, haven.HoldFlapping)
+		}
+	} else if s.Generation > 0 && s.Hosts[id] == nil {
+		v.Explanation = "its agent has not started yet"
+	} else if j != nil {
+		v.Explanation = "only voters evaluate this host; ask one of them"
+	}
+	if h := s.Hosts[id]; h != nil {
+		v.Registered, v.Boot, v.Incident, distrust = true, h.Boot, h.Incident, h.Power.Doubted()
+		vw.addRestrictions(&v, s, h)
+		v.Devices = vw.d.Power.ViewDevices(id, h.Power, now)
+		v.PowerGUID = h.Power.GUID
+		v.Watchdog = vw.hostWatchdog(j, h)
+		if h.ProvedDead() {
+			v.Proof = h.Proof
+		}
+		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
+			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
+			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
+		}
+	}
+	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
+	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
+	v.Explanation = explanation(&v, jh.SilentFor)
+	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
+		v.Explanation += "; it is confirmed off, so no restart waits for it"
+	}
+	v.Explanation = summary.Explanation(v)
+	r.hosts[id] = v
+	return v
+}
+
+// explanation returns the reason for a host's verdict, with two facts that the detector does not
+// have: that the BMC no longer answers, and the kind of the proof.
+func explanation(v *client.Host, silentFor time.Duration) string {
+	switch {
+	case silentFor > 0 && v.Power.State == string(haven.PowerUnknown):
+		return detector.WhyFailed(silentFor, haven.PowerUnknown)
+	case v.Verdict == haven.VerdictDead && v.Proof != nil && (v.Proof.Kind == haven.ProofPowerOff || v.Proof.Kind == haven.ProofOperator):
+		return "confirmed off; has not rejoined"
+	}
+	return v.Explanation
+}
+
+// Host returns the view of one configured host.
+func (vw *Views) Host(id haven.HostID) (any, error) {
+	if !slices.Contains(vw.d.Hosts.All(), id) {
+		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	}
+	var v client.Host
+	vw.read(func(r *reading) { v = r.describedHost(id, r.newestIncidents()[id]) })
+	return v, nil
+}
+
+// addRestrictions adds the ledger's restrictions on a host to its view.
+func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host) {
+	v.Maintenance, v.Removing = vw.maintenanceView(s, h), h.Removal != nil
+	if f := h.Fenced; f != nil {
+		v.Fenced = &client.Fenced{Incident: f.Incident, Proof: f.Proof, At: f.At}
+		v.Quarantine = fmt.Sprintf("it was fenced in incident %s, and gets no VMs until you run 'haven fence release %s'", f.Incident, h.ID)
+	}
+	if hold := recovery.CutHold(h); hold.Reason != "" {
+		v.StorageCut = &hold
+	}
+	v.UUID, v.WrongDevice = h.UUID, h.Power.Blocked()
+	v.Impostor = vw.d.Master.Boots.Impostor(h)
+	if in := s.Incidents[h.Incident]; in != nil && v.Hold.Reason == "" {
+		v.Hold = recovery.IncidentHold(in)
+	}
+	if v.StorageCut != nil && v.Hold.Reason == "" {
+		v.Hold = *v.StorageCut
+	}
+}
+
+// viewPaths adds the state of each evidence path to a host's view.
+func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
+	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
+	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
+		age := now.Sub(rep.At)
+		v.Network = client.PathView{State: "alive", Age: client.MillisOf(age), Why: "its agent reports"}
+		if age > vw.d.Config.Current().Detection.SuspectAfter {
+			v.Network.State, v.Network.Why = "silent", "its reports stopped"
+		}
+	}
+	if v.Host == vw.d.Host {
+		v.Network = client.PathView{State: "alive", Why: "this answer comes from it"}
+	}
+	v.Storage, v.Helper = client.PathView{State: "none"}, client.PathView{State: "none"}
+	for _, snap := range snaps {
+		hv := snap.Host(v.Host)
+		v.Storage = betterPath(v.Storage, heartbeatPath(hv.Agent.Moving, hv.Agent.Age, hv.Agent.Why, snap.Store))
+		v.Helper = betterPath(v.Helper, heartbeatPath(hv.Helper.Moving, hv.Helper.Age, hv.Helper.Why, snap.Store))
+	}
+	v.Power = client.PathView{State: "none", Why: "no fence device is configured"}
+	if len(vw.d.Power.Levels(v.Host)) > 0 {
+		var silentSince time.Time
+		if jh, ok := vw.d.Detector.Latest().Host(v.Host); ok && jh.Suspected && v.Network.State != "alive" {
+			silentSince = vw.d.Clock.TimeOf(jh.SuspectedSince)
+		}
+		v.Power = vw.d.Power.Readings.Path(v.Host, now, silentSince)
+		for i := range v.Devices {
+			if v.Power.State == string(haven.PowerUnknown) && v.Devices[i].Tested.Before(silentSince) {
+				v.Devices[i].Power = haven.PowerUnknown
+			}
+		}
+		vw.viewTrust(v, distrust, now)
+	}
+}
+
+// viewTrust adds whether an "off" reading from the host's devices would count as proof.
+func (vw *Views) viewTrust(v *client.Host, distrust string, now time.Time) {
+	v.PowerTrusted = true
+	for _, key := range vw.d.Power.DeviceKeys(v.Host) {
+		if ok, why := vw.d.Power.Readings.WouldTrust(v.Host, key, distrust, now); !ok {
+			v.PowerTrusted = false
+			v.Power.Why += "; it cannot confirm a power-off now: " + why
+		}
+	}
+}
+
+func heartbeatPath(moving haven.Tri, age time.Duration, why, store string) client.PathView {
+	p := client.PathView{State: "unknown", Age: client.MillisOf(age), Why: store + ": " + why}
+	switch moving {
+	case haven.Yes:
+		p.State = "alive"
+	case haven.No:
+		p.State = "stale"
+	case haven.Unknown:
+	}
+	return p
+}
+
+// betterPath returns the path with the stronger sign of liveness.
+func betterPath(a, b client.PathView) client.PathView {
+	rank := []string{"none", "unknown", "stale", "alive"}
+	if slices.Index(rank, b.State) > slices.Index(rank, a.State) {
+		return b
+	}
+	return a
+}
+
+// hostWatchdog returns the view of a host's armed watchdog, or nil. The countdown is shown only
+// while the host is suspected.
+func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatchdog {
+	if !h.Watchdog.Armed() {
+		return nil
+	}
+	v := &client.HostWatchdog{Bound: client.MillisOf(h.Watchdog.Bound), State: "armed", Stores: vw.d.Heartbeats.StoreNames(h.Watchdog.Stores)}
+	jh, known := j.Host(h.ID)
+	c, counted := fencing.TimeCount{}, false
+	if j != nil {
+		c, counted = j.Watchdogs[h.ID]
+	}
+	if known && counted && jh.Suspected && c.Boot == h.Boot {
+		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
+	}
+	return v
+}
+
+// maintenanceView returns the progress of a host's maintenance, or nil.
+func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Maintenance {
+	m := h.Maintenance
+	if m == nil {
+		return nil
+	}
+	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
+	for _, id := range s.VMIDs() {
+		vm := s.VMs[id]
+		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
+			!h.ProvedDead()
+		if here {
+			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
+		}
+	}
+	rep := vw.d.Evidence.ReportOf(h.ID)
+	if rep == nil {
+		return v
+	}
+	if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+		// Its last report is no longer current, unless the host went off.
+		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
+		return v
+	}
+	for _, info := range rep.LastInventory.VMs {
+		if s.VMs[info.ID] == nil && info.State.Present() {
+			v.Left = append(v.Left, vw.untrackedVM(s, m, info))
+		}
+	}
+	// The host's inventory must be empty too: it may run a VM that the ledger places elsewhere.
+	v.Empty = len(v.Left) == 0 && rep.LastInventory.Complete &&
+		!slices.ContainsFunc(rep.LastInventory.VMs, func(i haven.VMInfo) bool { return i.State.Present() })
+	return v
+}
+
+// Decisions returns the recent changes of a host's verdict, newest first.
+func (vw *Views) Decisions(id haven.HostID) (any, error) {
+	if _, ok := vw.d.Config.Current().Host(id); !ok {
+		return nil, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
+	}
+	out := []client.Decision{}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, d := range slices.Backward(s.Decisions) {
+			if d.Host == id {
+				out = append(out, client.Decision{
+					At: d.At, Term: d.Term, By: d.By, Host: d.Host, Boot: d.Boot, From: d.From, To: d.To, Why: d.Why, Evidence: d.Evidence,
+					LeftOut: d.LeftOut, WhyText: d.Why,
+				})
+			}
+		}
+	})
+	return out, nil
+}

@@ -1,0 +1,85 @@
+package views
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery/outage"
+)
+
+// clusterOutage returns an outage of the whole cluster as an incident, without its summary.
+func (r *reading) clusterOutage(c *ledger.ClusterOutage) client.Incident {
+	in := client.Incident{
+		ID: c.ID, Step: haven.StepRestarting, Verdict: haven.VerdictFailed, SuspectedAt: c.From, OpenedAt: c.BackAt, ClosedAt: c.ClosedAt,
+		Missing: outage.Missing(r.s, c),
+	}
+	note := func(at time.Time, step haven.Step, what string) {
+		if !at.IsZero() {
+			in.Timeline = append(in.Timeline, client.TimelineEntry{At: at, By: c.By, Step: step, What: what})
+		}
+	}
+	note(c.From, haven.StepSuspected, "the last time that any host is known to have run")
+	note(c.BackAt, haven.StepRestarting, "the cluster has a master again")
+	note(c.ClosedAt, haven.StepClosed, "incident closed: no VM is waiting")
+	if !c.ClosedAt.IsZero() {
+		in.Step = haven.StepClosed
+	}
+	for _, b := range c.Boots {
+		in.Hosts = append(in.Hosts, b.Host)
+	}
+	down, unproved := outage.VMs(r.s, c)
+	for _, a := range down {
+		in.VMs = append(in.VMs, withOutage(incidentVM(a.VM), a.Outage))
+	}
+	for _, vm := range unproved {
+		v := incidentVM(vm)
+		v.AwaitsProof = true
+		in.VMs = append(in.VMs, v)
+	}
+	slices.SortFunc(in.VMs, byName)
+	return in
+}
+
+func incidentVM(vm *ledger.VM) client.IncidentVM {
+	return client.IncidentVM{VM: vm.ID, Name: vm.Name, Phase: string(vm.Phase), Owner: vm.Owner, Epoch: vm.Epoch, Hold: vm.Hold}
+}
+
+func byName(a, b client.IncidentVM) int {
+	return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
+}
+
+// withOutage adds when a VM went down, and where and when it ran again.
+func withOutage(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
+	v.DownSince, v.AtLeast = o.From, !o.Dated
+	if o.To != "" {
+		v.Status, v.ReportedAt, v.Target = haven.OrderStarted, o.Until, o.To
+	}
+	return v
+}
+
+// lastHostFailure returns the failure that last took a VM down with its host, or nil. A reboot that was
+// too quick for an incident has no ID.
+func (r *reading) lastHostFailure(vm *ledger.VM) *client.Incident {
+	for _, o := range slices.Backward(vm.Outages) {
+		switch c := outage.Cause(r.s, o); {
+		case c != nil:
+			return new(r.clusterOutage(c))
+		case o.Incident != "":
+			if in := r.s.Incidents[o.Incident]; in != nil {
+				return new(r.bareIncident(in))
+			}
+			return nil
+		case o.Cause == ledger.FreedByReboot:
+			return &client.Incident{
+				Host: o.Host, Boot: o.Boot, Step: haven.StepClosed, OpenedAt: o.From, Proof: &haven.Proof{Kind: haven.ProofReboot},
+				VMs: []client.IncidentVM{withOutage(incidentVM(vm), o)},
+			}
+		}
+	}
+	return nil
+}

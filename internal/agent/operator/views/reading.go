@@ -1,0 +1,146 @@
+package views
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// reading is one look at the cluster, for one answer. It is valid only inside read.
+type reading struct {
+	vw     *Views
+	s      *ledger.State
+	latest *detect.Result
+	snaps  []storagebeat.Snapshot
+	votes  map[haven.HostID]string
+	facts  summary.Facts
+
+	// These are filled on first use.
+	hosts map[haven.HostID]client.Host
+	owned map[haven.HostID][]string
+}
+
+// read calls f with the ledger locked.
+func (vw *Views) read(f func(*reading)) {
+	r := &reading{
+		vw: vw, latest: vw.d.Detector.Latest(), snaps: vw.d.Heartbeats.Snapshots(),
+		votes: map[haven.HostID]string{}, hosts: map[haven.HostID]client.Host{},
+	}
+	for _, id := range vw.d.Consensus.KnownVoters() {
+		r.votes[id] = "voter"
+	}
+	if master, ok := vw.d.Consensus.Master(); ok {
+		r.votes[master] = "master"
+	}
+	r.facts = summary.Facts{Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn}
+	if r.latest != nil {
+		for _, h := range r.latest.Output.Holds {
+			r.facts.Holds = append(r.facts.Holds, vw.d.Detector.HoldOf(h))
+		}
+	}
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		r.s, r.facts.Names, r.facts.Actions = s, s.VMName, vw.ActionsRequired(s)
+		f(r)
+	})
+}
+
+// protectedOn returns the names of the protected VMs that are to run on a host, unsorted.
+func (r *reading) protectedOn(id haven.HostID) []string {
+	if r.owned == nil {
+		r.owned = map[haven.HostID][]string{}
+		for _, vm := range r.s.VMs {
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+				r.owned[vm.Owner] = append(r.owned[vm.Owner], vm.Name)
+			}
+		}
+	}
+	return r.owned[id]
+}
+
+// vmsOn returns the sorted names of the VMs that were last known to run on a host.
+func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
+	if rep := r.vw.d.Evidence.ReportOf(id); rep != nil {
+		for _, info := range rep.LastInventory.VMs {
+			if vm := r.s.VMs[info.ID]; (vm == nil || vm.Passenger && vm.Owner == id) && info.State.Present() && info.Manager == "" {
+				unprotected = append(unprotected, info.Name)
+			}
+		}
+	}
+	slices.SortFunc(unprotected, natural.Compare)
+	return slices.SortedFunc(slices.Values(r.protectedOn(id)), natural.Compare), unprotected
+}
+
+// newestIncidents returns each host's newest incident. An open one goes before closed ones, and a
+// recent failure before the lesser trouble that followed it.
+func (r *reading) newestIncidents() map[haven.HostID]*ledger.Incident {
+	newest := map[haven.HostID]*ledger.Incident{}
+	for _, in := range r.s.Incidents {
+		if other := newest[in.Host]; other == nil || moreRelevant(r.facts.Now, in, other) {
+			newest[in.Host] = in
+		}
+	}
+	return newest
+}
+
+func moreRelevant(now time.Time, in, other *ledger.Incident) bool {
+	recentFailure := func(in *ledger.Incident) bool {
+		return (in.Proof != nil || len(in.VMs) > 0) && now.Sub(in.ClosedAt) <= summary.Recent
+	}
+	switch {
+	case in.Open() != other.Open():
+		return in.Open()
+	case !in.Open() && recentFailure(in) != recentFailure(other):
+		return recentFailure(in)
+	}
+	return in.OpenedAt.After(other.OpenedAt)
+}
+
+// maxSummaries is how many summaries a status has.
+const maxSummaries = 10
+
+// summarise adds what is wrong now, and what ended recently, to a status.
+func (r *reading) summarise(st *client.Status) {
+	var incidents []client.Incident
+	for _, in := range r.s.OpenIncidents() {
+		incidents = append(incidents, r.bareIncident(in))
+	}
+	for id, in := range r.newestIncidents() {
+		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.ProvedDead() || r.facts.Now.Sub(in.ClosedAt) <= summary.Recent) {
+			incidents = append(incidents, r.bareIncident(in))
+		}
+	}
+	for i, c := range r.s.ClusterOutages {
+		if c.ClosedAt.IsZero() || r.facts.Now.Sub(c.ClosedAt) <= summary.Recent {
+			incidents = append(incidents, r.clusterOutage(&r.s.ClusterOutages[i]))
+		}
+	}
+	slices.SortFunc(incidents, newestFirst)
+	failing := reportDiskFaults(st, r.vw.FailingVMs(r.s))
+	r.facts.Troubled = append(failing, r.troubledVMs()...)
+	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
+	st.Summaries = all[:min(len(all), maxSummaries)]
+	st.SummariesOmitted = len(all) - len(st.Summaries)
+}
+
+// untroubled reports whether there is nothing to say about a host.
+func (r *reading) untroubled(id haven.HostID) bool {
+	j, evaluated := r.latest.Host(id)
+	h := r.s.Hosts[id]
+	return h != nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping) && h.Fenced == nil && h.Cut == nil && h.Power.Blocked() == ""
+}
+
+// holdText renders a hold, if there is one.
+func holdText(s *ledger.State, h haven.Hold) string {
+	if h.Reason == "" {
+		return ""
+	}
+	return plain.Hold(h, s.VMName)
+}

@@ -1,0 +1,263 @@
+package views
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// VMs returns the views of all VMs, protected or not, sorted by name.
+func (vw *Views) VMs() []client.VM {
+	out := []client.VM{}
+	assessed, cfg := vw.d.Master.CurrentTerm().Assessed(), vw.d.Master.RecoveryConfig()
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, id := range s.VMIDs() {
+			vm := s.VMs[id]
+			if vm.Passenger {
+				out = append(out, vw.trackedVMView(s, vm))
+				continue
+			}
+			info := vw.InfoOf(vm)
+			if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
+				info = haven.VMInfo{State: haven.VMShutOff, Reason: "host is off"}
+			}
+			v := client.VM{
+				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
+				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
+				Epoch: vm.Epoch, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Hold: vm.Hold, Incident: vm.Incident,
+				Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+			}
+			assessed.Describe(&v)
+			vw.addNetworkProblem(&v, s, vm, &cfg)
+			describeFirmware(&v, vm)
+			addTrouble(&v, s, vm, time.Now())
+			v.Backups = backupsView(vm.History)
+			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
+			if vm.Order != nil {
+				v.Order = vm.Order.Status
+				if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {
+					v.Adapted = vm.Order.Detail
+				}
+			}
+			if vm.Freed != nil && vm.Phase == ledger.PhaseFreed {
+				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
+			}
+			out = append(out, v)
+		}
+		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
+		addDiskFaults(out, vw.FailingVMs(s))
+		for i := range out {
+			out[i].HoldText = holdText(s, out[i].Hold)
+		}
+	})
+	slices.SortStableFunc(out, func(a, b client.VM) int { return natural.Compare(a.Name, b.Name) })
+	return out
+}
+
+// whyDown says how a VM lost its host.
+func whyDown(f *ledger.Freed) string {
+	switch f.By {
+	case ledger.FreedByProof:
+		return fmt.Sprintf("%s went down", f.Host)
+	case ledger.FreedByReboot:
+		return fmt.Sprintf("%s rebooted", f.Host)
+	case ledger.FreedByFence:
+		return fmt.Sprintf("%s was cut off from its storage", f.Host)
+	case ledger.FreedByBeat, ledger.FreedByStop:
+		return fmt.Sprintf("it was stopped on %s, to restart elsewhere", f.Host)
+	case ledger.FreedByShutdown:
+		return fmt.Sprintf("it was shut down for planned work on %s", f.Host)
+	case ledger.FreedByOperator:
+		return "an operator asked for its start"
+	case ledger.FreedByRefusal, ledger.FreedByFailure:
+		return fmt.Sprintf("it could not be started on %s (%s)", f.Host, cmp.Or(f.Detail, "no cause given"))
+	case ledger.FreedByGone, ledger.FreedByRemedy:
+	}
+	return fmt.Sprintf("it stopped on %s (%s)", f.Host, cmp.Or(f.Detail, "no cause given"))
+}
+
+// VM returns the view of one VM, by its UUID or name.
+func (vw *Views) VM(name string) (any, error) {
+	vm, err := vw.FindVM(name)
+	if err != nil {
+		return nil, err
+	}
+	vm = vw.d.Planner.WithReadiness([]client.VM{vm})[0]
+	out := client.VMDetail{VM: vm, Configured: configuredPolicy(vw.d.Config.Current(), vm.Owner)}
+	vw.read(func(r *reading) {
+		s := r.s
+		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))
+		known := s.VMs[vm.VM]
+		if known == nil || known.Passenger {
+			known = &ledger.VM{ID: vm.VM}
+		}
+		out.Policy, out.Needs = s.ExplainPolicy(known), known.Facts.Needs
+		if w := s.Wishes[vm.VM]; w != nil {
+			out.Wish = &client.VMWish{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
+		}
+		for _, p := range recovery.PolicyProblems(s) {
+			if p.VM == vm.VM {
+				out.Problems = append(out.Problems, p.Why)
+			}
+		}
+	})
+	return out, nil
+}
+
+// FindVM finds a VM by its UUID or its name, protected or not.
+func (vw *Views) FindVM(name string) (client.VM, error) {
+	var found []client.VM
+	id, notID := haven.ParseVMID(name)
+	for _, v := range vw.VMs() {
+		if v.VM != id && v.Name != name && (v.Domain == "" || v.Domain != name) {
+			continue
+		}
+		// A VM may be defined on several hosts. Prefer the one where it runs.
+		if i := slices.IndexFunc(found, func(o client.VM) bool { return o.VM == v.VM }); i < 0 {
+			found = append(found, v)
+		} else if !found[i].Protected && v.State.Present() {
+			found[i] = v
+		}
+	}
+	switch {
+	case len(found) == 1:
+		return found[0], nil
+	case len(found) > 1:
+		var ids []string
+		for _, v := range found {
+			ids = append(ids, string(v.VM))
+		}
+		return client.VM{}, api.Refused("%d VMs have the name %s; use one of these UUIDs: %s", len(found), name, strings.Join(ids, ", "))
+	}
+	said := false
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })
+	if !said {
+		return client.VM{}, fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
+	}
+	return client.VM{VM: id, State: haven.VMUnknown, Why: "no host that reports has it"}, nil
+}
+
+// InfoOf returns a VM's state from its owner's latest report, or unknown if that report is stale.
+func (vw *Views) InfoOf(vm *ledger.VM) haven.VMInfo {
+	unknown := haven.VMInfo{State: haven.VMUnknown}
+	rep := vw.d.Evidence.ReportOf(vm.Owner)
+	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+		return unknown
+	}
+	if info, ok := rep.LastInventory.Find(vm.ID); ok {
+		return info
+	}
+	if rep.LastInventory.Complete {
+		return haven.VMInfo{State: haven.VMShutOff}
+	}
+	return unknown
+}
+
+// unprotected returns the VMs that hosts report and that are not in the ledger.
+func (vw *Views) unprotected(s *ledger.State) []client.VM {
+	var out []client.VM
+	for _, host := range s.HostIDs() {
+		rep := vw.d.Evidence.ReportOf(host)
+		if rep == nil {
+			continue
+		}
+		for _, info := range rep.LastInventory.VMs {
+			if s.VMs[info.ID] != nil {
+				continue
+			}
+			v := client.VM{
+				VM: info.ID, Name: info.Name, Manager: info.Manager, Owner: host, State: info.State, Reason: info.Reason,
+				MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs,
+			}
+			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
+			if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
+				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
+			}
+			out = append(out, v)
+		}
+	}
+	return out
+}
+
+// trackedVMView returns the view of a tracked unprotected VM, including its migration.
+func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
+	info := vw.InfoOf(vm)
+	v := client.VM{
+		VM: vm.ID, Name: vm.Name, Owner: vm.Owner, State: info.State, Reason: info.Reason, MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs,
+		Obstacles: vm.Facts.Obstacles, Hold: vm.Hold, Migration: vw.migrationView(vm), ToMove: vm.Move != nil,
+	}
+	v.NotProtected, v.Why = vw.whyUnprotected(s, haven.VMInfo{
+		ID: vm.ID, Name: vm.Name, State: info.State, Persistent: true, HasPolicy: vm.Facts.HasPolicy,
+	})
+	return v
+}
+
+// whyUnprotected returns the reason code and explanation for a reported VM that is not protected.
+func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why string) {
+	r := recovery.WhyUnprotected(s, vw.d.Config.Current().Restart.Protect == "all", info)
+	switch r {
+	case recovery.UnprotectedManaged:
+		why = "it belongs to " + info.Manager.Title() + ", and Haven leaves it alone"
+	case recovery.UnprotectedTransient:
+		why = fmt.Sprintf("it is transient; to protect it all the same, run 'haven vm protect %s'", info.Name)
+	case recovery.UnprotectedOperator:
+		w := s.Wishes[info.ID]
+		why = fmt.Sprintf("%s turned its protection off; to turn it on, run 'haven vm protect %s'", w.By, info.Name)
+	case recovery.UnprotectedNobody:
+		why = fmt.Sprintf("restart.protect is opt-in; to protect it, run 'haven vm protect %s'", info.Name)
+	case recovery.UnprotectedStopped:
+		why = "it does not run"
+	case recovery.UnprotectedUnread:
+		why = "its definition is not in the ledger yet"
+		if trouble := vw.d.Actions.ProtectErrors.Of(info.ID); trouble != "" {
+			why += ": " + trouble
+		}
+	}
+	return string(r), why
+}
+
+// migrationView returns the view of a VM's latest migration, or nil.
+func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
+	m := vm.Migration
+	if m == nil {
+		return nil
+	}
+	v := &client.Migration{
+		From: m.From, To: m.To, Cause: string(m.Errand.Cause), By: m.Errand.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
+		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
+	}
+	if m.Result == "" {
+		v.Percent, v.WaitsFor = vw.d.Actions.MigrationProgress(vm.ID, m.N)
+	}
+	return v
+}
+
+// remediations returns a VM's remediation attempts, newest first.
+func remediations(vm *ledger.VM) (all []client.Treatment) {
+	for _, r := range slices.Backward(vm.Remedies) {
+		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Do), For: r.For, Result: "done", Detail: r.Detail}
+		t.DetailText = r.Detail
+		switch {
+		case r.Failed:
+			t.Result = "failed"
+		case r.EndedAt.IsZero():
+			t.Result = "under way"
+		}
+		all = append(all, t)
+	}
+	return all
+}
+
+// VMsOf filters VMs by host, if one is given.
+func VMsOf(all []client.VM, host haven.HostID) []client.VM {
+	return slices.DeleteFunc(all, func(v client.VM) bool { return host != "" && v.Owner != host })
+}

@@ -1,0 +1,286 @@
+package detect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/blockio"
+)
+
+const diskVM = haven.VMID("11111111-1111-4111-8111-111111111111")
+
+// pool is storage whose files change when told to.
+type pool struct {
+	mu    sync.Mutex
+	times map[string]int64
+	reads int
+	rests int
+	hung  bool
+}
+
+// Rest has a process left that hung, the first two times.
+func (p *pool) Rest() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rests++
+	return p.rests > 2
+}
+
+func (p *pool) Written(xml []byte) ([]diskwatch.Disk, error) {
+	if len(xml) == 0 {
+		return nil, errors.New("empty")
+	}
+	return []diskwatch.Disk{{Path: string(xml)}}, nil
+}
+
+func (p *pool) Stat(ctx context.Context, paths []string) (found []diskwatch.Found) {
+	p.mu.Lock()
+	hung := p.hung
+	p.reads++
+	p.mu.Unlock()
+	begun := time.Now()
+	if hung {
+		<-ctx.Done()
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, path := range paths {
+		f := diskwatch.Found{Path: path, Started: begun, Ended: time.Now(), Err: ctx.Err()}
+		if f.Err == nil {
+			f.Attr = blockio.Attr{Dev: 1, Ino: 1, MTime: p.times[path], Regular: true, FileSystem: "nfs", Shared: true}
+		}
+		found = append(found, f)
+	}
+	return found
+}
+
+func (p *pool) Read(ctx context.Context, paths []string) []error {
+	errs := make([]error, len(paths))
+	for i, path := range paths {
+		p.mu.Lock()
+		_, there := p.times[path]
+		hung := p.hung
+		p.mu.Unlock()
+		if hung {
+			<-ctx.Done()
+			errs[i] = ctx.Err()
+		} else if !there {
+			errs[i] = fs.ErrNotExist
+		}
+	}
+	return errs
+}
+
+func (p *pool) write(path string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.times[path]++
+}
+
+// newDiskProbe returns a DiskProbe with an empty ledger that reads from disks.
+func newDiskProbe(disks Disks) *DiskProbe {
+	return New(Deps{
+		Config: config.NewLive(config.Default(config.ProfileNormal)), Disks: disks, Log: slog.New(slog.DiscardHandler),
+		Clock: evidence.NewClock(), Evidence: evidence.NewStore(), Ledger: ledger.NewStore(),
+	}).DiskProbe
+}
+
+// watching returns a DiskProbe whose read loop runs until the test ends.
+func watching(t *testing.T, p *pool) *DiskProbe {
+	t.Helper()
+	a := newDiskProbe(p)
+	a.Reads = newDiskReads(35*time.Second, 3)
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() { defer close(ended); a.RunReads(ctx) }()
+	t.Cleanup(func() { stop(); <-ended })
+	return a
+}
+
+func askedDisks(t *testing.T, a *DiskProbe, host haven.HostID, paths ...string) peer.DiskAnswer {
+	t.Helper()
+	q := peer.DiskRequest{Host: host}
+	for _, p := range paths {
+		q.Disks = append(q.Disks, peer.WatchedDisk{VM: diskVM, Path: p})
+	}
+	answer, err := a.activity(q)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return answer
+}
+
+// TestDiskWatch guards P5 and P8: a neighbour reads on by itself between two
+// questions, tells activity at once and idleness late, lets a hung turn hold
+// nobody else up, and ends a watch that nobody asks about.
+func TestDiskWatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pool{times: map[string]int64{}}
+		a := watching(t, p)
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown || s.Seen != 0 {
+			t.Errorf("before the first reading: %+v", s)
+		}
+		time.Sleep(3500 * time.Millisecond)
+		p.write("/pool/b")
+		time.Sleep(time.Second)
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.Seen != 2 || s.Age.Duration() > 2*time.Second {
+			t.Errorf("after a write: %+v", s)
+		}
+		time.Sleep(34 * time.Second)
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Yes || s.Quiet.Duration() < 32*time.Second {
+			t.Errorf("34s after a write: %+v", s)
+		}
+		time.Sleep(4 * time.Second)
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.No || s.Span.Duration() < 35*time.Second {
+			t.Errorf("38s after a write: %+v", s)
+		}
+
+		p.mu.Lock()
+		p.hung = true
+		p.mu.Unlock()
+		time.Sleep(20 * time.Second)
+		if s := askedDisks(t, a, "kvm-02", "/pool/a", "/pool/b"); s.Active != haven.Unknown {
+			t.Errorf("while the pool hangs: %+v", s)
+		}
+		p.mu.Lock()
+		p.hung = false
+		p.mu.Unlock()
+		time.Sleep(2 * diskWatchTTL)
+		p.mu.Lock()
+		reads := p.reads
+		p.mu.Unlock()
+		time.Sleep(time.Minute)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.reads != reads || len(a.Reads.All) != 0 || p.rests != 3 {
+			t.Errorf("%d readings, %d watches and %d rests after nobody asked for long", p.reads-reads, len(a.Reads.All), p.rests)
+		}
+	})
+}
+
+// TestDiskWatchBounded guards P8: there is a limit to what a master can make a
+// neighbour do.
+func TestDiskWatchBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pool{times: map[string]int64{}, hung: true}
+		a := watching(t, p)
+		for i := range maxWatched {
+			askedDisks(t, a, haven.HostID(fmt.Sprintf("kvm-%02d", i)), "/pool/a")
+		}
+		if _, err := a.activity(peer.DiskRequest{Host: "kvm-99"}); !errors.Is(err, haven.ErrUnavailable) {
+			t.Errorf("one host too many: %v", err)
+		}
+		time.Sleep(diskRoundTimeout / 2)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.reads != maxWatched {
+			t.Errorf("%d turns are under way, want one for each of %d hosts", p.reads, maxWatched)
+		}
+	})
+}
+
+// TestDiskListBad: what is not a list of disks is refused as a whole.
+func TestDiskListBad(t *testing.T) {
+	a := newDiskProbe(nil)
+	_, err := a.activity(peer.DiskRequest{Host: "kvm-02", Disks: []peer.WatchedDisk{{VM: diskVM, Path: "/pool/../etc/shadow"}}})
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != 400 || len(a.Reads.All) != 0 {
+		t.Errorf("got %v, and %d watches", err, len(a.Reads.All))
+	}
+}
+
+// TestDiskObservers guards the comparison of readings: the same neighbours are
+// asked again as long as they see something, and others in place of the blind.
+func TestDiskObservers(t *testing.T) {
+	e := newDiskEvidence()
+	now := time.Now()
+	if !e.begin("kvm-05", now) || e.begin("kvm-05", now) {
+		t.Fatal("one question at a time is begun")
+	}
+	is := func(what string, want []haven.HostID, candidates ...haven.HostID) {
+		t.Helper()
+		got := e.observers("kvm-05", candidates, now)
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got %v, want %v", what, got, want)
+		}
+	}
+	is("at first", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02", "kvm-03")
+	is("in another order", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-03", "kvm-02", "kvm-01")
+	now = now.Add(diskBlindAfter - time.Second)
+	e.record("kvm-05", "kvm-01", peer.DiskAnswer{Seen: 1, Age: 100, Active: haven.Yes, Quiet: 50, Why: "it writes"}, now, time.Minute)
+	e.record("kvm-05", "kvm-02", peer.DiskAnswer{}, now, time.Minute)
+	now = now.Add(2 * time.Second)
+	is("one is blind", []haven.HostID{"kvm-01", "kvm-03"}, "kvm-01", "kvm-02", "kvm-03")
+	is("nobody is better than the blind one", []haven.HostID{"kvm-01", "kvm-02"}, "kvm-01", "kvm-02")
+	is("one is gone", []haven.HostID{"kvm-02", "kvm-03"}, "kvm-02", "kvm-03")
+
+	d := e.view("kvm-05")
+	if len(d) != 2 || d[0].Observer != "kvm-01" || d[0].Active != haven.Yes || d[0].At != time.Minute-100*time.Millisecond || d[0].Quiet != 50*time.Millisecond || d[0].Why != "it writes" {
+		t.Errorf("what was told: %+v", d)
+	}
+	e.End("kvm-05")
+	if !e.begin("kvm-06", now.Add(2*diskWatchTTL)) || e.view("kvm-05") != nil {
+		t.Error("what is long over is not forgotten")
+	}
+}
+
+// TestListDisks guards P5: the list is that of the VMs that the host may run, and
+// whatever of it nobody can see is in it as that.
+func TestListDisks(t *testing.T) {
+	a := newDiskProbe(&pool{})
+	id := func(n int) haven.VMID { return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n)) }
+	add := func(n int, owner haven.HostID, phase ledger.Phase, want ledger.Desired, xml string) {
+		d, err := new(ledger.Packer).Pack([]byte(xml))
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+			s.VMs[id(n)] = &ledger.VM{ID: id(n), Owner: owner, Phase: phase, Desired: want, Definition: d}
+		})
+	}
+	add(1, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/1")
+	add(2, "kvm-02", ledger.PhaseOwned, ledger.DesiredStopped, "/pool/2")
+	add(3, "kvm-02", ledger.PhaseOrdered, ledger.DesiredRunning, "/pool/3")
+	add(4, "kvm-02", ledger.PhaseFreed, ledger.DesiredRunning, "/pool/4")
+	add(5, "kvm-01", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/5")
+	add(6, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "")
+	add(7, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, "/pool/7")
+	report := func(host haven.HostID, vms ...haven.VMInfo) {
+		a.d.Evidence.AddReport(&peer.Report{Identity: peer.Identity{Host: host, Boot: "boot"}, Inventory: &haven.Inventory{VMs: vms, Complete: true}, InventorySHA: "sha"}, time.Now())
+	}
+	report("kvm-02", haven.VMInfo{ID: id(1), State: haven.VMRunning}, haven.VMInfo{ID: id(2), State: haven.VMShutOff}, haven.VMInfo{ID: id(8), State: haven.VMRunning})
+	report("kvm-03", haven.VMInfo{ID: id(7), State: haven.VMRunning})
+
+	got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02"))
+	want := []peer.WatchedDisk{
+		{VM: id(1), Path: "/pool/1"},
+		{VM: id(3), Path: "/pool/3"},
+		{VM: id(6), Blind: "its definition cannot be read: empty"},
+		{VM: id(7), Blind: "it is on kvm-03"},
+		{VM: id(8), Blind: "it ran there, but is assigned to another host"},
+	}
+	if partial || !slices.Equal(got, want) {
+		t.Errorf("got %+v, %t\nwant %+v", got, partial, want)
+	}
+	for n := 100; n < 100+diskwatch.MaxDisks; n++ {
+		add(n, "kvm-02", ledger.PhaseOwned, ledger.DesiredRunning, fmt.Sprintf("/pool/%d", n))
+	}
+	if got, partial := a.listDisks("kvm-02", a.takeCensus("kvm-02")); len(got) != diskwatch.MaxDisks || !partial {
+		t.Errorf("%d of too many disks, partial %t", len(got), partial)
+	}
+}

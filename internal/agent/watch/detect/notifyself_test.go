@@ -1,0 +1,74 @@
+package detect
+
+import (
+	"log/slog"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/obs"
+)
+
+// An agent without a master tells of its own host and side (row 19, P3), once what
+// it found has lasted: at a cold start the others come a moment later.
+func TestAgentNotifiesOfItsOwnState(t *testing.T) {
+	n, log := &selfEvents{}, slog.New(slog.DiscardHandler)
+	a := New(Deps{
+		Config: config.NewLive(config.Default(config.ProfileNormal)), Host: "kvm-01", Log: log, Throttle: obs.NewThrottle(),
+		Notices: notices.New(notices.Deps{Log: log, Notifier: n}),
+	})
+	start := time.Date(2026, 11, 22, 5, 0, 0, 0, time.UTC)
+	last := &SelfView{}
+	for i, tt := range []struct {
+		name     string
+		state    isolation.State
+		since    time.Duration // before the look
+		noQuorum bool
+		want     []string
+	}{
+		{"nobody yet", isolation.Isolated, 2 * time.Second, false, nil},
+		{"they came", isolation.Connected, 0, false, nil},
+		{"a moment alone", isolation.Alone, 0, false, nil},
+		{"isolated for a moment", isolation.Isolated, 9 * time.Second, false, nil},
+		{"isolated", isolation.Isolated, 10 * time.Second, false, []string{notify.KindIsolated}},
+		{"still", isolation.Isolated, time.Minute, false, nil},
+		{"its network works again", isolation.Partitioned, time.Minute, false, []string{notify.KindCutOff}},
+		{"still", isolation.Partitioned, time.Hour, false, nil},
+		{"back", isolation.Connected, 0, false, []string{notify.KindRejoined}},
+		{"still", isolation.Connected, time.Minute, false, nil},
+		{"no quorum", isolation.Connected, time.Minute, true, []string{notify.KindNoQuorum}},
+		{"still", isolation.Connected, time.Minute, true, nil},
+		{"quorum again", isolation.Connected, time.Minute, false, []string{notify.KindQuorum}},
+	} {
+		now := start.Add(time.Duration(i) * time.Hour)
+		v := &SelfView{Output: isolation.Output{State: tt.state, Since: now.Add(-tt.since), Why: "no answer"}}
+		if tt.noQuorum {
+			v.NoQuorum, v.votes = start, "1 of 3 voters"
+		}
+		a.SelfCheck.notifySelf(now, v, last)
+		last = v
+		var kinds []string
+		for _, e := range n.events {
+			kinds = append(kinds, e.Kind)
+			if e.Host != "kvm-01" || e.Text == "" || e.ID == "" {
+				t.Errorf("%s: %+v", tt.name, e)
+			}
+		}
+		n.events = nil
+		if !slices.Equal(kinds, tt.want) {
+			t.Errorf("%d, %s: %v, want %v", i, tt.name, kinds, tt.want)
+		}
+	}
+}
+
+// selfEvents is a notifier that records the events it is given.
+type selfEvents struct {
+	notices.Notifier
+	events []notify.Event
+}
+
+func (r *selfEvents) Notify(e notify.Event) { r.events = append(r.events, e) }

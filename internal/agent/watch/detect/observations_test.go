@@ -1,0 +1,32 @@
+package detect
+
+import (
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/api/peer"
+)
+
+// TestReportedHeartbeats (P2, P5): of what others tell only the agent's own records count,
+// and nobody speaks for himself.
+func TestReportedHeartbeats(t *testing.T) {
+	now := time.Now()
+	view := peer.BeatView{Store: "nfs1", StoreID: "s1", Host: "kvm-02", Vouched: true, Boot: "b1", Watchdog: 30000, ReadAge: 500, ChangedAge: 40000, Took: 700}
+	helper, other, none := view, view, view
+	helper.Helper, other.Host, none.Boot = true, "kvm-03", ""
+	got := reportedHeartbeats("kvm-02", []evidence.NeighbourBeats{
+		{Observer: "kvm-01", Beats: []peer.BeatView{view, helper, other, none}, Asked: now.Add(-time.Second), At: now},
+		{Observer: "kvm-02", Beats: []peer.BeatView{view}, Asked: now, At: now},
+	})
+	if len(got) != 1 {
+		t.Fatalf("%+v", got)
+	}
+	s := got[0]
+	if s.Store != "s1" || !s.Vouched || s.Watchdog != 30*time.Second || s.Reader != "kvm-01" || s.ChangeTook < 700*time.Millisecond {
+		t.Errorf("%+v", s)
+	}
+	if s.ReadAt.After(now.Add(-1500*time.Millisecond)) || s.ChangedAt.Before(now.Add(-40*time.Second)) {
+		t.Errorf("read %s ago, after it was; changed %s ago, before it did", now.Sub(s.ReadAt), now.Sub(s.ChangedAt))
+	}
+}

@@ -1,0 +1,139 @@
+package detect
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// LivenessInterval returns the time within which a live host gives another sign of life. Probes run
+// four times per Detection.Silence.
+func LivenessInterval(cfg *config.Config) time.Duration {
+	return max(cfg.Heartbeat.StaleAfter, cfg.Detection.Silence/2)
+}
+
+// LivenessInterval returns the [LivenessInterval] of this agent's configuration.
+func (lp *Loop) LivenessInterval() time.Duration { return LivenessInterval(lp.d.Config.Current()) }
+
+// ShowsLife reports whether evidence is an answered probe, a moving heartbeat or a changing disk.
+func ShowsLife(e haven.Evidence) bool {
+	kinds := []haven.EvidenceKind{
+		haven.EvidenceProbeAgent, haven.EvidenceProbeHelper, haven.EvidenceProbeTCP, haven.EvidenceAgentBeat, haven.EvidenceHelperBeat, haven.EvidenceDisk,
+	}
+	return e.Value == haven.Yes && slices.Contains(kinds, e.Kind)
+}
+
+// Result is the outcome of one evaluation. It is read-only once published.
+type Result struct {
+	At        time.Time
+	bystander bool // this agent is a bystander: nothing acts on the result
+	Output    detector.Output
+	Hosts     map[haven.HostID]int // index into Output.Hosts
+	// Boots holds each host's boot in the ledger at the time. A verdict is about one boot, and the
+	// ledger may have the next one by the time it is used.
+	Boots map[haven.HostID]haven.BootID
+	// VMLists holds the VMs that each host's heartbeats list.
+	VMLists map[haven.HostID]recovery.BeatList
+	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
+	Departed map[haven.HostID][]recovery.Departed
+	// Stored holds the last heartbeats of troubled hosts. Master only.
+	Stored map[haven.HostID]recovery.StoredBeats
+	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
+	DiskSums []peer.DiskSums
+	// Watchdogs holds each host's countdown for the master term in Leadership.
+	Leadership *consensus.Leadership
+	Watchdogs  map[haven.HostID]fencing.TimeCount
+	// Timers are the detector's running timers. Starting is set while hosts may still be booting after
+	// the start of the cluster. Overdue has the hosts that did not return from a shutdown. Master only.
+	Timers   []recovery.Timer
+	Starting bool
+	Overdue  []haven.HostID
+	// Pair is [detector.Self.Pair] at the time. Master only.
+	Pair bool
+	// Index is a log index that the ledger had applied at the time.
+	Index uint64
+	// troubled lists the hosts that are suspected or not healthy. Watch holds those whose heartbeats
+	// each host should report; it is sent in the answer to each report.
+	troubled []haven.HostID
+	Watch    map[haven.HostID][]haven.HostID
+}
+
+// Host returns the result for one host. The receiver may be nil.
+func (j *Result) Host(id haven.HostID) (detector.Judgement, bool) {
+	if j == nil {
+		return detector.Judgement{}, false
+	}
+	i, ok := j.Hosts[id]
+	if !ok {
+		return detector.Judgement{}, false
+	}
+	return j.Output.Hosts[i], true
+}
+
+// Latest returns the latest result of the detector, or nil before the first.
+func (lp *Loop) Latest() *Result { return lp.Result.Load() }
+
+// Suspects reports whether the latest result suspects a host.
+func (lp *Loop) Suspects(host haven.HostID) bool {
+	h, _ := lp.Latest().Host(host)
+	return h.Suspected
+}
+
+// errCameBack is returned when a host that was to be fenced shows life again.
+var errCameBack = errors.New("the host is active again")
+
+// MaxResultAge is the age limit of a result that justifies a power command: a few runs of the loop.
+const MaxResultAge = time.Second
+
+// StillDead returns nil if the result still supports powering the host off.
+func (j *Result) StillDead(now time.Time, fence recovery.Fence) error {
+	h, ok := j.Host(fence.Host)
+	switch {
+	case !ok:
+		return errors.New("the detector has no result for it")
+	case now.Sub(j.At) > MaxResultAge:
+		return fmt.Errorf("%w: the latest detector result is %s old", fencing.ErrNotYet, now.Sub(j.At).Round(time.Millisecond))
+	case j.Boots[fence.Host] != fence.Boot:
+		return errors.New("the detector result is for another boot")
+	case h.Verdict == haven.VerdictFailed && !h.FenceAllowed:
+		return fmt.Errorf("%w: %s", fencing.ErrNotYet, h.NoFence)
+	case h.Verdict == haven.VerdictSuspect: // too few answers came in time to confirm the failure, or it showed life
+		return fmt.Errorf("%w: it is only suspected: %s", fencing.ErrNotYet, h.Why)
+	case !h.MayFence() && h.Verdict != haven.VerdictDead:
+		return fmt.Errorf("%w: it is %s", errCameBack, h.Verdict)
+	}
+	return nil
+}
+
+// AgainstPill returns why a host's poison pill should be withdrawn (it shows life, or a safety limit
+// applies), or "". Doubt is no reason: a host that is only suspected because a round of probes was
+// late is as silent as before.
+func (j *Result) AgainstPill(fence recovery.Fence) string {
+	h, ok := j.Host(fence.Host)
+	if !ok || j.Boots[fence.Host] != fence.Boot {
+		return ""
+	}
+	switch h.Verdict {
+	case haven.VerdictFailed:
+		if !h.FenceAllowed {
+			return "not powered off yet: " + h.NoFence
+		}
+		return ""
+	case haven.VerdictDead, haven.VerdictSuspect, haven.VerdictUnknown:
+		if !h.MayBeat {
+			return ""
+		}
+	case haven.VerdictHealthy, haven.VerdictStorageLost, haven.VerdictStopped, haven.VerdictShutdown, haven.VerdictIsolated,
+		haven.VerdictPartitioned, haven.VerdictAgentDown, haven.VerdictUnreachable:
+	}
+	return "the host is active again: it is " + string(h.Verdict)
+}

@@ -1,0 +1,112 @@
+package detect
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// Isolated reports whether this agent considers its host isolated.
+func (sc *SelfCheck) Isolated() bool {
+	v := sc.Self.Load()
+	return v != nil && v.State == isolation.Isolated
+}
+
+// ViewSelf returns this agent's view of itself for the API.
+func (sc *SelfCheck) ViewSelf() client.SelfView {
+	v := sc.Self.Load()
+	if v == nil {
+		return client.SelfView{Watchdog: sc.d.ViewWatchdog()}
+	}
+	return client.SelfView{
+		State: string(v.State), Since: v.Since.UTC().Round(time.Second), Why: v.Why,
+		Reached: v.Reached, Hosts: v.Hosts, Majority: haven.TriOf(2*v.Reached > v.Hosts),
+		Watchdog: sc.d.ViewWatchdog(),
+	}
+}
+
+// SelfHold returns the no-quorum hold, if it applies. It needs no master, because most hosts may be on
+// a side that cannot act.
+func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
+	v := sc.Self.Load()
+	if v == nil || v.NoQuorum.IsZero() {
+		return haven.Hold{}, false
+	}
+	return haven.Hold{
+		Reason: haven.HoldNoQuorum, Since: v.NoQuorum.UTC().Round(time.Second),
+		Detail: fmt.Sprintf("no quorum: %s sees %d of %d hosts and %s, and no master", sc.d.Host, v.Reached, v.Hosts, v.votes),
+	}, true
+}
+
+const isolatedVMs = "Its VMs keep running, unless their isolation policy stops them."
+
+// SelfSummary describes this host's worst problem, or returns "".
+func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
+	return hostProblem("This host", sc.d.Host, v)
+}
+
+// MasterSummary is SelfSummary for the master's view of itself, as shown on another host.
+func MasterSummary(master haven.HostID, v client.SelfView) string {
+	return hostProblem("The master", master, v)
+}
+
+func hostProblem(who string, host haven.HostID, v client.SelfView) string {
+	switch isolation.State(v.State) {
+	case isolation.Isolated:
+		return fmt.Sprintf("%s, %s, has been isolated since %s: %s. %s", who, host, v.Since.Format(time.RFC3339), v.Why, isolatedVMs)
+	case isolation.Partitioned:
+		return fmt.Sprintf("%s, %s, has been cut off from all others since %s: %s. Its VMs keep running.", who, host, v.Since.Format(time.RFC3339), v.Why)
+	case isolation.Connected, isolation.Alone:
+	}
+	return watchdogSentence(who, host, v.Watchdog)
+}
+
+// watchdogSentence describes a problem with the watchdog, or returns "".
+func watchdogSentence(who string, host haven.HostID, v *client.WatchdogView) string {
+	switch {
+	case v == nil:
+		return ""
+	case v.ResetsIn > 0:
+		return fmt.Sprintf("%s, %s, cannot send heartbeats: its watchdog RESETS it in %s.", who, host, plain.Duration(v.ResetsIn.Duration()))
+	case v.Why != "":
+		return fmt.Sprintf("The watchdog of %s, %s, is %s: %s.", strings.ToLower(who), host, v.State, v.Why)
+	}
+	return ""
+}
+
+// selfPatience is how long an agent must see no other host before it notifies: at a cold start the
+// others come up a moment later.
+const selfPatience = 10 * time.Second
+
+// notifySelf sends notifications about this host's isolation and quorum. It cannot leave that to a
+// master, since this side may have none.
+func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
+	send := func(kind, text string, since time.Time) {
+		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
+	}
+	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
+	switch {
+	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
+		sc.notified = v.State
+		if v.State == isolation.Isolated {
+			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, v.Why, isolatedVMs), v.Since)
+		} else {
+			send(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
+		}
+	case v.State == isolation.Connected && sc.notified != "":
+		sc.notified = ""
+		send(notify.KindRejoined, fmt.Sprintf("%s is no longer isolated: %s.", sc.d.Host, v.Why), now)
+	}
+	switch {
+	case !v.NoQuorum.IsZero() && was.NoQuorum.IsZero():
+		send(notify.KindNoQuorum, fmt.Sprintf("%s has no quorum: it sees %d of %d hosts, %s and no master. It cannot fence or restart anything.", sc.d.Host, v.Reached, v.Hosts, v.votes), v.NoQuorum)
+	case v.NoQuorum.IsZero() && !was.NoQuorum.IsZero():
+		send(notify.KindQuorum, fmt.Sprintf("There is a master again, or %s now reaches fewer than half of the hosts.", sc.d.Host), now)
+	}
+}

@@ -1,0 +1,21 @@
+package detect
+
+import (
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/config/detectorcfg"
+)
+
+// followConfig passes a changed configuration to the detector. Only Run's goroutine calls it.
+func (lp *Loop) followConfig() {
+	cfg := lp.d.Config.Current()
+	if cfg == lp.config {
+		return
+	}
+	lp.config = cfg
+	if err := lp.detector.SetConfig(detectorcfg.Of(cfg)); err != nil {
+		lp.d.Log.Error("the detector keeps its previous timing", "error", err)
+	}
+	// It never shrinks: a record that was written at the old interval may stay on a store.
+	lp.lists.oldest = max(lp.lists.oldest, inventory.MaxAge, 2*cfg.Heartbeat.Interval)
+	lp.diskProbe.Reads.configure(cfg.Detection.DiskIdle, cfg.Detection.DiskRepeats)
+}

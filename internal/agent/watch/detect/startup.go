@@ -1,0 +1,52 @@
+package detect
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// grace is the state of the start-up grace period. Once over, it does not begin again in this process.
+type grace struct {
+	began time.Duration // on the detector's clock
+	over  bool
+	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
+}
+
+// addStartup sets when the cluster started, and whether its start-up grace is over.
+func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
+	g, startup, cfg := &lp.grace, &lp.d.Evidence.Startup, &lp.d.Config.Current().Detection
+	if in.Self.Master {
+		startup.Merge(now, peer.Startup{})
+	}
+	state, known := startup.State(now)
+	if !known || state.Complete {
+		clear(g.seen)
+	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s) {
+		startup.Complete()
+	}
+	if age := state.Age.Duration(); known && !g.over {
+		g.began = lp.d.Clock.At(now) - age
+		// No host can be declared failed within Silence, so the status need not claim that it could.
+		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
+	}
+	in.Self.Started, in.Self.Running = g.began, g.over
+}
+
+// allBooted notes the hosts that are up, and reports whether the grace protects no other from fencing.
+func (g *grace) allBooted(in *detector.Input, s *ledger.State) bool {
+	all := true
+	for i := range in.Hosts {
+		h := &in.Hosts[i]
+		if h.ID == in.Self.Host || h.Gossip.State == detector.GossipAlive {
+			g.seen[h.ID] = true
+		}
+		// Only the master knows that its ledger is up to date.
+		exempt := in.Self.Master && (h.Boot == "" || h.Maintenance || s.Hosts[h.ID].Over())
+		all = all && (g.seen[h.ID] || exempt || h.Role == haven.RoleWitness)
+	}
+	return all
+}

@@ -1,0 +1,199 @@
+package detect
+
+import (
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// WatchdogAcks tracks, on the master, when each host's report was answered and which watchdog
+// declarations were proposed to the ledger. It is bounded by the number of hosts.
+type WatchdogAcks struct {
+	mu     sync.Mutex
+	term   *consensus.Leadership
+	acked  map[haven.HostID]watchdogAck
+	doubts map[haven.HostID]bool
+	turns  map[haven.HostID]chan struct{}
+	// refused holds declarations that the ledger rejected, so that they are not proposed again with
+	// every report: each proposal is a log entry.
+	refused map[haven.HostID]watchdogRefusal
+}
+
+type watchdogRefusal struct {
+	boot  haven.BootID
+	asked haven.Watchdog
+	at    time.Time
+}
+
+// watchdogAck is when a host's report was last answered, or at least accepted.
+type watchdogAck struct {
+	boot haven.BootID
+	at   time.Time
+}
+
+func newWatchdogAcks() *WatchdogAcks {
+	return &WatchdogAcks{acked: map[haven.HostID]watchdogAck{}, doubts: map[haven.HostID]bool{}, turns: map[haven.HostID]chan struct{}{}, refused: map[haven.HostID]watchdogRefusal{}}
+}
+
+// Answered records that a host may extend its watchdog from this moment. Call it before the answer is
+// sent.
+func (d *WatchdogAcks) Answered(host haven.HostID, boot haven.BootID, at time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if old := d.acked[host]; old.boot != boot || at.After(old.at) {
+		d.acked[host] = watchdogAck{boot, at}
+	}
+}
+
+// Forget drops what is kept about a removed host.
+func (d *WatchdogAcks) Forget(host haven.HostID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.acked, host)
+	delete(d.turns, host)
+	delete(d.refused, host)
+}
+
+// LastAnswer returns when a boot of a host was last answered, or the zero time.
+func (d *WatchdogAcks) LastAnswer(host haven.HostID, boot haven.BootID) time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if a := d.acked[host]; a.boot == boot {
+		return a.at
+	}
+	return time.Time{}
+}
+
+// Turn returns the semaphore that a report holds while it proposes its host's watchdog declaration.
+func (d *WatchdogAcks) Turn(host haven.HostID) chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.turns[host] == nil {
+		d.turns[host] = make(chan struct{}, 1)
+	}
+	return d.turns[host]
+}
+
+// Doubt reports whether this term's log may hold a declaration of the host that is not applied yet.
+func (d *WatchdogAcks) Doubt(m *consensus.Leadership, host haven.HostID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.term != m { // Entries of earlier terms were applied before this one began.
+		d.term = m
+		clear(d.doubts)
+	}
+	return d.doubts[host]
+}
+
+// SetDoubt sets the value that Doubt returns.
+func (d *WatchdogAcks) SetDoubt(host haven.HostID, doubt bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.doubts[host] = doubt
+}
+
+// Refuses reports whether the ledger recently rejected the same declaration.
+func (d *WatchdogAcks) Refuses(r *peer.Report, now time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	no, ok := d.refused[r.Host]
+	return ok && no.boot == r.Boot && no.asked.Equal(r.Watchdog) && now.Sub(no.at) < evidence.RejectionFor
+}
+
+// Refuse records that the ledger rejected a report's declaration.
+func (d *WatchdogAcks) Refuse(r *peer.Report, now time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.refused[r.Host] = watchdogRefusal{r.Boot, r.Watchdog, now}
+}
+
+// countdowns holds each host's watchdog countdown for one master term. It is owned by Loop.Run.
+type countdowns struct {
+	term   *consensus.Leadership
+	counts map[haven.HostID]*fencing.ByTime
+}
+
+// countWatchdogs advances the countdown of every armed watchdog, on the master only. The snapshots
+// must have been taken after now.
+func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*consensus.Leadership, map[haven.HostID]fencing.TimeCount) {
+	m := lp.d.Consensus.Leading()
+	if m != lp.countdowns.term {
+		lp.countdowns = countdowns{m, map[haven.HostID]*fencing.ByTime{}}
+	}
+	if m == nil {
+		return nil, nil
+	}
+	ins := map[haven.HostID]fencing.TimeInput{}
+	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for id, h := range s.Hosts {
+			if h.Watchdog.Armed() && !h.ProvedDead() && id != lp.d.Host {
+				ins[id] = fencing.TimeInput{Now: now, Boot: h.Boot, Promised: h.Watchdog, ReadTimeout: lp.d.Config.Current().Heartbeat.IOTimeout}
+			}
+		}
+	})
+	var reported []evidence.NeighbourBeats
+	if len(ins) > 0 {
+		reported = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence))
+	}
+	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
+	for id, in := range ins {
+		in.Acked = m.ReadyAt
+		if at := lp.Watchdogs.LastAnswer(id, in.Boot); at.After(in.Acked) {
+			in.Acked = at
+		}
+		in.Sights = append(lp.ownHeartbeats(id, now, time.Now(), snaps), reportedHeartbeats(id, reported)...)
+		if lp.countdowns.counts[id] == nil {
+			lp.countdowns.counts[id] = &fencing.ByTime{}
+		}
+		out[id] = lp.countdowns.counts[id].Step(in)
+	}
+	for id := range lp.countdowns.counts {
+		if _, armed := ins[id]; !armed {
+			delete(lp.countdowns.counts, id)
+		}
+	}
+	return m, out
+}
+
+// ownHeartbeats returns a host's heartbeats as this agent read them. The snapshots were taken between
+// before and after.
+func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []storagebeat.Snapshot) []fencing.BeatSight {
+	var all []fencing.BeatSight
+	for _, s := range snaps {
+		v := s.Host(id).Agent
+		if !v.Seen {
+			continue
+		}
+		all = append(all, fencing.BeatSight{
+			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Vouched: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
+			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
+		})
+	}
+	return all
+}
+
+// reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
+func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourBeats) []fencing.BeatSight {
+	var all []fencing.BeatSight
+	for _, t := range reported {
+		for _, b := range t.Beats {
+			if b.Host != id || b.Helper || b.Boot == "" || t.Observer == id {
+				continue
+			}
+			s := fencing.BeatSight{
+				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Vouched, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
+				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
+			}
+			all = append(all, s.Told(t.Asked, t.At, b.ReadAge.Duration(), b.ChangedAge.Duration()))
+		}
+	}
+	return all
+}

@@ -1,0 +1,47 @@
+package heartbeat
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"github.com/haven-ha/haven/internal/agent/core/members"
+)
+
+// Search schedules a host's full reads of one store, which look for signs of a ledger. Hosts that boot
+// together take turns, members.ManyReaders at a time.
+type Search struct {
+	wait, period int  // in reads
+	begun        bool // the previous read was a full read
+	whole        bool // a full read has succeeded
+	// done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.
+	done atomic.Bool
+}
+
+// newSearch returns the schedule for the host at index place among the given number of hosts.
+func newSearch(place, hosts int) *Search {
+	return &Search{wait: place / members.ManyReaders, period: hosts / members.ManyReaders}
+}
+
+// Due reports whether the next read is a full read. Failed is the result of the previous read.
+func (s *Search) Due(failed bool) bool {
+	if s.begun {
+		s.wait, s.whole = s.period, s.whole || !failed
+	}
+	if s.whole || !s.begun {
+		s.done.Store(s.whole || failed)
+	}
+	s.begun = s.wait == 0
+	s.wait = max(0, s.wait-1)
+	return s.begun
+}
+
+// Searched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
+// has not read yet may show that a ledger exists.
+func (hb *Stores) Searched() error {
+	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.done.Load() })
+	if waits && !hb.d.Consensus.Election.HasLedger() && hb.d.Consensus.LedgerSeen() == "" {
+		return errors.New("it has not searched the stores for a ledger yet")
+	}
+	return nil
+}

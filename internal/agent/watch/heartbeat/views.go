@@ -1,0 +1,88 @@
+package heartbeat
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// Verified reports whether a record was read intact, in a read that also returned this reader's own
+// heartbeat.
+func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
+	return v.Whole && s.Health.OwnReadBack == haven.Yes && !s.Health.ID.IsZero()
+}
+
+// BootWait returns how much longer a host may be booting after a site-wide power cut, or 0.
+func (hb *Stores) BootWait() time.Duration {
+	start, _ := hb.d.Startup.State(time.Now())
+	if start.Complete {
+		return 0
+	}
+	return max(0, evidence.BootTime-max(hb.d.Boottime(), start.Age.Duration()))
+}
+
+// CountsAsStopped reports whether an overdue heartbeat that this reader never saw change counts as
+// stopped. It does not while its host may still be booting.
+func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait() == 0 }
+
+// StoreView summarises a store's health for a report.
+func StoreView(s storagebeat.Snapshot) peer.StoreView {
+	h := s.Health
+	v := peer.StoreView{Store: s.Store, ID: StoreID(s), OwnBack: h.OwnReadBack, Hung: h.HungFor > 0, Why: h.Problem}
+	v.ReadMicros, v.WriteMicros = h.ReadLatency.Microseconds(), h.WriteLatency.Microseconds()
+	switch {
+	case h.OthersMoving > 0:
+		v.Others = haven.Yes
+	case h.OthersStopped > 0:
+		v.Others = haven.No
+	}
+	if h.Readable == haven.No {
+		v.OwnBack = haven.No
+	}
+	return v
+}
+
+// BeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
+// stopped ones of the rest. In a healthy cluster of any size the result is empty.
+func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
+	var all []peer.BeatView
+	for _, s := range snaps {
+		for i := range s.Hosts {
+			h := &s.Hosts[i]
+			watch := slices.Contains(watched, h.Host)
+			if h.Host == hb.d.Host {
+				continue
+			}
+			if watch || h.Agent.Moving == haven.No {
+				all = append(all, hb.beatView(s, h.Host, false, h.Agent))
+			}
+			if watch || h.Helper.Moving == haven.No {
+				all = append(all, hb.beatView(s, h.Host, true, h.Helper))
+			}
+		}
+	}
+	return all
+}
+
+func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
+	b := peer.BeatView{
+		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
+		StoreID: StoreID(s), Vouched: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
+		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),
+		Undated: v.Undated, Late: client.MillisOf(v.Late), Took: client.MillisOf(v.Took), Left: v.Left,
+	}
+	if v.Seen {
+		b.Boot, b.Interval = v.Beat.Boot, client.MillisOf(v.Beat.Interval)
+		b.State, b.Incarnation, b.Sequence = v.Beat.State, v.Beat.Incarnation, v.Beat.Sequence
+		b.Isolated, b.SeesOthers = haven.TriOf(v.Beat.Isolated), haven.TriOf(v.Beat.Master != "")
+	}
+	if f := v.Former(); f.Writing() {
+		b.FormerBoot, b.FormerAge = f.Beat.Boot, client.MillisOf(f.Age)
+	}
+	return b
+}

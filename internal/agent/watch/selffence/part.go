@@ -1,0 +1,73 @@
+// Package selffence resets this host when it must not keep running, through the watchdog or
+// because of a poison pill.
+package selffence
+
+import (
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// Deps is what this package needs from the host and from other parts of the agent.
+type Deps struct {
+	Boot       haven.BootID
+	Boottime   func() time.Duration
+	Config     *config.Live
+	GossipKeys []cluster.Key
+	Host       haven.HostID
+	Log        *slog.Logger
+	Metrics    *prom.Metrics
+	Reset      func() error // resets the machine at once; nil on a witness
+	Watchdog   *Watchdog    // optional
+
+	Evidence *evidence.Store
+	Executor *vmrestart.Executor
+	Peers    *peer.Calls
+	Tasks    *sync.WaitGroup
+	Throttle *obs.Throttle
+
+	Consensus  *consensus.Node
+	Heartbeats *heartbeat.Stores
+	Notices    *notices.Sender
+
+	// ReportSoon triggers an early report to the master. It is called only once all parts exist.
+	ReportSoon func()
+}
+
+// Guard makes this host reset itself: it keeps the watchdog and obeys poison pills.
+type Guard struct {
+	d *Deps
+
+	pills    *pillState
+	Watchdog *Keeper // nil: there is no watchdog
+	// watchdogConfig is what the watchdog's terms were made from; followWatchdog owns it.
+	watchdogConfig config.Watchdog
+}
+
+// New returns the part without starting it. It does no I/O.
+func New(d Deps) *Guard {
+	return &Guard{d: &d}
+}
+
+// Open derives the keys of poison pills, and takes charge of the watchdog.
+func (gd *Guard) Open() (err error) {
+	if gd.pills, err = newPills(gd.d.Config.Current().Cluster, gd.d.GossipKeys); err != nil {
+		return err
+	}
+	gd.Watchdog = newWatchdog(gd.d.Watchdog, gd.d.Host, gd.d.Boottime, gd.d.ReportSoon)
+	gd.watchdogConfig = gd.d.Config.Current().Hosts[gd.d.Host].Fencing.Watchdog
+	gd.measureWatchdog(gd.d.Metrics)
+	return nil
+}

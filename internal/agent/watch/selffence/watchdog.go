@@ -1,0 +1,383 @@
+package selffence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing/watchdog"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// Watchdog gives access to this host's watchdog device and its settings.
+type Watchdog struct {
+	// Terms is nil if no watchdog is configured. The device is then only disarmed, if an earlier process of
+	// this boot left it armed.
+	Terms *watchdog.Terms
+	// TermsOf returns the terms for changed settings, or nil for no watchdog. It gets the present record.
+	// Without it, Terms stay.
+	TermsOf func(config.Watchdog, watchdog.Record) *watchdog.Terms
+	// Open opens a device, which starts or pets it.
+	Open func(device string, takeOver bool) (WatchdogDevice, error)
+	// Holder keeps the device open while no agent runs. It is needed only with Terms.KeepOpen or Left.Held.
+	Holder WatchdogHolder
+	// Left is the record that an earlier process of this boot left. Save stores this process's record, and is
+	// called from one goroutine.
+	Left watchdog.Record
+	Save func(watchdog.Record) error
+	// Self identifies this process. Gone reports whether another process has exited.
+	Self watchdog.Record
+	Gone func(pid int, started uint64) bool
+}
+
+// WatchdogDevice is an open device. It is used by one goroutine.
+type WatchdogDevice interface {
+	SetTimeout(t time.Duration) (time.Duration, error)
+	Timeout() (time.Duration, error)
+	Pet() error
+	// MagicClose disarms the device; Close leaves it armed.
+	MagicClose() error
+	Close() error
+}
+
+// WatchdogHolder keeps a device open beyond the agent's exit. None of its methods pets the device.
+type WatchdogHolder interface {
+	Hold(WatchdogDevice) error
+	// Take returns the held device, which stays held, or [watchdog.ErrNotHeld].
+	Take(device string) (WatchdogDevice, error)
+	Release() error
+}
+
+// Keeper runs the watchdog. One goroutine pets the device and does nothing else that can block. Another
+// saves the record and sends notifications. Heard, Declared, InHeartbeat, Disarm and Disarmed accept a nil
+// Keeper, which means that the host has no watchdog.
+type Keeper struct {
+	d        Watchdog
+	host     haven.HostID
+	boottime func() time.Duration
+	keeper   *watchdog.Keeper
+
+	wake       chan struct{} // there is new input
+	output     chan struct{} // there is a new output
+	reportSoon func()        // called when the result of Declared changes
+	device     WatchdogDevice
+
+	Out atomic.Pointer[watchdog.Output]
+	// stepped is when Out was last set, on the boot-time clock.
+	stepped atomic.Int64
+	// terms are the wanted ones. idle is set until a watchdog is configured or was left armed: nothing runs then.
+	terms atomic.Pointer[watchdog.Terms]
+	idle  atomic.Bool
+	// held is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
+	held atomic.Bool
+
+	mu      sync.Mutex
+	in      watchdog.Input
+	changed chan struct{} // closed at each new output
+}
+
+// maxQueuedInput bounds the input queued for the petting goroutine. Dropped entries only mean fewer signs
+// of life.
+const maxQueuedInput = 256
+
+func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, reportSoon func()) *Keeper {
+	if d == nil {
+		return nil
+	}
+	k := &Keeper{
+		d: *d, host: host, boottime: boottime, reportSoon: reportSoon, keeper: watchdog.NewKeeper(boottime(), d.Terms, d.Self, d.Left),
+		wake: make(chan struct{}, 1), output: make(chan struct{}, 1), changed: make(chan struct{}),
+	}
+	k.terms.Store(d.Terms)
+	k.idle.Store(d.Terms == nil && !d.Left.Armed && d.TermsOf != nil)
+	k.publish(k.keeper.Step(boottime(), watchdog.Input{}))
+	return k
+}
+
+// RunWatchdog runs the watchdog until end is called, which waits for it to stop. Petting continues during
+// a slow shutdown while the last sign of life is recent enough: a slow shutdown must not reset the host
+// (P4).
+func (gd *Guard) RunWatchdog(ctx context.Context) (end func()) {
+	if gd.Watchdog == nil {
+		return func() {}
+	}
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var both sync.WaitGroup
+	start := sync.OnceFunc(func() {
+		gd.Watchdog.stepped.Store(int64(gd.d.Boottime()))
+		gd.Watchdog.idle.Store(false)
+		both.Go(func() { gd.Watchdog.pet(ctx) })
+		both.Go(func() { gd.superviseWatchdog(ctx) })
+	})
+	if !gd.Watchdog.idle.Load() {
+		start()
+	}
+	if gd.Watchdog.d.TermsOf != nil {
+		both.Go(func() { gd.followWatchdog(ctx, start) })
+	}
+	return func() { stop(); both.Wait() }
+}
+
+// followWatchdog passes changed settings to the petting goroutine, and starts it if need be.
+func (gd *Guard) followWatchdog(ctx context.Context, start func()) {
+	k := gd.Watchdog
+	own := config.Select(gd.d.Config, func(c *config.Config) config.Watchdog { return c.Hosts[gd.d.Host].Fencing.Watchdog })
+	config.Follow(ctx, own, func(_ context.Context, w config.Watchdog) {
+		if w == gd.watchdogConfig {
+			return
+		}
+		gd.watchdogConfig = w
+		terms := k.d.TermsOf(w, k.Out.Load().Record)
+		k.update(func(*watchdog.Input) { k.terms.Store(terms) })
+		if terms != nil {
+			start()
+		}
+	})
+}
+
+// Retire has stores left out of the declared deadline, and reports whether the ledger can no longer
+// hold one that names them. A proof by time needs a read of every declared store.
+//
+// The stores that stay are never retired; "" stands for one whose ID is not known. Once all are
+// known, any other declared store is retired too: it was removed before this agent started.
+func (k *Keeper) Retire(removed, stay []string) bool {
+	if k == nil {
+		return true
+	}
+	var declared []string
+	for _, w := range k.Out.Load().Record.Standing {
+		declared = append(declared, w.Stores...)
+	}
+	k.mu.Lock()
+	was := k.in.Retired
+	k.mu.Unlock()
+	retired := slices.Concat(was, removed)
+	if !slices.Contains(stay, "") {
+		retired = append(retired, declared...)
+	}
+	slices.Sort(retired)
+	retired = slices.DeleteFunc(slices.Compact(retired), func(id string) bool { return slices.Contains(stay, id) })
+	if !slices.Equal(retired, was) {
+		k.update(func(in *watchdog.Input) { in.Retired = retired })
+	}
+	return !slices.ContainsFunc(declared, func(id string) bool { return slices.Contains(retired, id) })
+}
+
+// update updates the input of the petting goroutine and wakes it.
+func (k *Keeper) update(put func(in *watchdog.Input)) {
+	k.mu.Lock()
+	put(&k.in)
+	if n := len(k.in.Heard); n > maxQueuedInput {
+		k.in.Heard = k.in.Heard[n-maxQueuedInput:]
+	}
+	if n := len(k.in.Wrote); n > maxQueuedInput {
+		k.in.Wrote = k.in.Wrote[n-maxQueuedInput:]
+	}
+	k.mu.Unlock()
+	select {
+	case k.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (k *Keeper) take() watchdog.Input {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	in := k.in
+	k.in.Heard, k.in.Wrote = nil, nil
+	return in
+}
+
+func (k *Keeper) publish(out watchdog.Output) {
+	was := k.Out.Swap(&out)
+	k.stepped.Store(int64(k.boottime()))
+	k.mu.Lock()
+	close(k.changed)
+	k.changed = make(chan struct{})
+	k.mu.Unlock()
+	select {
+	case k.output <- struct{}{}:
+	default:
+	}
+	if was != nil && !was.Declare.Equal(out.Declare) {
+		k.reportSoon()
+	}
+}
+
+// stuckAfter is how long a device operation may take before operators are notified. The petting
+// goroutine steps every second, but a driver may wait for a BMC.
+const stuckAfter = 4 * time.Second
+
+// stuck returns how long the current device operation has been blocked, or 0 if it is not.
+func (k *Keeper) stuck() time.Duration {
+	if since := k.boottime() - time.Duration(k.stepped.Load()); since > stuckAfter {
+		return since
+	}
+	return 0
+}
+
+// pet is the goroutine that owns the device.
+func (k *Keeper) pet(ctx context.Context) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	var done watchdog.Done
+	alone, terms := false, k.d.Terms
+	for ctx.Err() == nil || done.Action != watchdog.Nothing {
+		in := k.take()
+		in.Done = done
+		if next := k.terms.Load(); next != terms && done.Action == watchdog.Nothing {
+			terms = next
+			k.keeper.SetTerms(terms)
+		}
+		// Check before reading the clock: a process that has exited by then cannot pet later.
+		alone = alone || k.d.Left.PID == 0 || k.d.Gone(k.d.Left.PID, k.d.Left.Started)
+		in.Alone = alone
+		now := k.boottime()
+		out := k.keeper.Step(now, in)
+		k.publish(out)
+		if done = (watchdog.Done{}); ctx.Err() == nil {
+			done = k.act(out)
+		}
+		if done.Action != watchdog.Nothing {
+			continue
+		}
+		timer.Reset(max(out.Next-now, time.Millisecond))
+		select {
+		case <-ctx.Done():
+		case <-timer.C:
+		case <-k.wake:
+		}
+	}
+	if k.device != nil {
+		_ = k.device.Close() // stays armed for the next process
+	}
+}
+
+// act performs the device operation that a step requested.
+func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
+	done.Action = out.Do
+	switch out.Do {
+	case watchdog.Nothing:
+	case watchdog.Open:
+		if done.Held, done.Err = k.open(out); done.Err == nil {
+			done.Timeout, _ = k.device.Timeout() // 0 keeps the known timeout
+		}
+	case watchdog.SetTimeout:
+		done.Timeout, done.Err = k.device.SetTimeout(out.Timeout)
+	case watchdog.Pet:
+		if done.Err = errResetting; !k.held.Load() {
+			done.Err = k.device.Pet()
+		}
+	case watchdog.Stop:
+		done.Err = k.device.MagicClose()
+		k.device = nil
+	case watchdog.Hold:
+		done.Err = k.d.Holder.Hold(k.device)
+	case watchdog.Release:
+		done.Err = k.d.Holder.Release()
+	}
+	return done
+}
+
+// open opens the device or gets it from the holder, and pets it once either way.
+func (k *Keeper) open(out watchdog.Output) (held bool, err error) {
+	if !out.Held {
+		// An earlier process may have given the device to the holder without recording it.
+		if k.device, err = k.d.Open(out.Device, out.TakeOver); !errors.Is(err, watchdog.ErrBusy) || k.d.Holder == nil {
+			return false, err
+		}
+	}
+	device, takeErr := k.d.Holder.Take(out.Device)
+	if takeErr != nil {
+		return false, cmp.Or(err, takeErr)
+	}
+	if err := device.Pet(); err != nil {
+		return false, errors.Join(err, device.Close())
+	}
+	k.device = device
+	return true, nil
+}
+
+// Wrote records a completed heartbeat write.
+func (k *Keeper) Wrote(start time.Duration, b storagebeat.Beat) {
+	k.update(func(in *watchdog.Input) {
+		in.Wrote = append(in.Wrote, watchdog.Wrote{Store: b.Store.String(), Start: start, Said: b.Watchdog})
+	})
+}
+
+// Heard records a master's answer to a report. Sent is a time before the report was built.
+func (k *Keeper) Heard(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
+	if k == nil {
+		return
+	}
+	k.update(func(in *watchdog.Input) {
+		in.Heard = append(in.Heard, watchdog.Heard{Sent: sent, Asked: asked, Verified: ack.Verified.Duration(), Holds: ack.Watchdog})
+	})
+}
+
+// Declared returns the watchdog deadline that reports declare.
+func (k *Keeper) Declared() haven.Watchdog {
+	if k == nil {
+		return haven.Watchdog{}
+	}
+	return k.Out.Load().Declare
+}
+
+// InHeartbeat returns the watchdog deadline that heartbeats declare.
+func (k *Keeper) InHeartbeat() time.Duration {
+	if k == nil {
+		return 0
+	}
+	return k.Out.Load().Beat
+}
+
+// Disarm requests that the device be disarmed, or cancels the request. It does not block.
+func (k *Keeper) Disarm(wanted bool) {
+	if k != nil {
+		k.update(func(in *watchdog.Input) { in.Disarm = wanted })
+	}
+}
+
+// Disarmed reports whether the device is off.
+func (k *Keeper) Disarmed() bool { return k == nil || k.Out.Load().State == watchdog.Off }
+
+// disarmLimit is how long a shutdown waits for the disarm, which first needs a report and its ledger
+// entry, or a heartbeat.
+const disarmLimit = 3 * time.Second
+
+// WaitDisarmed waits until the device is disarmed. On timeout the error gives the time until the host is
+// reset.
+func (k *Keeper) WaitDisarmed(ctx context.Context) error {
+	if k == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, disarmLimit)
+	defer cancel()
+	for {
+		k.mu.Lock()
+		changed := k.changed
+		k.mu.Unlock()
+		out := k.Out.Load()
+		if out.State == watchdog.Off {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			left := out.Record.Timeout // this process pets for the last time when it exits
+			if out.State == watchdog.Silent || out.State == watchdog.Orphan {
+				left = max(0, out.Resets-k.boottime())
+			}
+			return fmt.Errorf("watchdog still armed: could not record the disarm in the ledger or on a store; this host will be RESET in %s unless the agent is started again: %w",
+				left.Round(time.Second), ctx.Err())
+		}
+	}
+}

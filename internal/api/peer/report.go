@@ -1,0 +1,258 @@
+package peer
+
+import (
+	"encoding/json"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/hostinfo/usage"
+)
+
+// Identity identifies an agent. The same host may return with another boot ID or data directory.
+type Identity struct {
+	Host        haven.HostID      `json:"host"`
+	Boot        haven.BootID      `json:"boot"`
+	State       haven.StateID     `json:"state"`
+	Incarnation haven.Incarnation `json:"incarnation"`
+	Role        haven.Role        `json:"role"`
+	Address     string            `json:"address"`
+	ServerID    string            `json:"server_id"` // of its Raft server
+	// UUID is the system UUID from the firmware, or empty if it cannot be read.
+	UUID string `json:"uuid,omitempty"`
+	// Version is the agent's version, for display. Level is the newest ledger level that it supports.
+	Version string `json:"version,omitempty"`
+	Level   int    `json:"level,omitempty"`
+}
+
+// Report is the status that an agent sends to the master several times a second.
+type Report struct {
+	Identity
+	// Removable says that the agent knows of its host's removal, and that its watchdog is disarmed.
+	Removable bool `json:"removable,omitempty"`
+	// Highest is the newest term that the agent has seen.
+	Highest haven.Term `json:"highest_term"`
+	// InventorySHA is the inventory's digest. Inventory is sent only when the master does not know
+	// that digest.
+	InventorySHA string           `json:"inventory_sha"`
+	Inventory    *haven.Inventory `json:"inventory,omitempty"`
+	Load         haven.HostLoad   `json:"load"`
+	// Usage is sent once for each measurement.
+	Usage *usage.Report `json:"usage,omitempty"`
+	// OffersSHA is the digest of the host's capabilities, or empty while they are unknown. Offers is
+	// sent like Inventory.
+	OffersSHA string            `json:"offers_sha,omitempty"`
+	Offers    *haven.HostOffers `json:"offers,omitempty"`
+	// ProtectedSHA is the digest of the list of protected VMs from an earlier Ack.
+	ProtectedSHA string `json:"protected_sha,omitempty"`
+	// Ready holds the results of the readiness checks that the master requested.
+	Ready []VMReady `json:"ready,omitempty"`
+	// DiskFaults are the disks of VMs here whose requests keep failing, sorted by VM.
+	DiskFaults []haven.DiskFault `json:"disk_faults,omitempty"`
+	// HungGuests are VMs that run here while their guests hang.
+	HungGuests []haven.VMID        `json:"hung_guests,omitempty"`
+	Orders     []haven.OrderReport `json:"orders,omitempty"`
+	// Pace is nil while the settings come from a file.
+	Pace *Pace `json:"pace,omitempty"`
+	// Refuses is the reason why the agent accepts no orders now, or empty.
+	Refuses string `json:"refuses,omitempty"`
+	// Released are the VMs that the agent stopped for a configured response.
+	Released []haven.VMID `json:"released,omitempty"`
+	// Departed are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
+	Departed haven.Departures `json:"departed,omitzero"`
+	// PreviousBoot is sent for a short time after a reboot.
+	PreviousBoot *PreviousBoot `json:"previous_boot,omitempty"`
+	// Leaving is set by an agent's last reports.
+	Leaving haven.LeaveReason `json:"leaving,omitempty"`
+	// Number counts the reports of one incarnation. A higher number supersedes a lower one.
+	Number uint64 `json:"number,omitempty"`
+	// Watchdog is the watchdog deadline that the agent wants recorded in the ledger. The agent honours
+	// the recorded one until an Ack shows the new one.
+	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
+	// WatchdogSince is the number of the first report that requested this deadline, or 0 if no other
+	// was ever requested. An older report must not be applied after it.
+	WatchdogSince uint64 `json:"watchdog_since,omitempty"`
+	// Observer is the health of the agent's own paths. Beats are all hosts' heartbeats as it reads
+	// them from the stores.
+	Observer ObserverView `json:"observer"`
+	Beats    []BeatView   `json:"beats,omitempty"`
+	// CertificateEnds is when the agent's certificate expires.
+	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
+	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
+	ConfigSHA string `json:"config_sha,omitempty"`
+	// Settings is the version of the cluster's settings that the agent runs.
+	Settings SettingsState `json:"settings,omitzero"`
+	// LostPaths are the network paths from this host that have failed.
+	LostPaths []LostPath `json:"lost_paths,omitempty"`
+	// DataDisk is set while the host's data disk is nearly full or full.
+	DataDisk *DataDisk `json:"data_disk,omitempty"`
+	// Ledger is the latest mark of the agent's own copy of the ledger.
+	Ledger LedgerMark `json:"ledger,omitzero"`
+	// DiskSums are those of the hosts that the master asked to watch, and its own if they are new.
+	DiskSums []DiskSums `json:"disk_sums,omitempty"`
+	// Startup lets a master that has just restarted learn that the cluster has not.
+	Startup Startup `json:"startup,omitzero"`
+}
+
+// Startup is what an agent knows about the start of the cluster. An older agent omits it.
+type Startup struct {
+	// Age is how long the cluster has had a master, apart from elections.
+	Age client.Millis `json:"age_ms,omitempty"`
+	// Complete is set if every hypervisor has been up since then, or is known to be down.
+	Complete bool `json:"complete,omitempty"`
+}
+
+// LedgerMark is the fingerprint of one copy of the ledger, as it was before one log
+// entry. Copies of the same log have the same.
+type LedgerMark struct {
+	Index uint64 `json:"index"`
+	Sum   string `json:"sum"`
+}
+
+// VMReady says for how long a VM on the reporting host has met a condition that
+// other VMs wait for.
+type VMReady struct {
+	VM    haven.VMID      `json:"vm"`
+	Ready haven.Readiness `json:"ready"`
+	For   client.Millis   `json:"for_ms"`
+}
+
+// ReadyWish asks an agent to check whether a VM on its host meets a condition.
+type ReadyWish struct {
+	VM    haven.VMID      `json:"vm"`
+	Ready haven.Readiness `json:"ready"`
+}
+
+// ObserverView is the health of an agent's own paths.
+type ObserverView struct {
+	Majority haven.Tri   `json:"majority"`
+	LoopOK   haven.Tri   `json:"loop_ok"`
+	Stores   []StoreView `json:"stores,omitempty"`
+}
+
+// StoreView is how one agent sees one store.
+type StoreView struct {
+	Store   string    `json:"store"`
+	ID      string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
+	OwnBack haven.Tri `json:"own_back"`
+	Others  haven.Tri `json:"others"`
+	Hung    bool      `json:"hung,omitempty"`
+	Why     string    `json:"why,omitempty"`
+	// ReadMicros and WriteMicros are how long the latest read and write took. They are for display only.
+	ReadMicros  int64 `json:"read_us,omitempty"`
+	WriteMicros int64 `json:"write_us,omitempty"`
+}
+
+// BeatView is one host's heartbeat on one store as one agent reads it. Ages are measured by that
+// agent's clock when it sends them.
+type BeatView struct {
+	Store   string `json:"store"`
+	StoreID string `json:"store_id,omitempty"` // the identity of what was read
+	// Vouched means that the record was intact, and that the same read returned the reader's own
+	// heartbeat.
+	Vouched bool `json:"vouched,omitempty"`
+	// Watchdog is the bound of the armed watchdog in the record, or 0 for none.
+	Watchdog   client.Millis     `json:"watchdog_ms,omitempty"`
+	Host       haven.HostID      `json:"host"`
+	Helper     bool              `json:"helper,omitempty"` // written by the helper
+	Absent     bool              `json:"absent,omitempty"`
+	Moving     haven.Tri         `json:"moving"`
+	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
+	Undated    bool              `json:"undated,omitempty"` // likewise
+	Late       client.Millis     `json:"late_ms,omitempty"` // likewise
+	Took       client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
+	ReadAge    client.Millis     `json:"read_age_ms"`
+	ChangedAge client.Millis     `json:"changed_age_ms"`
+	Boot       haven.BootID      `json:"boot,omitempty"`
+	Interval   client.Millis     `json:"interval_ms,omitempty"`
+	Isolated   haven.Tri         `json:"isolated"`
+	SeesOthers haven.Tri         `json:"sees_others"`
+	Left       haven.LeaveReason `json:"left,omitempty"`
+	// State, Incarnation and Sequence, with Boot, identify the record. An older agent omits them.
+	State       haven.StateID     `json:"state,omitempty"`
+	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
+	Sequence    uint64            `json:"sequence,omitempty"`
+	// FormerBoot was writing here FormerAge ago, before Boot took its place.
+	FormerBoot haven.BootID  `json:"former_boot,omitempty"`
+	FormerAge  client.Millis `json:"former_age_ms,omitempty"`
+}
+
+// Ack is the master's answer to a report.
+type Ack struct {
+	Master haven.HostID `json:"master"`
+	Term   haven.Term   `json:"term"`
+	// GuardSum is the checksum of the current GuardList.
+	GuardSum string `json:"guard_sum,omitempty"`
+	// Settled is the ID of a Pace that all live hosts run.
+	Settled string `json:"settled,omitempty"`
+	// Transition is the master's, for an agent that has none and may be the next master.
+	Transition *config.Transition `json:"transition,omitempty"`
+	// Registered means that the ledger has the agent's current identity. Until then the agent accepts
+	// no orders. Rejected is the reason if it will never be registered.
+	Registered bool   `json:"registered"`
+	Rejected   string `json:"rejected,omitempty"`
+	// Contested means that another machine may be running under this name. The agent pauses its heartbeats.
+	Contested bool `json:"contested,omitempty"`
+	// WantInventory requests the inventory and the host's capabilities in the next report.
+	WantInventory bool `json:"want_inventory,omitempty"`
+	// Protected are the protected VMs that the host has defined, SetAside those of
+	// them whose definitions it is to set aside, because they run elsewhere.
+	Protected []haven.VMStanding `json:"protected,omitempty"`
+	SetAside  []haven.VMID       `json:"set_aside,omitempty"`
+	// ProtectedSHA is the digest of Protected, which is omitted if the report had the same digest.
+	ProtectedSHA string `json:"protected_sha,omitempty"`
+	// LeaveRunning is the reason why the agent must not stop VMs if it is isolated: recovery is
+	// disarmed, or its host is in maintenance. If empty, the configured response applies.
+	LeaveRunning string `json:"leave_running,omitempty"`
+	// Watch lists the hosts whose heartbeats must always be reported. Other hosts are reported only
+	// when their heartbeats stop.
+	Watch []haven.HostID `json:"watch,omitempty"`
+	// Ready lists the readiness checks that the master requests.
+	Ready []ReadyWish `json:"ready,omitempty"`
+	// Settings names the ledger's settings. An agent that has others fetches them.
+	Settings SettingsID `json:"settings,omitzero"`
+	// Drained says that the host is about to be removed, and must disarm its watchdog.
+	Drained bool `json:"drained,omitempty"`
+	// PowersOff says that a cluster shutdown is about to power the host off. It disarms its watchdog.
+	PowersOff bool `json:"powers_off,omitempty"`
+	// Slot is the agent's slot on stores with numbered slots, or 0 for none.
+	Slot uint16 `json:"slot,omitempty"`
+	// Watchdog is the ledger's record of the agent's watchdog for this boot.
+	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
+	// Verified is the time since the master began its latest successful leadership check with a
+	// majority. It is negative if there was none, or if the field is absent.
+	Verified client.Millis `json:"verified_ms"`
+	// Every is how long to wait before the next report.
+	Every client.Millis `json:"every_ms"`
+	// Startup is the master's, for an agent that may be the next master.
+	Startup Startup `json:"startup,omitzero"`
+}
+
+// UnmarshalJSON treats an Ack without Verified, as another version may send, as coming from a
+// master that was never verified. Such an Ack does not count as liveness (P2).
+func (a *Ack) UnmarshalJSON(data []byte) error {
+	type plain Ack
+	p := plain{Verified: -1}
+	if err := json.Unmarshal(data, &p); err != nil {
+		return err
+	}
+	*a = Ack(p)
+	return nil
+}
+
+// DataDisk describes a data directory that is short of space or cannot be written.
+type DataDisk struct {
+	// Full means that writes fail. Otherwise the disk is nearly full.
+	Full bool `json:"full,omitempty"`
+	// Detail names the directory, and gives the free space or the error.
+	Detail string `json:"detail"`
+}
+
+// PreviousBoot says how long ago a host last ran before its reboot, and with which VMs.
+type PreviousBoot struct {
+	Boot     haven.BootID  `json:"boot"`
+	Age      client.Millis `json:"age_ms"`
+	VMs      []haven.VMID  `json:"vms,omitempty"`
+	Complete bool          `json:"complete,omitempty"`
+}

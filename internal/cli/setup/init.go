@@ -1,0 +1,340 @@
+package setup
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// bmcDevice names the fence device of each host's BMC, and bmcKey is its section.
+const (
+	bmcDevice = "bmc"
+	bmcKey    = "fencing.devices." + bmcDevice
+)
+
+// Plan is what the operator says about a new cluster. When Init is repeated, only the
+// values that are set are compared with the cluster's.
+type Plan struct {
+	Cluster string
+	Name    string // empty: the short host name
+	Address netip.Addr
+	// Store is a shared directory or a block device; empty for none.
+	Store string
+	// BMC is the address of this host's BMC. The account is the default for all hosts.
+	BMC, BMCUser string
+	BMCPassword  config.Secret
+	// Action is the fence action; empty for the default, off.
+	Action   string
+	Watchdog bool
+	// Set holds more settings, as KEY=VALUE.
+	Set []string
+	// OfferWatchdog, if set, is asked whether to arm a watchdog that is usable.
+	OfferWatchdog func(benefit, cost string) (bool, error)
+}
+
+// Installed reports whether this host has a configuration that Init would keep.
+func (h *Host) Installed() bool { return exists(h.Config) && !h.layout().removed() }
+
+// Init creates a cluster with this host as its only member. On a host that is set up it
+// changes nothing but services that do not run.
+func (h *Host) Init(ctx context.Context, p Plan) (r Result, err error) {
+	l := h.layout()
+	unlock, err := l.lock()
+	if err != nil {
+		return r, err
+	}
+	defer unlock()
+	was, err := l.readPending()
+	switch {
+	case err != nil:
+	case was.Command == "join":
+		err = fmt.Errorf("this host has not finished joining cluster %s; repeat 'haven join', or undo it with 'haven reset'", was.Cluster)
+	case h.Installed():
+		err = h.compare(p, &r)
+	default:
+		err = h.create(ctx, p, was, &r)
+	}
+	if err != nil {
+		return r, err
+	}
+	if exists(l.file(caKeyFile)) {
+		r.CAKey = l.file(caKeyFile)
+	}
+	if err = errors.Join(l.clearPending(), h.run(ctx, &r)); err != nil {
+		return r, fmt.Errorf("%w. The cluster's files are in place: fix the cause and repeat this command", err)
+	}
+	return r, nil
+}
+
+// newCluster is all that the first host's files hold.
+type newCluster struct {
+	material
+	id     haven.HostID
+	pki    pki.Founding
+	cache  config.Cache
+	config *config.Config
+}
+
+// create checks this host and writes its files. No agent has run with the files of an
+// interrupted run, so it makes them all again.
+func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error {
+	l := h.layout()
+	if was.Command == "" && !l.removed() {
+		if err := l.refuseLeftovers(l.file(caKeyFile)); err != nil {
+			return err
+		}
+	}
+	c, err := h.design(p)
+	if err != nil {
+		return err
+	}
+	h.Progress("Checking this host.")
+	f := findings{ignore: h.Ignore}
+	var missing []config.Store
+	for _, s := range c.config.Heartbeat.Stores {
+		if !h.checkNewStore(ctx, &f, s, p.Cluster, was.Cluster == p.Cluster) {
+			missing = append(missing, s)
+		}
+	}
+	seen, err := h.examine(ctx, func(staged layout) error { return h.writeCluster(staged, c) })
+	if err != nil {
+		return err
+	}
+	if f.firstHost(seen); f.err() != nil {
+		return f.err()
+	}
+	if c, err = h.offerWatchdog(p, c, &seen.Facts[0]); err != nil {
+		return err
+	}
+	if err := h.commit(ctx, c, missing, was, &f); err != nil {
+		return err
+	}
+	r.describe(c.config, c.id)
+	r.Changed, r.Warnings = true, f.warnings
+	if len(c.config.Fencing.Storage) == 0 {
+		r.PowerLoss = doctor.ProposePowerLossProof(seen.Facts[0])
+	}
+	return nil
+}
+
+// commit makes the changes. Files that are there after an interrupted run are moved aside, since
+// the operator may have replaced them.
+func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, was pending, f *findings) error {
+	l := h.layout()
+	if l.removed() || was.Command != "" || h.running(ctx, agentUnit) {
+		if err := h.retire(ctx, l.file(caKeyFile)); err != nil {
+			return err
+		}
+	} else if err := h.stopServices(ctx); err != nil { // A helper outlives its files.
+		return err
+	}
+	record := pending{Cluster: c.cluster}
+	if all := c.config.Heartbeat.Stores; len(all) > 0 {
+		record.Store = all[0]
+	}
+	if err := l.writePending(record); err != nil {
+		return err
+	}
+	for _, s := range stores {
+		if err := h.createStore(ctx, f, s, c.cluster); err != nil {
+			return err
+		}
+	}
+	record.Command = "init"
+	if err := l.writePending(record); err != nil {
+		return err
+	}
+	if err := writeFile(l.file(caKeyFile), c.pki.CA.Key, 0o600); err != nil {
+		return err
+	}
+	if err := pki.SaveSigner(c.pki.Signer, l.dataDir); err != nil {
+		return err
+	}
+	return h.writeCluster(l, c)
+}
+
+func (h *Host) writeCluster(l layout, c *newCluster) error {
+	if err := l.writeKeys(c.material); err != nil {
+		return err
+	}
+	if err := config.WriteCache(l.dataDir, c.cache); err != nil {
+		return err
+	}
+	return writeFile(l.config, h.localConfig(l, c.material), 0o644)
+}
+
+// firstHost checks what havend found with the new cluster's files.
+func (f *findings) firstHost(seen doctor.Seen) {
+	facts := &seen.Facts[0]
+	f.machine(facts)
+	for _, p := range facts.Config.Problems {
+		f.failures = append(f.failures, Failure{"settings", p.At + ": " + p.What + "; " + p.Do})
+	}
+	if why := watchdogProblem(facts.Watchdog); why != "" {
+		f.fail(checkWatchdog, "%s; see docs/watchdog.md", why)
+	}
+	if facts.Clock.Synchronised == haven.No {
+		f.warn("The clock is not synchronised, so certificates may be rejected. Set up chrony or systemd-timesyncd.")
+	}
+	for _, host := range seen.Devices {
+		for _, d := range host.Devices {
+			switch {
+			case d.Failed != "":
+				f.fail(checkBMC, "%s; %s", d.Detail, d.Advice)
+			case d.Power == haven.PowerOff && !d.Storage:
+				f.fail(checkBMC, "device %s reports that its host is off, so it belongs to another host", d.Device)
+			}
+		}
+	}
+}
+
+// offerWatchdog returns the cluster with the watchdog armed, if the operator wants that.
+func (h *Host) offerWatchdog(p Plan, c *newCluster, facts *doctor.Facts) (*newCluster, error) {
+	w := facts.Watchdog
+	if p.OfferWatchdog == nil || w.Configured != "" || len(c.config.Heartbeat.Stores) == 0 {
+		return c, nil
+	}
+	if w.Configured = "auto"; watchdogProblem(w) != "" {
+		return c, nil
+	}
+	benefit, cost, _ := doctor.WatchdogProof()
+	var err error
+	if p.Watchdog, err = p.OfferWatchdog(benefit, cost); err != nil || !p.Watchdog {
+		return c, err
+	}
+	facts.Watchdog = w
+	return h.design(p)
+}
+
+// design makes the keys and the settings of a new cluster in memory, and validates them.
+func (h *Host) design(p Plan) (c *newCluster, err error) {
+	c = &newCluster{}
+	if c.id, err = h.name(p.Name); err != nil {
+		return nil, err
+	}
+	if err := pki.CheckCluster(p.Cluster); err != nil {
+		return nil, err
+	}
+	gossip := make([]byte, gossipKeySize)
+	if _, err := rand.Read(gossip); err != nil {
+		return nil, fmt.Errorf("cannot generate the gossip key: %w", err)
+	}
+	c.cluster, c.gossip, c.helperPassword = p.Cluster, []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), []byte(rand.Text()+"\n")
+	c.cache = config.Cache{Version: 1, Seed: true}
+	if c.cache.Settings, err = p.settings(c.id); err != nil {
+		return nil, err
+	}
+	local, err := config.ParseLocal(h.Config, h.localConfig(h.layout(), c.material), h.ConfigOptions...)
+	if err == nil {
+		c.config, err = local.WithSettings(c.cache.Settings, c.cache.Version)
+	}
+	if err == nil {
+		c.cache.Secrets, err = p.seal(c, gossip)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if refused := c.config.Refused(); len(refused) > 0 {
+		return nil, fmt.Errorf("%s runs %s as root; allow it with --allow-program", refused[0].Key, strings.Join(refused[0].Argv, " "))
+	}
+	if ids := c.config.HostIDs(); len(ids) != 1 || c.config.Cluster != p.Cluster {
+		return nil, errors.New("--set cannot rename the cluster or add hosts; add them with 'haven host add'")
+	}
+	c.pki, err = pki.NewCluster(p.Cluster, c.id, []netip.Addr{c.config.Hosts[c.id].Address})
+	c.ca, c.cert, c.key = c.pki.CA.Cert, c.pki.Host.Cert, c.pki.Host.Key
+	return c, err
+}
+
+const gossipKeySize = 32
+
+// bmcSecret is the name of the BMC password among the cluster's secrets.
+func bmcSecret() string { return config.SecretNameFor(bmcKey + ".password_file") }
+
+// seal returns the secrets of a new cluster.
+func (p Plan) seal(c *newCluster, gossip []byte) (map[string][]byte, error) {
+	sealed := map[string][]byte{}
+	for _, name := range c.cache.Settings.SecretNames() {
+		if name != bmcSecret() || p.BMCPassword.Reveal() == "" {
+			return nil, fmt.Errorf("there is no value for the secret %s; set it with 'haven config set' once the cluster runs", name)
+		}
+		err := c.config.CheckSecret(name, p.BMCPassword)
+		if err == nil {
+			sealed[name], err = config.SealSecret([][]byte{gossip}, name, p.BMCPassword)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("BMC password: %w", err)
+		}
+	}
+	return sealed, nil
+}
+
+// settings returns the first version of a new cluster's settings.
+func (p Plan) settings(id haven.HostID) (config.Settings, error) {
+	pairs := [][2]string{
+		{"cluster", p.Cluster},
+		{"helper.username", "haven"},
+		{"fencing.action", string(haven.ActionOff)},
+		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
+		{"response.shutdown.restart_after", "10m"},
+		{"response.shutdown.fence", "true"},
+		{"restart.start_guard", string(config.GuardEnforce)},
+	}
+	if p.BMC != "" {
+		pairs = append(pairs, [][2]string{
+			{"fencing.levels", "[[" + bmcDevice + "]]"}, {bmcKey + ".driver", "ipmi"}, {bmcKey + ".password_file", config.SecretPrefix + bmcSecret()},
+		}...)
+	}
+	if p.Store != "" {
+		s, err := storeAt(p.Store)
+		if err != nil {
+			return nil, err
+		}
+		pairs = append(pairs, [2]string{"heartbeat.stores", fmt.Sprintf("[{name: %q, type: %s, path: %q}]", s.Name, s.Type, s.Path)})
+	}
+	s, err := set(config.Settings{}, pairs)
+	if err != nil {
+		return nil, err
+	}
+	return p.apply(s, id)
+}
+
+// apply sets the values that the operator gave, except for the store and the password.
+func (p Plan) apply(s config.Settings, id haven.HostID) (config.Settings, error) {
+	pairs := slices.DeleteFunc([][2]string{
+		{config.HostKey(id, bmcKey+".address"), p.BMC}, {bmcKey + ".username", p.BMCUser}, {"fencing.action", p.Action},
+	}, func(pair [2]string) bool { return pair[1] == "" })
+	if p.Address.IsValid() {
+		pairs = append(pairs, [2]string{config.HostKey(id, "address"), p.Address.String()})
+	}
+	if p.Watchdog {
+		_, _, setting := doctor.WatchdogProof()
+		pairs = append(pairs, [2]string{"fencing", setting})
+	}
+	for _, text := range p.Set {
+		key, value, ok := strings.Cut(text, "=")
+		if !ok {
+			return nil, fmt.Errorf("--set %s is not KEY=VALUE", text)
+		}
+		pairs = append(pairs, [2]string{key, value})
+	}
+	return set(s, pairs)
+}
+
+func set(s config.Settings, pairs [][2]string) (_ config.Settings, err error) {
+	for _, pair := range pairs {
+		if s, err = s.Set(pair[0], pair[1]); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}

@@ -1,0 +1,188 @@
+package helper
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/storeset"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+// Inventories is what beats need of the VM manager.
+type Inventories interface {
+	Poll(ctx context.Context) (haven.Inventory, error)
+}
+
+// Beats are the helper's own beats, one writer for each store.
+type Beats struct {
+	// Machine goes into each heartbeat. Set it before Run.
+	Machine storagebeat.Machine
+	// Departures, if set before Run, keeps outgoing migrations across a reboot.
+	Departures DepartureStore
+
+	config *config.Live
+	vms    Inventories
+	uptime func() time.Duration
+	stores *storeset.Set
+	log    *slog.Logger
+	// looked has a token after each new inventory.
+	looked chan struct{}
+
+	settled atomic.Value // a string
+	leaving atomic.Bool
+	last    atomic.Pointer[seen]
+}
+
+// seen is an inventory and when it began.
+type seen struct {
+	at       time.Time
+	vms      []haven.VMID
+	complete bool
+	inv      haven.Inventory
+	departed haven.Departures
+	disks    haven.DiskSums // of the latest complete inventory
+}
+
+// NewBeats prepares the writers, which follow the configuration.
+// Each start of a helper has a State of its own:
+// so it needs nothing on a disk, and its beats are never taken for those of a
+// helper before.
+func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Beats, error) {
+	b := &Beats{config: live, vms: vms, uptime: uptime, log: log, looked: make(chan struct{}, 1)}
+	state := haven.StateID(rand.Text())
+	stores, err := open.All(live.Current())
+	if err != nil {
+		return nil, err
+	}
+	b.stores, err = storeset.New(storeset.Options{
+		Config: live, Stores: stores, Open: open, Log: log,
+		Monitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
+			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
+			return storagebeat.NewMonitor(c, dev, b.content, log)
+		},
+	})
+	return b, err
+}
+
+// Run writes beats until ctx ends, and returns when all writers have ended.
+func (b *Beats) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { b.stores.Run(ctx) })
+	running.Go(func() { b.saveDepartures(ctx) })
+	config.Follow(ctx, config.Select(b.config, func(c *config.Config) time.Duration { return c.Timing().WriteInterval }), b.watch)
+}
+
+func (b *Beats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
+
+// AgentSettled passes on the [config.Config.SettledMark] that the agent has saved.
+func (b *Beats) AgentSettled(mark string) { b.settled.Store(mark) }
+
+// settle ends a transition once the agent's has ended, and every new store has taken a heartbeat.
+// Until then a removed store may be the only one on which the master sees this host alive (P4).
+func (b *Beats) settle() {
+	cfg := b.config.Current()
+	t := cfg.Transition()
+	if t == nil || b.settled.Load() != cfg.SettledMark() {
+		return
+	}
+	var written []string
+	for _, m := range b.stores.Monitors() {
+		if s := m.Snapshot(); s.Health.WriteAge > 0 {
+			written = append(written, s.Store)
+		}
+	}
+	lacks := func(name string) bool { return !slices.Contains(written, name) && !slices.Contains(t.Removed, name) }
+	if !slices.ContainsFunc(t.Added, lacks) {
+		b.config.Settle(cfg.PaceID())
+	}
+}
+
+// Farewell makes the last beats say that the helper stopped on purpose.
+func (b *Beats) Farewell() { b.leaving.Store(true) }
+
+// watch keeps the list of VMs for the beats, one question at a time. Writing a
+// beat never waits for it.
+func (b *Beats) watch(ctx context.Context, interval time.Duration) {
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		if len(b.stores.Monitors()) > 0 {
+			b.look(ctx)
+		}
+		b.settle()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (b *Beats) look(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
+	defer cancel()
+	last, uptime := cmp.Or(b.last.Load(), &seen{}), b.uptime()
+	s := &seen{at: time.Now(), disks: last.disks}
+	inv, err := b.vms.Poll(ctx)
+	if last.complete && inv.Equal(last.inv) {
+		s.vms, s.complete, s.departed = last.vms, true, last.departed
+		s.disks.Uptime = uptime
+	} else {
+		s.vms, s.complete = present(inv)
+		s.departed = last.departed.After(last.inv, inv)
+		if inv.Complete {
+			s.disks = haven.DiskSums{Uptime: uptime, VMs: inv.DiskSums()}
+		}
+	}
+	s.inv, s.complete = inv, s.complete && err == nil
+	b.last.Store(s)
+	select {
+	case b.looked <- struct{}{}:
+	default:
+	}
+}
+
+// present lists the VMs that are on the host, and says whether these are all.
+// One that may be there or not is listed, and then nobody knows what is not.
+func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
+	complete = inv.Complete
+	for _, vm := range inv.VMs {
+		switch inv.Has(vm.ID) {
+		case haven.Yes:
+			ids = append(ids, vm.ID)
+		case haven.Unknown:
+			complete = false
+			if vm.State.Present() {
+				ids = append(ids, vm.ID)
+			}
+		case haven.No:
+		}
+	}
+	ids = append(ids, inv.Processes...)
+	slices.Sort(ids)
+	return slices.Compact(ids), complete
+}
+
+// content fills in what a beat says. A list is part of it for two intervals.
+func (b *Beats) content() storagebeat.Beat {
+	beat := storagebeat.Beat{Machine: b.Machine}
+	if s := b.last.Load(); s != nil {
+		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)
+		if time.Since(s.at) <= 2*b.interval() {
+			beat.VMs, beat.Complete, beat.Disks = s.vms, s.complete, s.disks
+		}
+	}
+	if b.leaving.Load() {
+		beat.Left = haven.LeaveStopped
+	}
+	return beat
+}

@@ -1,0 +1,111 @@
+package hook
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/service"
+)
+
+const (
+	db    = "11111111-2222-4333-8444-555555555555"
+	dbXML = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func withoutAgent(t *testing.T, mode config.GuardMode) (Hook, Dir) {
+	h := Hook{t.TempDir(), t.TempDir(), t.TempDir()}
+	must(t, DirIn(h.DataDir).Save(Saved{Socket: filepath.Join(h.RunDir, "none"), Mode: mode, Protected: []haven.VMID{db}}))
+	return h, DirIn(h.DataDir)
+}
+
+func TestWithoutAnAnswer(t *testing.T) {
+	nova := strings.Replace(dbXML, "<os>", `<metadata><instance xmlns="http://openstack.org/xmlns/libvirt/nova/1.1"/></metadata><os>`, 1)
+	for name, tt := range map[string]struct {
+		mode              config.GuardMode
+		xml               string
+		refused, recorded bool
+	}{
+		"enforce":     {config.GuardEnforce, dbXML, true, false},
+		"warn":        {config.GuardWarn, dbXML, false, true},
+		"off":         {config.GuardOff, dbXML, false, false},
+		"unprotected": {config.GuardEnforce, strings.Replace(dbXML, "1111", "9999", 1), false, false},
+		"managed":     {config.GuardEnforce, nova, false, false},
+		"no XML":      {config.GuardEnforce, "", false, false},
+	} {
+		h, dir := withoutAgent(t, tt.mode)
+		err, recorded := h.Run(t.Context(), "prepare", []byte(tt.xml)), false
+		must(t, dir.Drain(func(Record) error { recorded = true; return nil }))
+		if (err != nil) != tt.refused || recorded != tt.recorded {
+			t.Errorf("%s: %v; recorded: %t", name, err, recorded)
+		}
+	}
+}
+
+func TestExemptions(t *testing.T) {
+	h, dir := withoutAgent(t, config.GuardEnforce)
+	starts := func(after string, want bool) {
+		t.Helper()
+		if err := h.Run(t.Context(), "prepare", []byte(dbXML)); (err == nil) != want {
+			t.Errorf("after %s: %v", after, err)
+		}
+	}
+	announce, longAgo := func() { must(t, h.Run(t.Context(), "migrate", []byte(dbXML))) }, time.Now().Add(-time.Hour)
+	announce()
+	starts("an announced migration", true)
+	starts("that migration", false)
+	announce()
+	must(t, os.Chtimes(filepath.Join(h.RunDir, db), longAgo, longAgo))
+	starts("a failed migration", false)
+	announce()
+	must(t, os.WriteFile(filepath.Join(h.Definitions, "db.xml"), nil, 0o600))
+	starts("an offline migration", false)
+
+	must(t, dir.Allow(Record{VM: db, By: "ann", At: longAgo}))
+	starts("an expired override", false)
+	must(t, dir.Allow(Record{VM: db, By: "bob", At: time.Now()}))
+	starts("an override", true)
+	starts("a used override", false)
+	audited := ""
+	for _, full := range []error{os.ErrInvalid, nil, nil} {
+		_ = dir.Drain(func(r Record) error { audited += r.By + " "; return full })
+	}
+	if audited != "ann bob ann bob " {
+		t.Errorf("offered to the audit log: %s", audited)
+	}
+	must(t, service.MarkRemoved(h.DataDir, "prod"))
+	starts("the host's removal", true)
+}
+
+// libvirt kills a running VM if the script fails at reconnect, and takes its output for a definition.
+func TestScriptFailsOnlyForARefusal(t *testing.T) {
+	script, err := os.ReadFile("../../../packaging/libvirt-hook")
+	must(t, err)
+	refuse := fmt.Sprint("echo text; exit ", ExitRefused)
+	for _, program := range []string{"", "exit 2", "kill -9 $$", refuse} {
+		dir := t.TempDir()
+		must(t, os.WriteFile(dir+"/libvirt-hook.conf", []byte("HAVEND="+dir+"/havend"), 0o600))
+		if program != "" {
+			must(t, os.WriteFile(dir+"/havend", []byte("#!/bin/sh\n"+program), 0o700))
+		}
+		for op := range strings.FieldsSeq("prepare start started stopped release migrate restore reconnect attach") {
+			out, err := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(string(script), "/etc/haven", dir), "hook", "db", op, "begin", "-").Output()
+			if len(out) > 0 || (err != nil) != (program == refuse && op == "prepare") {
+				t.Errorf("%s with %q: %q, %v", op, program, out, err)
+			}
+		}
+	}
+}

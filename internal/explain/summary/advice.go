@@ -1,0 +1,145 @@
+package summary
+
+import (
+	"fmt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+)
+
+// advice is the last third of a summary.
+type advice struct {
+	severity            client.Severity
+	next, command, step string
+}
+
+func (a advice) into(s client.Summary) client.Summary {
+	s.Severity, s.Next, s.Command, s.Step = a.severity, a.next, a.command, a.step
+	return s
+}
+
+func advise(severity client.Severity, format string, args ...any) advice {
+	return advice{severity: severity, next: fmt.Sprintf(format, args...)}
+}
+
+func (a advice) run(format string, args ...any) advice {
+	a.command = fmt.Sprintf(format, args...)
+	if a.step = (holds.Advice{Command: a.command}).Step(); a.step == holds.StepInspect {
+		a.step = ""
+	}
+	return a
+}
+
+// forHold returns the advice of the table. It leaves out a confirmation, because only an action
+// says for which host that is safe.
+func forHold(severity client.Severity, reason string, host haven.HostID, vm string) advice {
+	a := plain.HoldAdvice(reason, host, vm)
+	switch {
+	case holds.Of(reason).Passes:
+		return advice{severity: client.SeverityWorking, next: a.Text}
+	case a.Command == "":
+		return advice{severity: severity, next: a.Text}
+	case a.DeclaresOff():
+		a = plain.HoldAdvice(haven.HoldMaybeElsewhere, host, vm)
+	}
+	return advise(severity, "%s:", a.Text).run("%s", a.Command)
+}
+
+func waitFor(format string, args ...any) advice {
+	return advise(client.SeverityWorking, "Nothing yet: "+format, args...)
+}
+
+// restoreMaster is the advice for anything that needs a master while there is none.
+func restoreMaster() advice {
+	return advise(client.SeverityWarning, "This is the last known state, and nothing goes on without a master. To see why there is none, run:").
+		run("haven status")
+}
+
+// forAction returns the advice for something that waits for an operator.
+func (f Facts) forAction(a client.ActionRequired) advice {
+	h := f.host(a.Host)
+	out := advice{severity: client.SeverityCritical, next: a.Advice + ":", command: a.Command, step: a.Step}
+	switch {
+	case f.Stale:
+		return restoreMaster()
+	case a.Step != holds.StepConfirmOff && a.Step != holds.StepReleaseHost:
+	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
+		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. In a minute, run:", a.Host).
+			run("haven status")
+	case showsLife(h):
+		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
+			run("haven explain %s --verbose", a.Host)
+	default:
+		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
+	}
+	return out
+}
+
+// checkOff leads up to a command that declares a host off.
+func checkOff(h client.Host, mayBoot bool) string {
+	const risk = "confirming a running host corrupts its VMs' disks. Then run:"
+	switch {
+	case mayBoot && h.Power.State == string(haven.PowerOn):
+		return fmt.Sprintf("%s has power and may be booting, so wait for it. To go on without it, switch it off and check that it is off: %s", h.Host, risk)
+	case h.Power.State == string(haven.PowerOn):
+		return fmt.Sprintf("%s still has power. Switch it off and check that it is off: %s", h.Host, risk)
+	case mayBoot:
+		return fmt.Sprintf("Boot %s. To go on without it, check that it is off: %s", h.Host, risk)
+	}
+	return fmt.Sprintf("Check that %s is really off, or unplug it: %s", h.Host, risk)
+}
+
+// forVMHold returns the advice for a held VM about which no operator has been called.
+func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
+	if hold.Reason == "" {
+		return waitFor("Haven is restarting the VMs.")
+	}
+	return forHold(client.SeverityWarning, hold.Reason, host, vm)
+}
+
+// forSilentHost returns the advice for a silent host about which no operator has been called.
+func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
+	id := h.Host
+	switch hold.Reason {
+	case haven.HoldContradiction, haven.HoldIdentity:
+		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
+	case haven.HoldStorageOutage, haven.HoldMassFailure:
+		return forHold(client.SeverityCritical, hold.Reason, id, "")
+	case haven.HoldDumpWait, haven.HoldDump, haven.HoldDisarmed, haven.HoldObserver, haven.HoldGrace:
+		return forHold(client.SeverityWarning, hold.Reason, id, "")
+	}
+	switch w := h.Watchdog; {
+	case h.Role == haven.RoleWitness:
+		return advise(client.SeverityWarning, "Check the power, console and network of %s: the cluster is one vote short without it.", id)
+	case w != nil && w.State == "waiting":
+		return waitFor("the watchdog of %s resets it in about %s, and its VMs then restart.", id, plain.Duration(max(w.Left, 1000).Duration()))
+	case hold.Reason != "":
+		return advise(client.SeverityWarning, "Check the power and console of %s. Haven is waiting: %s.", id, plain.HoldTitle(hold.Reason))
+	case verdict == haven.VerdictFailed || verdict == haven.VerdictDead:
+		return waitFor("Haven is making sure that %s is off, and then restarts its VMs.", id)
+	}
+	return waitFor("Haven is checking whether %s has failed.", id)
+}
+
+// forDeadHost returns the advice for a host that is proved down and whose VMs wait for nothing.
+func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
+	id := h.Host
+	switch {
+	case contradicted(h) && proof == haven.ProofPowerOff:
+		return advise(client.SeverityCritical, "Switch %s off by hand now: it shows signs of life, so its VMs may be running twice. "+
+			"Its fence device may belong to another host.", id)
+	case contradicted(h):
+		return advise(client.SeverityCritical, "Reset %s or switch it off now: it shows signs of life, so its VMs may be running twice.", id)
+	case MayStillRun(h):
+		return advise(client.SeverityWarning, "%s is cut off from its storage, but may still be running. Power-cycle it; it rejoins by itself.", id)
+	case proof == haven.ProofDevice: // 'haven fence on' is refused after it.
+	case h.Power.State == string(haven.PowerOff):
+		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
+			run(`haven fence on %s`, id)
+	case OnAgain(h):
+		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id)
+	}
+	return advise(client.SeverityWarning, "Repair %s and boot it; it rejoins by itself.", id)
+}

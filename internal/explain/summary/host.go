@@ -1,0 +1,200 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+)
+
+// trouble is the wording of a verdict. In the sentences, %[1]s is the host and %[2]s how long ago it began.
+type trouble struct {
+	title, began, means string
+	// one and many say what it means for the VMs. next is empty if that depends on more than the verdict.
+	one, many, next, command string
+}
+
+func troubleOf(v haven.Verdict) trouble {
+	const runs, run = "is left running there", "are left running there"
+	t := trouble{one: runs, many: run}
+	switch v {
+	case haven.VerdictAgentDown:
+		t.title, t.began, t.means = "The agent on %s is down", "The agent on %[1]s stopped responding%[2]s", "the host itself is up"
+		t.next, t.command = "Leave %s on. Read 'journalctl -u havend' there, then start the agent there:", "systemctl start havend"
+	case haven.VerdictStopped:
+		t.title, t.began = "The agent on %s is stopped", "The agent on %[1]s was stopped%[2]s"
+		t.next, t.command = "When the work on %s is done, start the agent there:", "systemctl start havend"
+	case haven.VerdictIsolated:
+		t.title, t.began, t.means = "%s is cut off from the network", "%[1]s lost its network%[2]s", "it is still up and writes its storage heartbeat"
+		t.next = "Leave %s on, and repair its management network: cable, switch port or bond."
+	case haven.VerdictPartitioned:
+		t.title, t.began = "%s is cut off from the master", "%[1]s lost contact with the master%[2]s"
+		t.means = "it is still up and writes its storage heartbeat"
+		t.next, t.command = "Leave %s on, and repair the network or firewall between the hosts. To test the ports, run:", "haven doctor"
+	case haven.VerdictStorageLost:
+		t.title, t.began, t.means = "%s lost its storage", "%[1]s stopped writing its storage heartbeat%[2]s", "it still answers on the network"
+		t.one, t.many = "is still there, and may hang on disk I/O", "are still there, and may hang on disk I/O"
+		t.next, t.command = "Leave %s on, and repair its mounts or storage network. To test them, run there:", "haven doctor"
+	case haven.VerdictUnreachable:
+		t.title, t.began, t.means = "%s is unreachable, but not down", "%[1]s stopped responding%[2]s", "its VMs still write to their disks"
+		t.next = "Do not treat %s as off. Check its console, its network and havend there."
+	case haven.VerdictShutdown:
+		t.title, t.began, t.one, t.many = "%s was shut down", "%[1]s announced a shutdown%[2]s", "is still assigned to it", "are still assigned to it"
+		t.next = "Boot %s when it is ready; it rejoins by itself."
+	case haven.VerdictFailed, haven.VerdictDead:
+		t.title, t.began = "%s has failed", "%[1]s stopped responding%[2]s"
+		t.one, t.many = "is presumed down, and restarts only once the host is confirmed off", "are presumed down, and restart only once the host is confirmed off"
+	case haven.VerdictHealthy:
+		t.title, t.began = "%s responds again", "%[1]s had a problem%[2]s, and responds again"
+	case haven.VerdictSuspect, haven.VerdictUnknown:
+		fallthrough
+	default:
+		t.title, t.began = "%s does not respond", "%[1]s stopped reporting%[2]s"
+		t.one, t.many = "may or may not be running, and is not restarted yet", "may or may not be running, and are not restarted yet"
+	}
+	return t
+}
+
+func (t trouble) happened(id haven.HostID, ago string) string {
+	text := fmt.Sprintf(t.began, id, ago)
+	if t.means != "" {
+		text += ", but " + t.means
+	}
+	return text + "."
+}
+
+// adviceFor returns the advice for a host that is not proved down.
+func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
+	t := troubleOf(verdict)
+	switch {
+	case verdict == haven.VerdictHealthy && h.StorageCut != nil:
+		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
+	case verdict == haven.VerdictHealthy:
+		return waitFor("the incident closes if %s stays healthy.", h.Host)
+	case verdict == haven.VerdictStorageLost && f.holds(haven.HoldStorageOutage):
+		return clusterHold(haven.HoldStorageOutage).advice
+	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
+		return f.forSilentHost(h, verdict, hold)
+	}
+	return advice{severity: client.SeverityWarning, next: fmt.Sprintf(t.next, h.Host), command: t.command}
+}
+
+// OfHost summarises a host. latest is its newest incident, if it has had one.
+func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
+	if h.Impostor != "" && !f.Stale {
+		return f.ofImpostor(client.Summary{Of: "host", Host: h.Host}, h)
+	}
+	if latest != nil && (latest.Step != haven.StepClosed || stillDown(*latest, h)) {
+		return f.OfIncident(*latest)
+	}
+	for _, a := range f.Actions {
+		if a.Host == h.Host && (h.Verdict != haven.VerdictHealthy || a.Step == holds.StepInspect) {
+			return f.ofAction(a)
+		}
+	}
+	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
+	t, ago := troubleOf(h.Verdict), ""
+	if h.VerdictAge > 0 {
+		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
+	}
+	if h.Verdict == haven.VerdictHealthy {
+		t.one, t.many = "is on it", "are on it"
+	} else if h.Proof != nil {
+		t.one, t.many = "went down with it", "went down with it"
+	}
+	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
+		s.Affected = counted(names, len(names), t.one, t.many) + "."
+	} else if h.VMs > 0 {
+		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), plain.Pick(h.VMs, t.one, t.many))
+	}
+	a := f.adviceFor(h, h.Verdict, h.Hold)
+	s.Title, s.Happened = fmt.Sprintf(t.title, h.Host), t.happened(h.Host, ago)
+	switch {
+	case !h.Registered:
+		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
+		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run("systemctl start havend")
+	case MayStillRun(h):
+		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was fenced%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
+	case OnAgain(h):
+		s.Title, s.Happened = fmt.Sprintf("%s has not rejoined", h.Host), fmt.Sprintf("%s went down%s. It is on again, but its agent does not report.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
+	case h.Proof != nil:
+		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed off%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
+		a = f.forDeadHost(h, h.Proof.Kind)
+	case h.Verdict == haven.VerdictUnknown:
+		s.Title, s.Happened = fmt.Sprintf("The state of %s is unknown", h.Host), fmt.Sprintf("Haven lacks the evidence to say whether %s is healthy.", h.Host)
+		s.Affected, a = "No VM is restarted because of that.", advise(client.SeverityWarning, "To see what is missing, run:").run("haven explain %s --verbose", h.Host)
+	case h.Verdict == haven.VerdictHealthy:
+		s.Title, s.Happened, a = f.healthyHost(h)
+	}
+	if f.Stale {
+		a = restoreMaster()
+	}
+	return withLostNetwork(a.into(s), h)
+}
+
+// healthyHost describes a host that responds, and what keeps new VMs from it.
+func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
+	id := h.Host
+	switch {
+	case h.StorageCut != nil:
+		return fmt.Sprintf("%s is cut off from its storage", id), fmt.Sprintf("%s responds, but Haven has cut it off from its storage.", id),
+			f.adviceFor(h, h.Verdict, h.Hold)
+	case h.Fenced != nil:
+		return fmt.Sprintf("%s waits for its release", id), fmt.Sprintf("%s was fenced%s, and has rejoined.", id, f.ago(h.Fenced.At)),
+			forHold(client.SeverityWarning, haven.HoldRelease, id, "")
+	case h.WrongDevice != "":
+		return fmt.Sprintf("%s cannot be fenced", id), fmt.Sprintf("%s is healthy, but its fence device may belong to another host.", id),
+			forHold(client.SeverityWarning, haven.HoldIdentity, id, "")
+	case h.Quarantine != "":
+		return fmt.Sprintf("%s is unstable", id), fmt.Sprintf("%s is healthy now, but has dropped out repeatedly, so Haven avoids it for new VMs.", id),
+			forHold(client.SeverityWarning, haven.HoldFlapping, id, "")
+	case h.Maintenance != nil:
+		m := h.Maintenance
+		return fmt.Sprintf("%s is in maintenance", id), fmt.Sprintf("%s put %s into maintenance%s, so it gets no VMs and is not fenced.", m.By, id, f.ago(m.At)),
+			forHold(client.SeverityOK, haven.HoldMaintenance, id, "")
+	}
+	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
+}
+
+// contradicted reports whether a host that is proved down shows signs of life in the same boot.
+// A host that was only cut off from its storage is expected to.
+func contradicted(h client.Host) bool {
+	return h.Proof != nil && h.Proof.Kind != haven.ProofDevice && h.Hold.Reason == haven.HoldContradiction
+}
+
+// MayStillRun reports whether a host has a proof that must not be shown as "off": one that is
+// contradicted, or one that only says that the host cannot reach its storage.
+func MayStillRun(h client.Host) bool {
+	return contradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
+}
+
+// stillDown reports whether the host of a proved incident has not rejoined.
+func stillDown(in client.Incident, h client.Host) bool {
+	return in.Proof != nil && h.Proof != nil && h.Boot == in.Boot
+}
+
+// OnAgain reports whether a host with a proof has booted or has power, and so must not be shown as "off".
+func OnAgain(h client.Host) bool {
+	if h.Proof == nil || MayStillRun(h) || h.Power.State == string(haven.PowerOff) {
+		return false
+	}
+	return h.Power.State == string(haven.PowerOn) || h.Helper.State == "alive" || h.Proof.Kind == haven.ProofReboot || h.Proof.Kind == haven.ProofKdump
+}
+
+// Explanation returns the reason for a host's verdict. That of the detector is the same for every proof.
+func Explanation(h client.Host) string {
+	switch {
+	case h.Verdict != haven.VerdictDead || h.Proof == nil || contradicted(h):
+		return h.Explanation
+	case MayStillRun(h):
+		return "cut off from its storage; has not rebooted"
+	case OnAgain(h):
+		return "on again; has not rejoined"
+	}
+	return "confirmed off; has not rejoined"
+}

@@ -1,0 +1,221 @@
+package summary
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+)
+
+// OfIncident summarises an incident, open or closed.
+func (f Facts) OfIncident(in client.Incident) client.Summary {
+	if len(in.Hosts) > 0 {
+		return f.ofClusterOutage(in)
+	}
+	s := client.Summary{Of: "incident", Host: in.Host, Incident: in.ID}
+	h := f.host(in.Host)
+	if h.Impostor != "" && !f.Stale && in.Proof == nil && in.Step != haven.StepClosed {
+		return f.ofImpostor(s, h)
+	}
+	verdict := currentVerdict(in, h)
+	t := troubleOf(verdict)
+	s.Affected = f.affected(in, t)
+	var a advice
+	switch {
+	case in.Proof != nil:
+		s.Title, s.Happened = f.proved(in)
+		a = f.afterProof(in, h)
+	case in.Step == haven.StepClosed:
+		s.Title, s.Happened, a = f.ended(in)
+	default:
+		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.unproved(in, h, verdict)
+		a = f.adviceFor(h, verdict, in.Hold)
+		if in.Response != "" && responds(verdict) {
+			t.one, t.many = "is still there, and restarts elsewhere if its policy says so", "are still there, and restart elsewhere if their policies say so"
+			s.Affected = f.affected(in, t)
+		}
+	}
+	if stillDown(in, h) && contradicted(h) { // This is more urgent than any VM that waits.
+		s.Title = fmt.Sprintf("%s was confirmed off, but is running", in.Host)
+		return f.forDeadHost(h, in.Proof.Kind).into(s)
+	}
+	if in.Step == haven.StepClosed {
+		return a.into(s)
+	}
+	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
+		a = f.forAction(f.Actions[i])
+		if r := f.Actions[i]; r.Incident != in.ID || r.Step == holds.StepRetry {
+			s.Affected += " " + cause(r.Reason, cmp.Or(r.Why, r.Summary))
+		}
+	}
+	if f.Stale {
+		a = restoreMaster()
+	}
+	return a.into(s)
+}
+
+// concerns reports whether an incident, or a VM that it has freed, waits for an action.
+func concerns(a client.ActionRequired, in client.Incident) bool {
+	return a.Incident == in.ID || slices.ContainsFunc(in.VMs, func(v client.IncidentVM) bool {
+		return fateOf(in, v) == fateWaiting && slices.ContainsFunc(a.VMs, func(w client.NamedVM) bool { return w.VM == v.VM })
+	})
+}
+
+// currentVerdict prefers the detector's verdict to the ledger's, which is not updated while a host
+// is healthy or being fenced. A new master's first verdicts conclude nothing.
+func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
+	inconclusive := func(v haven.Verdict) bool { return v == "" || v == haven.VerdictUnknown || v == haven.VerdictSuspect }
+	switch {
+	case in.Step != haven.StepClosed && h.Boot == in.Boot && !inconclusive(h.Verdict):
+		return h.Verdict
+	case inconclusive(in.Verdict) && (in.Step == haven.StepConfirmed || in.Step == haven.StepFencing):
+		return haven.VerdictFailed
+	}
+	return in.Verdict
+}
+
+// unproved says what happened to a host that is not proved down.
+func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict) string {
+	t, ago := troubleOf(verdict), f.ago(failedAt(in))
+	began := fmt.Sprintf(t.began, in.Host, ago)
+	reason := in.Hold.Reason
+	for _, a := range f.Actions {
+		if a.Incident == in.ID && a.Host == in.Host {
+			reason = a.Reason
+		}
+	}
+	switch {
+	case reason == haven.HoldContradiction:
+		return began + "; its fence device reports \"off\", but the host shows signs of life."
+	case reason == haven.HoldDump:
+		return fmt.Sprintf("%s crashed%s, and is writing a crash dump.", in.Host, ago)
+	case in.PartialProof != nil:
+		return began + "; Haven cut it off from its storage, but it may still be running."
+	case responds(verdict) || t.next != "":
+		return t.happened(in.Host, ago)
+	case reason != "":
+		return fmt.Sprintf("%s, and Haven cannot confirm that it is off: %s.", began, obstacle(reason, h))
+	case in.Step == haven.StepFencing:
+		return began + ", and Haven is trying to power it off."
+	}
+	return began + "."
+}
+
+// obstacle says why a silent host is not fenced.
+func obstacle(reason string, h client.Host) string {
+	device := "fence device"
+	if len(h.Devices) == 1 && h.Devices[0].Device == "bmc" {
+		device = "BMC"
+	}
+	refuses := func(d client.DeviceWord) bool { return d.Failed == "auth" || d.Failed == "privilege" }
+	switch {
+	case reason == haven.HoldNeedsOperator:
+		return "without a store or disk activity, a failure looks like a network outage"
+	case reason != haven.HoldFenceBlocked:
+		return plain.HoldTitle(reason)
+	case slices.ContainsFunc(h.Devices, refuses):
+		return "its " + device + " refuses Haven's login"
+	case h.Power.State == string(haven.PowerUnknown):
+		return "its " + device + " does not answer either"
+	}
+	return "fencing has failed so far"
+}
+
+// proved says what happened to a host that is proved down.
+func (f Facts) proved(in client.Incident) (title, happened string) {
+	id, p, ago := in.Host, in.Proof, f.ago(failedAt(in))
+	began := fmt.Sprintf("%s stopped responding%s", id, ago)
+	if responds(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
+		began = fmt.Sprintf(troubleOf(in.Verdict).began, id, ago)
+	}
+	title = fmt.Sprintf("%s failed", id)
+	fenced := slices.ContainsFunc(in.Attempts, func(a client.FenceAttempt) bool { return !a.NothingSent })
+	switch {
+	case p.Kind == haven.ProofOperator:
+		return title, fmt.Sprintf("%s, and %s confirmed that it was off.", began, p.By)
+	case p.Kind == haven.ProofWatchdog:
+		return title, began + ", for so long that its watchdog must have reset it."
+	case p.Kind == haven.ProofKdump:
+		return fmt.Sprintf("%s crashed", id), fmt.Sprintf("%s crashed%s, and its crash kernel reported a dump.", id, ago)
+	case p.Kind == haven.ProofReboot:
+		return fmt.Sprintf("%s rebooted", id), began + ", and came back from a reboot."
+	case p.Kind == haven.ProofDevice:
+		return title + " and was fenced", began + ", and a fence device cut it off from its storage."
+	case p.Kind != haven.ProofPowerOff:
+		return title + " and was fenced", began + ", and a fence device confirmed that it was fenced."
+	case in.PoweredOffBy != "":
+		return fmt.Sprintf("%s was powered off", id), fmt.Sprintf("%s powered %s off%s.", in.PoweredOffBy, id, f.ago(p.At))
+	case fenced:
+		return title + " and was fenced", began + ", so Haven fenced it and confirmed that it was off."
+	case in.Verdict == haven.VerdictShutdown:
+		return fmt.Sprintf("%s was shut down", id), began + ", and its BMC confirmed that it was off."
+	}
+	return fmt.Sprintf("%s lost power", id), fmt.Sprintf("%s lost power or was switched off%s; its BMC confirmed that it was off.", id, ago)
+}
+
+// afterProof returns the advice for an incident that has its proof.
+func (f Facts) afterProof(in client.Incident, h client.Host) advice {
+	groups := byFate(in)
+	waiting, open := groups[fateWaiting], in.Step != haven.StepClosed
+	switch {
+	case open && len(waiting) > 0:
+		v := waiting[max(0, slices.IndexFunc(waiting, func(v client.IncidentVM) bool { return v.Hold.Reason != "" }))]
+		return f.forVMHold(cmp.Or(v.Hold, in.Hold), in.Host, v.Name)
+	case open && len(groups[fateStarting]) > 0:
+		return f.forVMHold(cmp.Or(groups[fateStarting][0].Hold, in.Hold), in.Host, groups[fateStarting][0].Name)
+	case open && in.Hold.Reason != "":
+		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).run("haven explain %s --verbose", in.ID)
+	case len(groups[fateLeft]) > 0:
+		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").run("haven explain %s --verbose", in.ID)
+	case stillDown(in, h) && in.PoweredOffBy != "" && f.readsOff(in.Host):
+		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").run("haven fence on %s", in.Host)
+	case stillDown(in, h):
+		return f.forDeadHost(h, in.Proof.Kind)
+	case h.Fenced != nil && h.Fenced.Incident == in.ID:
+		return forHold(client.SeverityWarning, haven.HoldRelease, in.Host, "")
+	case h.Boot != "" && h.Boot != in.Boot:
+		if in.PoweredOffBy != "" {
+			return advise(client.SeverityOK, "Nothing: %s has rejoined.", in.Host)
+		}
+		return advise(client.SeverityOK, "Nothing: %s has rejoined. Its logs may show why it went down.", in.Host)
+	}
+	return advise(client.SeverityOK, "Nothing: no VM is waiting.")
+}
+
+// ended describes an incident that was closed without a proof.
+func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
+	verdict := in.Verdict
+	if verdict == haven.VerdictHealthy {
+		verdict = haven.VerdictSuspect
+	}
+	began := fmt.Sprintf(troubleOf(verdict).began, in.Host, f.ago(Begin(in)))
+	took := plain.Duration(in.ClosedAt.Sub(Begin(in)))
+	if !returned(in) {
+		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, in.Outcome),
+			advise(client.SeverityOK, "Nothing: the incident is closed.")
+	}
+	return fmt.Sprintf("%s is healthy again", in.Host), fmt.Sprintf("%s, and was healthy again within %s.", began, took),
+		advise(client.SeverityOK, "Nothing. If it happens again, read the logs of %s.", in.Host)
+}
+
+// returned reports whether an incident ended because its host recovered. The only other end without
+// a proof is a restore of the ledger, whose entry in the time line names no master.
+func returned(in client.Incident) bool {
+	end := slices.IndexFunc(in.Timeline, func(e client.TimelineEntry) bool { return e.Step == haven.StepClosed })
+	return in.Proof == nil && end >= 0 && in.Timeline[end].By != ""
+}
+
+// Response describes what was begun on an incident's host, as configured.
+func Response(response string) string {
+	switch response {
+	case "isolation":
+		return "The isolated host stops its VMs, so that they can restart elsewhere"
+	case "storage-lost":
+		return "Haven stops the VMs on the host that lost its storage, so that they can restart elsewhere"
+	}
+	return response
+}

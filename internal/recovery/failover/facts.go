@@ -1,0 +1,132 @@
+// Package failover builds readiness, plans and capacity from the predictions of package recovery. It
+// names each cause and its fix, and does not itself decide whether a proof would come.
+package failover
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Facts is what the master knows about the cluster.
+type Facts struct {
+	Now    time.Time
+	Master haven.HostID
+	// Hosts are the configured hosts, witnesses included, in order.
+	Hosts []Host
+	// Unconfigured are hosts that the ledger waits for and the configuration does not list.
+	Unconfigured []haven.HostID
+	// PathLost are the hosts that do not answer at one of their addresses, and PathLostWhy the detail.
+	PathLost    []haven.HostID
+	PathLostWhy string
+	// Starting is set during the start-up grace period.
+	Starting bool
+	// Stores is how many heartbeat stores are configured.
+	Stores            int
+	FenceWithoutStore bool
+	// Platform has the problems of the cloud manager, each about one host or about all.
+	Platform []client.ReadinessProblem
+	// Planned is false until the planner has run once.
+	Planned bool
+	// Networks are those of the guests.
+	Networks Networks
+}
+
+// Host is what the master knows about one host.
+type Host struct {
+	ID      haven.HostID
+	Witness bool
+	// InService means that it has registered and is not known to be off.
+	InService bool
+	// Down means that its agent does not report.
+	Down bool
+	// Dark means that it is silent and shows no sign of life, so that only its own VMs wait.
+	Dark bool
+	VMs  int
+
+	// LibvirtDormant means that libvirt is not running.
+	LibvirtDormant bool
+	// StoreWorks says whether it reads its own heartbeat back from any store; StoreWhy is why not.
+	StoreWorks haven.Tri
+	StoreWhy   string
+	// ConfigDiffers means that its shared settings are not the master's.
+	ConfigDiffers bool
+	// SettingsProblem is why it does not run, or has not saved, the ledger's settings.
+	SettingsProblem string
+	CertificateEnds time.Time
+	// DataDisk is the state of the disk with its data directory, and DataDiskWhy the detail.
+	DataDisk    DiskState
+	DataDiskWhy string
+	// Health is what is wrong with its storage and helper.
+	Health Health
+	// DifferentStores are the names under which it has another store than most hosts.
+	DifferentStores []string
+	// Impostor is why another machine that runs under its name is refused.
+	Impostor string
+	// OtherMaster is the master that it follows, if that is not this one.
+	OtherMaster haven.HostID
+	// OtherMasterFix is the way out, which depends on whose ledger is the newer one.
+	OtherMasterFix string
+
+	// Hang and Mains are the predictions for a hang and for a loss of mains.
+	Hang, Mains recovery.Prediction
+	// Stranded are its VMs that would not start elsewhere.
+	Stranded []VM
+	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
+	Unchecked int
+	// Locks says how long its storage locks would outlive it.
+	Locks []client.LockWait
+}
+
+// Predicted returns a host with the fields that the predictor knows.
+func Predicted(p *recovery.Predictor, id haven.HostID) Host {
+	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
+	if alone := []haven.HostID{id}; h.InService {
+		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
+	}
+	return h
+}
+
+// StoreWorks says whether a host reads its own heartbeat back from any store, and if not, why.
+func StoreWorks(stores []peer.StoreView) (works haven.Tri, why string) {
+	works = haven.No
+	for _, s := range stores {
+		switch {
+		case s.Hung:
+			why = s.Store + " does not respond"
+		case s.OwnBack == haven.Yes:
+			return haven.Yes, ""
+		case s.OwnBack == haven.No:
+			why = s.Store + ": " + cmp.Or(s.Why, "the heartbeat is not read back")
+		default:
+			works = haven.Unknown
+		}
+	}
+	if why == "" {
+		return haven.Unknown, ""
+	}
+	return works, why
+}
+
+// DiskState says how much room a data directory has.
+type DiskState int
+
+// The states of a data directory.
+const (
+	DiskOK DiskState = iota
+	DiskLow
+	DiskFull
+)
+
+// VM is a VM that would stay down.
+type VM struct {
+	Name string
+	// Hold is the hold that it would get.
+	Hold string
+	// MayBeReleased is set if its disks stay locked under only some of the possible next masters.
+	MayBeReleased bool
+}

@@ -1,0 +1,97 @@
+package failover
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Health is what is wrong with a host's storage and helper.
+type Health struct {
+	// OwnStorage has the VMs that run on it while their storage does not work, by fault.
+	OwnStorage map[haven.NeedCheck][]VM
+	// OtherStorage has the same for the VMs of other hosts.
+	OtherStorage map[haven.NeedCheck][]VM
+	// MissingDisks are the VMs whose disks it lacks, although other hosts have them.
+	MissingDisks []VM
+	// Overdue are its VMs about which no other host has answered for a minute.
+	Overdue []VM
+	// Stores are the heartbeat stores as it reports them.
+	Stores     []peer.StoreView
+	HelperDown bool
+	// Unguarded is why its start guard does not work, if it should be enforced.
+	Unguarded string
+}
+
+// healthFindings lists faults that do not decide what a host's failure would lead to. A VM that
+// cannot write fails the check, although a failover might even cure it.
+func healthFindings(f Facts) (all []finding) {
+	for _, h := range f.Hosts {
+		if h.Witness || !h.InService || h.Down {
+			continue
+		}
+		warn := func(cause client.Cause, detail, fix string) {
+			all = append(all, blocking(cause, h.ID, detail, fix).at(client.LevelWarning))
+		}
+		for _, c := range sortedFaults(h.Health.OwnStorage) {
+			all = append(all, blocking(client.CauseVMStorage, h.ID, c.Problem+", which affects "+sortedNames(h.Health.OwnStorage[c]), "On {host}, "+c.Remedy))
+		}
+		for _, c := range sortedFaults(h.Health.OtherStorage) {
+			warn(client.CauseStorageUnusable, c.Problem+", so "+sortedNames(h.Health.OtherStorage[c])+" could not restart there", "On {host}, "+c.Remedy)
+		}
+		if vms := h.Health.MissingDisks; len(vms) > 0 {
+			warn(client.CauseStorageUnusable, "cannot find the disks of "+sortedNames(vms)+", which could not restart there",
+				"Mount or connect their storage on {host}, or leave it out of their allowed_hosts. For the paths: haven vms")
+		}
+		for _, s := range h.Health.Stores {
+			// A host without any store has the cause no-store.
+			if works, why := StoreWorks([]peer.StoreView{s}); works == haven.No && h.StoreWorks != haven.No {
+				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellWord(s.Store))
+			}
+		}
+		for _, name := range h.DifferentStores {
+			warn(client.CauseStoreUnusable, "store "+name+" has another ID than on other hosts, so they do not see its heartbeats there",
+				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellWord(name))
+		}
+		if why := h.Health.Unguarded; why != "" {
+			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
+		}
+		if h.Health.HelperDown {
+			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",
+				"On {host}: systemctl restart haven-helper")
+		}
+	}
+	return all
+}
+
+// overdueFindings blocks for VMs that have been unchecked for too long to count as safe.
+func overdueFindings(h Host) []finding {
+	if len(h.Health.Overdue) == 0 {
+		return nil
+	}
+	return []finding{blocking(client.CauseVMsUnchecked, h.ID, "for over a minute, no other host has confirmed that it can start "+sortedNames(h.Health.Overdue),
+		"Check libvirt and the storage on all hosts. For the checks without an answer: haven capacity")}
+}
+
+func sortedFaults(faults map[haven.NeedCheck][]VM) []haven.NeedCheck {
+	return slices.SortedFunc(maps.Keys(faults), func(a, b haven.NeedCheck) int {
+		return cmp.Or(strings.Compare(a.Problem, b.Problem), strings.Compare(a.Remedy, b.Remedy))
+	})
+}
+
+func sortedNames(vms []VM) string {
+	names := make([]string, len(vms))
+	for i, vm := range vms {
+		names[i] = vm.Name
+	}
+	slices.SortFunc(names, natural.Compare)
+	return recovery.SomeNames(names)
+}

@@ -1,0 +1,67 @@
+package failover
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Networks is what the master knows about the guests' networks.
+type Networks struct {
+	guestnet.State
+	// Lost has the networks that are down on each host.
+	Lost map[haven.HostID][]recovery.NetworkFault
+	// Offline has the names of each host's VMs that its failure would restart without a network.
+	Offline map[haven.HostID][]string
+}
+
+const fixUplink = "Check the cable, the switch port and the VLANs of {host}"
+
+// networkFindings lists the lost networks. They keep no VM from restarting, but a VM that is or
+// would be unreachable fails the check.
+func networkFindings(f Facts) (all []finding) {
+	var risks []finding
+	for _, h := range f.Hosts {
+		if x, found := f.Networks.lostOn(h.ID); found {
+			all = append(all, x)
+		}
+		if names := f.Networks.Offline[h.ID]; len(names) > 0 {
+			risks = append(risks, blocking(client.CauseNoNetworkTarget, h.ID, "if it fails, "+recovery.SomeNames(names)+" would restart without a working network",
+				"Repair the guests' networks on the other hosts. For details: haven plan --fail {host}").asRisk())
+		}
+	}
+	var unheard []string
+	for n, network := range f.Networks.Networks {
+		if slices.ContainsFunc(f.Hosts, func(h Host) bool { return network.Hosts[h.ID].Unheard }) {
+			unheard = append(unheard, n.String())
+		}
+	}
+	if slices.Sort(unheard); len(unheard) > 0 {
+		all = append(all, blocking(client.CauseNetworkUnheard, "", "no two hosts hear each other on "+plain.JoinSome(unheard, 3)+", so VMs may be cut off",
+			"Check the switch and its VLANs. With response.network_lost.gateways, Haven can tell which host is affected").at(client.LevelWarning))
+	}
+	return append(all, risks...)
+}
+
+func (n Networks) lostOn(host haven.HostID) (finding, bool) {
+	var down []haven.GuestNetwork
+	var vms []string
+	for _, fault := range n.Lost[host] {
+		down, vms = append(down, fault.Network), append(vms, fault.VMs...)
+	}
+	problem := recovery.NetworkProblems(n.State, down, host)
+	if len(vms) == 0 {
+		return blocking(client.CauseNetworkDown, host, problem+", so VMs that need it restart there only as a last resort", fixUplink).at(client.LevelWarning), len(down) > 0
+	}
+	slices.SortFunc(vms, natural.Compare)
+	fix := fixUplink
+	if !slices.ContainsFunc(down, func(d haven.GuestNetwork) bool { return n.Networks[d].Widespread }) {
+		fix += ". To move a VM now: haven vm migrate " + plain.ShellWord(vms[0])
+	}
+	return blocking(client.CauseVMNetwork, host, problem+", which cuts off "+recovery.SomeNames(slices.Compact(vms)), fix).asRisk(), true
+}

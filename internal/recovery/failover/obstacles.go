@@ -1,0 +1,117 @@
+package failover
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// describe turns a predicted obstacle into a finding.
+func describe(o recovery.Obstacle) finding {
+	x := holdFinding(o.Host, o.Hold)
+	switch o.Fault {
+	case recovery.FaultUsual:
+		if o.Pending && o.Hold.Reason == haven.HoldStorageOutage {
+			x.detail = "the other hosts have not read their heartbeats back from a store yet"
+		}
+	case recovery.FaultUnreliable: // Unlike a pending check, it does not end by itself.
+		return blocking(client.CauseUnreliable, o.Host, o.Hold.Detail+", so a failover may be late or fail",
+			"Check the network and storage connections of {host} and of the master. For details: haven hosts {host}").asRisk()
+	case recovery.FaultWitnessMustLead:
+		x.detail = "the remaining hypervisor cannot use a heartbeat store, so the failure is confirmed only if a witness becomes the master"
+	case recovery.FaultDevice:
+		x = deviceFinding(o.Host, o.Device)
+	case recovery.FaultLibvirt:
+		x = blocking(client.CauseLibvirtDown, o.Host, "libvirt cannot list the VMs, so restarts would wait: "+o.Hold.Detail, fixLibvirt)
+	case recovery.FaultAgentStopped:
+		x = blocking(client.CauseHostSilent, o.Host, "its agent is stopped, so it would not be fenced if it hung", "On {host}: systemctl start havend")
+	case recovery.FaultDisksActive:
+		x = blocking(client.CauseHostSilent, o.Host, "its agent does not report, so its VMs' disks must be seen to be idle, which is not possible: "+o.Hold.Detail,
+			"Check the network of {host}, and there: systemctl status havend")
+	case recovery.FaultLevel:
+		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
+			"Upgrade all hosts, and remove those that are gone")
+	case recovery.FaultLoneReader:
+		x = blocking(client.CauseNoStore, o.Host, "its failure would leave one host on the heartbeat store, which is too few to confirm the failure",
+			"Bring back the other hosts, or their access to the store. To see which they are: haven hosts")
+	case recovery.FaultWatchdogStore:
+		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
+			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))
+	}
+	if o.Pending {
+		x.level = client.LevelPending
+	}
+	return x
+}
+
+// holdFinding describes a hold that the failure of a host would lead to or, without a host, one that
+// the cluster has.
+func holdFinding(host haven.HostID, hold haven.Hold) finding {
+	row := holds.Of(hold.Reason).Before
+	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
+	if row.Problem == "" || host == "" && cause == client.CauseSafetyLimit {
+		return blocking(cause, host, "recovery is paused: "+plain.HoldTitle(hold.Reason)+" ("+hold.Detail+")",
+			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", "").String(), "."))
+	}
+	return blocking(cause, host, strings.ReplaceAll(row.Problem, "{detail}", hold.Detail), row.Fix)
+}
+
+func deviceFinding(host haven.HostID, d recovery.Device) finding {
+	name := "fence device " + d.Name
+	switch {
+	case d.RefusedOn != "":
+		return blocking(client.CauseFenceDevice, host, fmt.Sprintf("%s %s when %s tests it", name, failureText(d.Failure), d.RefusedOn),
+			fmt.Sprintf("Check the credentials on %s, then run there: systemctl reload havend", d.RefusedOn))
+	case d.Failure != fencing.FailureNone:
+		return blocking(client.CauseFenceDevice, host, name+" "+failureText(d.Failure), cmp.Or(d.Failure.Advice(), "Check its settings")+". Then: haven fence test {host}")
+	case !d.Tested:
+		return blocking(client.CauseFenceUntested, host, name+" was not tested yet", "If this lasts: haven fence test {host}")
+	}
+	return blocking(client.CauseFenceUntrusted, host, name+" is not trusted: "+d.Why, "For details: haven hosts {host}")
+}
+
+func failureText(f fencing.Failure) string {
+	return cmp.Or(map[fencing.Failure]string{
+		fencing.FailureAuth:        "refuses the user name or password",
+		fencing.FailurePrivilege:   "does not let the account switch power",
+		fencing.FailureUnreachable: "is unreachable from the other hosts",
+		fencing.FailureIdentity:    "seems to belong to another host",
+	}[f], fmt.Sprintf("fails its test (%s)", f))
+}
+
+// predictedFindings returns what would keep a host's VMs down after a hang and after a loss of
+// mains, and the warnings: faults that another proof makes up for, and a loss of mains that needs a person.
+func predictedFindings(h *Host) (hang, mains, warnings []finding) {
+	for _, o := range h.Hang.Obstacles {
+		hang = append(hang, describe(o))
+	}
+	for _, o := range h.Mains.Obstacles {
+		if x := describe(o); x.cause != client.CausePowerLoss {
+			mains = append(mains, x)
+		}
+	}
+	hang, mains = append(hang, lockedAfterCut(h, &h.Hang)...), append(mains, lockedAfterCut(h, &h.Mains)...)
+	for _, o := range h.Hang.Spare {
+		if o.Pending || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
+			continue
+		}
+		x := describe(o)
+		if h.Hang.First.Proof == haven.ProofWatchdog && o.Host != "" && !slices.Contains(hang, x) {
+			x.detail += "; recovery relies on the watchdog"
+		}
+		warnings = append(warnings, x.at(client.LevelWarning))
+	}
+	if h.Mains.NeedsBMC {
+		x := holdFinding(h.ID, haven.Hold{Reason: haven.HoldFenceBlocked})
+		mains, warnings = append(mains, x), append(warnings, x.at(client.LevelWarning))
+	}
+	return hang, mains, warnings
+}

@@ -1,0 +1,115 @@
+package failover
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// WhatIf describes the failure of one host by each cause. vms are all VMs of that host, and platform
+// is why a cloud manager would not recover its guests.
+func (f *Failure) WhatIf(vms []client.VM, names plain.Names, platform string) client.WhatIf {
+	return whatIf{host: f.Hosts[0], forecast: f, vms: vms, names: names, platform: platform}.answer()
+}
+
+// whatIf is what an answer is made from.
+type whatIf struct {
+	host     haven.HostID
+	forecast *Failure
+	vms      []client.VM
+	names    plain.Names
+	platform string // why the cloud manager would not act
+}
+
+func (w whatIf) answer() client.WhatIf {
+	a := client.WhatIf{Host: w.host, Master: w.forecast.Election > 0, Election: client.MillisOf(w.forecast.Election), Locks: w.forecast.Locks}
+	for _, cause := range recovery.Causes() {
+		c, tally := w.caseOf(cause)
+		switch {
+		case len(a.Cases) == 0:
+			a.Summary = summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+		case cause == recovery.MainsLost && c.Outcome != a.Cases[0].Outcome:
+			a.Summary += " " + summary.Condition(w.host, c.Cause) + ", " + tally.Clause() + "."
+		}
+		a.Cases = append(a.Cases, c)
+	}
+	return a
+}
+
+func (w whatIf) caseOf(cause recovery.Cause) (client.WhatIfCase, summary.Tally) {
+	r := w.forecast.Plan(cause)
+	c := client.WhatIfCase{
+		Cause: string(cause), Title: summary.Title(string(cause)), VMs: []client.WhatIfVM{},
+		Proof: r.Proof, ProofText: summary.Proof(w.host, string(cause), r.Proof), Proved: r.Proved,
+	}
+	for i := range w.vms {
+		if vm := &w.vms[i]; runs(vm) {
+			c.VMs = append(c.VMs, w.fate(vm, r))
+		}
+	}
+	slices.SortFunc(c.VMs, func(a, b client.WhatIfVM) int {
+		return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.VM, b.VM))
+	})
+	tally := summary.Count(c.VMs, w.forecast.Locks)
+	c.Outcome, c.Summary, c.Total = tally.Outcome(), plain.Sentence(tally.Clause()), tally.Last
+	if i := slices.IndexFunc(c.VMs, func(vm client.WhatIfVM) bool { return vm.Hold != "" && !vm.Unprotected }); i >= 0 {
+		c.Fix = summary.Fix(c.VMs[i].Hold, w.host, c.VMs[i].Name)
+	}
+	return c, tally
+}
+
+// runs reports whether a VM would be affected by the failure of its host.
+func runs(vm *client.VM) bool {
+	if vm.Protected {
+		return vm.Desired == string(ledger.DesiredRunning) && vm.Phase != string(ledger.PhaseFreed)
+	}
+	return vm.State.Present()
+}
+
+// fate returns what would become of one VM.
+func (w whatIf) fate(vm *client.VM, plan client.FailurePlan) client.WhatIfVM {
+	v := client.WhatIfVM{VM: vm.VM, Name: vm.Name, MemoryMiB: vm.MemoryMiB, Unprotected: !MeantToRestart(vm)}
+	var p client.PlannedVM
+	if i := slices.IndexFunc(plan.VMs, func(p client.PlannedVM) bool { return p.VM == vm.VM }); i >= 0 {
+		p = plan.VMs[i]
+	}
+	host := w.forecast.Predictions[recovery.Cause(plan.Cause)][w.host]
+	// A cloud manager does not wait for other hosts to list their VMs.
+	guest := slices.DeleteFunc(slices.Concat(host.Off.Obstacles, host.Held), func(o recovery.Obstacle) bool { return o.Hold.Reason == haven.HoldMaybeElsewhere })
+	switch {
+	case p.To != "" && p.Recovers != haven.No:
+		v.To, v.Runs, v.Notes, v.Unprotected = p.To, plan.Proved+*cmp.Or(p.Runs, &plan.All), p.Notes, false
+		if p.HeldWhy != "" {
+			v.Notes = append(slices.Clip(v.Notes), "this is not certain yet: "+p.HeldWhy)
+		}
+	case v.Unprotected && vm.Protected:
+		v.Why = "Its priority is off."
+	case v.Unprotected:
+		v.Why = plain.Sentence("Not protected: " + cmp.Or(vm.Why, vm.NotProtected))
+	case vm.RecoveredBy != "" && guest.Clear() == haven.No:
+		v.Hold, v.Why = guest.First().Hold.Reason, Problem(guest.First()).Text()+"."
+	case vm.RecoveredBy != "" && w.platform == "":
+		v.RecoveredBy = vm.RecoveredBy
+	case vm.RecoveredBy != "":
+		v.Hold, v.Why = haven.HoldPlatform, plain.Sentence(w.platform)
+	case p.Recovers == haven.Unknown:
+		v.Why = "It is not known yet whether another host can start it."
+	case p.HeldBy != "":
+		v.Hold, v.Why = p.HeldBy, plain.Sentence(p.HeldWhy)
+	default:
+		v.Hold, v.Why = p.Hold, plain.Sentence(plain.Hold(haven.Hold{Reason: p.Hold, Detail: p.Why}, w.names))
+	}
+	return v
+}
+
+// MeantToRestart reports whether Haven or a cloud manager is to restart a VM when its host fails.
+func MeantToRestart(vm *client.VM) bool {
+	return vm.Protected && vm.Priority != haven.PriorityOff || vm.RecoveredBy != ""
+}

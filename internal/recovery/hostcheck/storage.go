@@ -1,0 +1,184 @@
+package hostcheck
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// StorageQuestion lists the disks whose storage one host is to test.
+type StorageQuestion struct {
+	Host  haven.HostID
+	Boot  haven.BootID
+	Disks []storagewatch.Disk
+	At    time.Time // when it is asked
+}
+
+// storageAnswer is a host's latest answer about storage.
+type storageAnswer struct {
+	asked  time.Time
+	faults recovery.StorageFaults // immutable
+	// unknownSince is since when the state of some storage has been unknown without a break.
+	unknownSince time.Time
+	// doubted makes that count at once. Otherwise it counts after unknownFor: a slow probe is no fault.
+	doubted bool
+	// present are the mounts and devices on which it has disks.
+	present map[storagewatch.Storage]bool
+}
+
+// StorageQuestions returns a question for each host that runs a VM or could take one. With urgent
+// hosts, it returns only those that concern their VMs.
+//
+// Disks below shared, which is restart.shared_paths, are tested only where their VM runs: elsewhere
+// they may be unusable until a hook activates them.
+func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, shared []string, urgent []haven.HostID) (all []StorageQuestion) {
+	targets := newTargets(s)
+	disks, concerned := map[haven.HostID][]storagewatch.Disk{}, map[haven.HostID]bool{}
+	for _, vm := range watched(s) {
+		hosts := append(targets.of(vm), home(vm))
+		if slices.Contains(urgent, vm.Owner) {
+			for _, host := range hosts {
+				concerned[host] = true
+			}
+		}
+		recovery.EachDisk(vm, func(disk string, write bool) {
+			declared := slices.ContainsFunc(shared, func(dir string) bool { return strings.HasPrefix(disk+"/", strings.TrimSuffix(dir, "/")+"/") })
+			for _, host := range hosts {
+				if !declared || host == vm.Owner && vm.Phase == ledger.PhaseOwned {
+					disks[host] = append(disks[host], storagewatch.Disk{Path: disk, Write: write})
+				}
+			}
+		})
+	}
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	sv.follow(now, s, targets.all)
+	for _, host := range targets.all {
+		if len(urgent) == 0 || concerned[host] {
+			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], At: now})
+		}
+	}
+	return all
+}
+
+// RecordStorage stores a host's answer, or with answered false that it gave none. It reports whether
+// the host's faults have changed.
+func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result, answered bool) (changed bool) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	a := sv.hosts[q.Host]
+	if a == nil || a.boot != q.Boot || q.At.Before(a.storage.asked) {
+		return false
+	}
+	last := a.storage
+	next := storageAnswer{asked: q.At, faults: recovery.StorageFaults{}, present: map[storagewatch.Storage]bool{}}
+	if !answered {
+		next.present = last.present
+		for _, disk := range q.Disks {
+			next.faults[disk.Path] = recovery.StorageFault{NeedCheck: haven.NeedCheck{Problem: "the storage test gets no answer", Remedy: unanswered().Remedy}}
+		}
+	}
+	for _, r := range results {
+		if r.State != storagewatch.Missing {
+			next.present[r.Storage] = true
+		}
+		fault, faulty := faultOf(r)
+		for _, i := range r.Disks {
+			if faulty && i >= 0 && i < len(q.Disks) {
+				next.faults[q.Disks[i].Path] = fault
+			}
+		}
+	}
+	for disk, f := range next.faults {
+		switch {
+		case f.Met != haven.Unknown:
+		case last.faults[disk].Met == haven.No: // Only a result ends a fault.
+			next.faults[disk] = last.faults[disk]
+		default:
+			next.unknownSince, next.doubted = cmp.Or(last.unknownSince, q.At), last.doubted
+		}
+	}
+	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {
+		a.recheckDisks()
+	}
+	if a.storage = next; maps.Equal(last.faults, next.faults) {
+		return false
+	}
+	sv.faults.Store(q.Host, next.faults)
+	return true
+}
+
+// DoubtStorage stops assuming that a host's storage works where its latest test has no result.
+// It is for an operator who has waited for a fresh one in vain.
+func (sv *Survey) DoubtStorage(host haven.HostID) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	if a := sv.hosts[host]; a != nil {
+		a.storage.doubted = !a.storage.unknownSince.IsZero()
+	}
+}
+
+// recheckDisks makes the needs for disks due, after something was mounted or unmounted. Only their
+// checks can tell whether a disk is the right one, or would appear with its storage pool.
+func (a *answers) recheckDisks() {
+	for need, r := range a.results {
+		if need.HoldsData() || need.Kind == NeedReadable {
+			r.at = time.Time{}
+			a.results[need] = r
+		}
+	}
+}
+
+// StorageFaults returns the disks whose storage is not known to work on a host. The caller must
+// not modify the map.
+func (sv *Survey) StorageFaults(host haven.HostID) recovery.StorageFaults {
+	stored, _ := sv.faults.Load(host)
+	faults, _ := stored.(recovery.StorageFaults)
+	return faults
+}
+
+func faultOf(r storagewatch.Result) (f recovery.StorageFault, faulty bool) {
+	f.Met, f.Remedy = haven.No, "check the storage and the host's connection to it; 'journalctl -k' may show the cause"
+	state := "does not respond"
+	switch r.State {
+	case storagewatch.OK, storagewatch.Missing:
+		return f, false
+	case storagewatch.Hung:
+	case storagewatch.Slow:
+		state = "answers too slowly to start a VM"
+		f.Remedy = "reduce the load on the storage, or raise heartbeat.io_timeout (up to " + storagewatch.StartTimeout.String() +
+			" helps) and raise heartbeat.stale_after by as much"
+	case storagewatch.Failing:
+		state = "returns errors (" + r.Error + ")"
+	case storagewatch.ReadOnly:
+		state, f.ReadOnly = "is read-only", true
+		f.Remedy = "allow writes on the storage server and in the mount options, which 'findmnt' shows"
+		if r.Mount == "" {
+			f.Remedy = "make the device writable; 'lsblk' shows which layer is not"
+		}
+	default:
+		state, f.Met = "has no test result", haven.Unknown
+	}
+	f.Problem = fmt.Sprintf("the storage at %s %s", r.Name, state)
+	return f, true
+}
+
+// storageOf returns whether a VM's storage works on a host. The caller holds mu.
+func (sv *Survey) storageOf(s *ledger.State, host haven.HostID, vm *ledger.VM) (c haven.NeedCheck, overdue bool) {
+	if a := sv.answersOf(s, host); a != nil {
+		f, found := a.storage.faults.Of(vm)
+		overdue = f.Met == haven.Unknown && sv.overdue(a.storage.unknownSince)
+		if found && (f.Met == haven.No || overdue || a.storage.doubted) {
+			return f.NeedCheck, overdue
+		}
+	}
+	return haven.NeedCheck{Met: haven.Yes}, false
+}

@@ -1,0 +1,147 @@
+package lockrelease_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery/lockrelease"
+)
+
+const server = "10.0.1.5:2049"
+
+var builtIn = lockrelease.Settings{NFS: true}
+
+// newNFSBench has the hosts h1 and h2, each with a verified client behind two mounts.
+func newNFSBench(t *testing.T) *bench {
+	b := newBench(t)
+	b.apply(ledger.RegisterHost{Host: "h1", Role: haven.RoleHypervisor, Boot: "b1", State: "s", Incarnation: 1})
+	b.s.Level, b.m = ledger.LockTestsLevel, lockrelease.New(builtIn)
+	b.job.Step, b.job.Owner = server, "h2"
+	for _, name := range []string{"h1", "h2"} {
+		b.apply(ledger.SetLockTests{Host: haven.HostID(name), Tests: ledger.LockTests{
+			Boot: "b1", Owners: []string{name}, Steps: []ledger.StepTest{{Name: "nfs1", Passed: true}},
+			Mounts: []ledger.NFSMount{{Point: "/a", Server: server, Owner: name}, {Point: "/b", Server: server, Owner: name}},
+		}})
+	}
+	return b
+}
+
+func TestWhichClientsAreReleased(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change   func(own, other *ledger.LockTests)
+		why      string
+		released bool
+	}{
+		"verified":              {func(_, _ *ledger.LockTests) {}, "", true},
+		"the last test failed":  {func(own, _ *ledger.LockTests) { own.Mounts[0].Problem = "no answer" }, "no answer", true},
+		"only this host passed": {func(_, other *ledger.LockTests) { other.Mounts = nil }, "no other host", true},
+		"another host found the server unsafe": {func(_, other *ledger.LockTests) {
+			other.Boot, other.Unsafe = "b0", []ledger.UnsafeServer{{Server: server, Why: "it failed"}}
+		}, "it failed", false},
+		"never verified": {func(own, _ *ledger.LockTests) {
+			own.Mounts = []ledger.NFSMount{{Point: "/a", Server: server, Problem: "unknown"}}
+		}, "unknown", false},
+		"verified in an earlier boot": {func(own, _ *ledger.LockTests) { own.Boot = "b0" }, "not been tested", false},
+		"shared":                      {func(_, other *ledger.LockTests) { other.Owners[0] = "h2" }, "h1 and h2 have the same", false},
+		"shared with a host that has just rebooted": {func(_, other *ledger.LockTests) { other.Boot, other.Owners[0] = "b0", "h2" }, "have the same", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newNFSBench(t)
+			tt.change(&b.s.Hosts["h2"].LockTests, &b.s.Hosts["h1"].LockTests)
+			if o := builtIn.NFSOutlook(b.s, "h2", "/a"); o.Verified != (tt.why == "") || !strings.Contains(o.Why, tt.why) {
+				t.Errorf("outlook %+v, want %q", o, tt.why)
+			}
+			b.expect(b.step(0))
+			b.prove(haven.ProofPowerOff)
+			if got := b.step(0).Start; tt.released && !slices.Equal(got, []lockrelease.Job{b.job}) || !tt.released && len(got) > 0 {
+				t.Errorf("started %v", got)
+			}
+		})
+	}
+}
+
+func TestBuiltInReleaseEnds(t *testing.T) {
+	b := newNFSBench(t)
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0), "start")
+	b.expect(b.step(0, b.result(lockrelease.ErrReconnected)), ":was abandoned")
+	b.expect(b.step(10 * time.Second))
+
+	b.m = lockrelease.New(builtIn) // a new master
+	b.expect(b.step(0), "start")
+	b.expect(b.step(lockrelease.BootWindow), "cancel")
+	b.expect(b.step(0, b.result(haven.ErrUnavailable)), "gave-up:the locks end with")
+}
+
+func TestNoBuiltInReleaseLongAfterAShutdown(t *testing.T) {
+	b := newNFSBench(t)
+	b.apply(ledger.ProveOff{Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "h2", Boot: "b1", By: "h1", At: b.now}})
+	b.expect(b.step(10 * time.Minute))
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0))
+}
+
+func TestWhichVMsAwaitARelease(t *testing.T) {
+	b := newNFSBench(t)
+	b.prove(haven.ProofPowerOff)
+	settings := lockrelease.Settings{NFS: true, Steps: []config.LockRelease{{Name: "slow", Paths: []string{"/a", "/c"}}}}
+	b.m = lockrelease.New(settings)
+	disks := []haven.VMID{"/a/vm", "/c/vm", "/link/vm", "/dev/vg/vm"}
+	b.s.Incidents["i1"].VMs = disks
+	for _, disk := range disks {
+		b.s.VMs[disk] = &ledger.VM{}
+		b.s.VMs[disk].Facts.Needs.Disks = []string{string(disk)}
+	}
+	expect := func(out lockrelease.Output, want ...haven.VMID) {
+		t.Helper()
+		got := settings.Awaiting(b.now, b.s, out.Tried)
+		if len(got) != len(want) || slices.ContainsFunc(want, func(id haven.VMID) bool { return !got[id] }) {
+			t.Errorf("awaiting %v, want %v", got, want)
+		}
+	}
+	expect(lockrelease.Output{}, disks[:3]...)
+	out := b.step(0)
+	expect(out, disks[:3]...)
+	expect(b.step(0, b.result(nil)), disks[1:3]...)
+	expect(b.step(0, lockrelease.Result{Job: out.Start[1], Err: haven.ErrUnavailable}))
+}
+
+func TestStepOutlook(t *testing.T) {
+	b := newNFSBench(t)
+	settings := lockrelease.Settings{Steps: []config.LockRelease{{Name: "nfs1", TestCommand: []string{"/bin/true"}}, {Name: "old"}}}
+	if o := settings.StepOutlook(b.s, "h2", "h1", "nfs1"); !o.Verified {
+		t.Errorf("passed everywhere: %+v", o)
+	}
+	if o := settings.StepOutlook(b.s, "h2", "h1", "old"); o.Verified || o.Failed || !strings.Contains(o.Advice, "test_command") {
+		t.Errorf("without a test: %+v", o)
+	}
+	b.s.Hosts["h1"].LockTests.Steps[0] = ledger.StepTest{Name: "nfs1", Problem: "no key"}
+	if o := settings.StepOutlook(b.s, "h2", "h1", "nfs1"); !o.Failed || !strings.Contains(o.Why, "on h1: no key") {
+		t.Errorf("failed on another host: %+v", o)
+	}
+	b.s.Hosts["h3"] = new(*b.s.Hosts["h2"])
+	for master, want := range map[haven.HostID]bool{"": false, "h1": false, "h2": false, "h3": true} {
+		if o := settings.StepOutlook(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want || o.DependsOnMaster != (master == "h2") {
+			t.Errorf("with the master %q: %+v", master, o)
+		}
+	}
+	if o := settings.StepOutlook(b.s, "h1", "h1", "nfs1"); !o.MayWork || o.DependsOnMaster {
+		t.Errorf("failed only on the master, which is the host that fails: %+v", o)
+	}
+}
+
+// P11: the host may have booted since, and hang.
+func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
+	b := newNFSBench(t)
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0), "start")
+	out := b.step(0, lockrelease.Result{Job: b.job, Output: `dropped client "h2"`})
+	b.apply(ledger.NoteIncident{ID: b.job.Incident, Entry: ledger.Entry{At: b.now, What: out.Reports[0].Text}})
+	b.m = lockrelease.New(builtIn)
+	b.expect(b.step(0))
+}

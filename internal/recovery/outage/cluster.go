@@ -1,0 +1,148 @@
+package outage
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+const (
+	// Settle is how long after the start of a cluster the hosts that stayed up have to show it.
+	Settle = 5 * time.Second
+	// recogniseFor is how long after that start an outage is looked for.
+	recogniseFor = time.Minute
+)
+
+// Recognise returns the outage of the whole cluster that ended when it started, unless that is recorded.
+// There was one if a hypervisor has rebooted and none shows that it stayed up.
+func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, started, now time.Time) (ledger.ClusterOutage, bool) {
+	if age := now.Sub(started); age < Settle || age > recogniseFor {
+		return ledger.ClusterOutage{}, false
+	}
+	if d := s.Shutdown; d.Active() || d != nil && d.Since.After(started.Add(-Settle)) {
+		return ledger.ClusterOutage{}, false // It was planned.
+	}
+	o := ledger.ClusterOutage{ID: haven.IncidentID(started.UTC().Format("0102-150405") + "-all-hosts"), BackAt: started, By: self, Due: ledger.DueBoth}
+	news, before := false, started.Add(-Settle) // The first host registers just before the start is noted.
+	for _, id := range s.HostIDs() {
+		h := s.Hosts[id]
+		b, rebooted := ledger.HostBoot{Host: id, Boot: h.Boot}, h.RebootedAt.After(before) && len(h.PastBoots) > 0
+		if rebooted {
+			b.Boot = h.PastBoots[len(h.PastBoots)-1]
+		}
+		wasOff := func(p *haven.Proof) bool { return p != nil && p.Boot == b.Boot && p.At.Before(before) }
+		if h.Role == haven.RoleWitness || wasOff(h.Proof) || wasOff(h.Off) {
+			continue
+		}
+		boot, _ := seen.Boot(id, b.Boot)
+		if boot.Seen.After(started) {
+			return ledger.ClusterOutage{}, false
+		}
+		if finalStamp(s, seen, b).Boot != "" {
+			o.From = later(o.From, boot.Seen)
+		}
+		o.Boots = append(o.Boots, b)
+		news = news || rebooted && Covering(s, b, h.RebootedAt) == nil
+	}
+	return o, news && s.ClusterOutage(o.ID) == nil
+}
+
+// includes reports whether something that was noticed about a boot at a given time belongs to an outage.
+func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
+	if at.Before(o.BackAt.Add(-Settle)) || !o.ClosedAt.IsZero() && at.After(o.ClosedAt) {
+		return false
+	}
+	i, found := slices.BinarySearchFunc(o.Boots, b, func(x, y ledger.HostBoot) int { return cmp.Compare(x.Host, y.Host) })
+	return found && o.Boots[i] == b
+}
+
+// Covering returns the outage of the whole cluster that explains what was noticed about a boot, or nil.
+func Covering(s *ledger.State, b ledger.HostBoot, at time.Time) *ledger.ClusterOutage {
+	for i := range s.ClusterOutages {
+		if o := &s.ClusterOutages[i]; includes(o, b, at) {
+			return o
+		}
+	}
+	return nil
+}
+
+// Cause returns the outage of the whole cluster that a VM's outage is part of, or nil.
+func Cause(s *ledger.State, o ledger.Outage) *ledger.ClusterOutage {
+	if !o.WithHost() {
+		return nil
+	}
+	return Covering(s, ledger.HostBoot{Host: o.Host, Boot: o.Boot}, o.Noticed)
+}
+
+// Affected is a VM with one of its outages.
+type Affected struct {
+	VM *ledger.VM
+	ledger.Outage
+}
+
+// waits reports whether the VM is still down, and Haven is to start it.
+func (a Affected) waits(s *ledger.State) bool {
+	return a.To == "" && a.VM.Desired == ledger.DesiredRunning && s.PolicyOf(a.VM).Priority != haven.PriorityOff
+}
+
+func affected(s *ledger.State, match func(ledger.Outage) bool) (all []Affected) {
+	for _, vm := range vmsWith(s, match) {
+		for _, o := range vm.Outages {
+			if match(o) {
+				all = append(all, Affected{vm, o})
+			}
+		}
+	}
+	return all
+}
+
+// VMs returns the VMs that an outage of the whole cluster took down, and those that are still assigned to
+// a host that has neither returned nor is confirmed off.
+func VMs(s *ledger.State, c *ledger.ClusterOutage) (down []Affected, unproved []*ledger.VM) {
+	if c.ClosedAt.IsZero() {
+		for _, vm := range s.VMs {
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger &&
+				includes(c, ledger.HostBoot{Host: vm.Owner, Boot: vm.OwnerBoot}, c.BackAt) {
+				unproved = append(unproved, vm)
+			}
+		}
+	}
+	return affected(s, func(o ledger.Outage) bool { return Cause(s, o) == c }), unproved
+}
+
+// Missing returns the hosts of an outage that have not registered a new boot.
+func Missing(s *ledger.State, c *ledger.ClusterOutage) (hosts []haven.HostID) {
+	for _, b := range c.Boots {
+		if h := s.Hosts[b.Host]; h != nil && h.Boot == b.Boot {
+			hosts = append(hosts, b.Host)
+		}
+	}
+	return hosts
+}
+
+// Close returns the commands that close the outages of the whole cluster for which no VM waits.
+func Close(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+	for i := range s.ClusterOutages {
+		c := &s.ClusterOutages[i]
+		if !c.ClosedAt.IsZero() {
+			continue
+		}
+		silent := func(vm *ledger.VM) bool {
+			boot, _ := seen.Boot(vm.Owner, vm.OwnerBoot)
+			return !boot.Seen.After(c.BackAt)
+		}
+		down, unproved := VMs(s, c)
+		if !anyWaits(s, down) && !slices.ContainsFunc(unproved, silent) {
+			cmds = append(cmds, ledger.RecordClusterOutage{Outage: ledger.ClusterOutage{ID: c.ID, ClosedAt: now}})
+		}
+	}
+	return cmds
+}
+
+func anyWaits(s *ledger.State, all []Affected) bool {
+	return slices.ContainsFunc(all, func(a Affected) bool { return a.waits(s) })
+}

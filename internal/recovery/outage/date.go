@@ -1,0 +1,166 @@
+// Package outage keeps the record of failures true: it dates the outages of VMs, recognises an outage of
+// the whole cluster, and decides on the two messages about each failure. It has no clock and does no I/O.
+package outage
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+)
+
+const (
+	// maxGap is the longest time between a VM's last sign of life and the first sign of its failure. After a
+	// longer one it may have run unobserved, so its outage counts from the latter, as a lower bound.
+	maxGap = 6 * time.Second
+	// startUp is how long a booting kernel may answer probes before a heartbeat shows that it is a new boot.
+	startUp = 30 * time.Second
+	// reviseFor is how long an outage waits for the stamp of a host that is still booting.
+	reviseFor = 20 * time.Minute
+)
+
+// Date returns the commands that move the start of recent outages to the VMs' last signs of life.
+func Date(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+	open := func(o ledger.Outage) bool { return !o.Dated && now.Sub(o.Noticed) < reviseFor }
+	for _, vm := range vmsWith(s, open) {
+		var earliest time.Time
+		for _, o := range vm.Outages {
+			if open(o) {
+				from, dated := start(s, seen, vm.ID, o)
+				dated = dated && !o.Migrating
+				from = earlier(later(earliest, earlier(from, o.Noticed)), o.Until)
+				if dated || o.From.Sub(from).Abs() > time.Second {
+					cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, From: from, Dated: dated, Due: o.Due})
+				}
+			}
+			earliest = o.Until
+		}
+	}
+	return cmds
+}
+
+// DateEnds returns the commands that move the end of outages back to the first report that the VM runs again.
+// The ledger ends an outage when it records the start, which is late if the master could not commit for a while.
+func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []ledger.Command) {
+	recent := func(o ledger.Outage) bool { return o.Boot != "" && now.Sub(o.Until) < reviseFor }
+	for _, vm := range vmsWith(s, recent) {
+		o, order := vm.Outages[len(vm.Outages)-1], vm.Order
+		if !recent(o) || order == nil || order.Status != haven.OrderStarted || !o.Until.Equal(order.ReportedAt) {
+			continue
+		}
+		since := seen.RunningSince(order.Target, order.TargetBoot, vm.ID)
+		if since.After(later(order.CommittedAt, o.From)) && o.Until.Sub(since) > time.Second {
+			cmds = append(cmds, ledger.UpdateOutage{VM: vm.ID, Noticed: o.Noticed, Until: since, Due: o.Due})
+		}
+	}
+	return cmds
+}
+
+// start returns the last sign of life before an outage or, if dated is false, a time when the VM was down.
+func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage) (from time.Time, dated bool) {
+	boot, _ := seen.Boot(o.Host, o.Boot)
+	failed, down := o.Noticed, earlier(o.From, boot.Gone)
+	var stamp lastalive.Stamp
+	if o.WithHost() {
+		upTo := o.Noticed
+		if !boot.Gone.IsZero() {
+			upTo = earlier(upTo, later(boot.Gone.Add(-startUp), boot.Seen.Add(maxGap)))
+		}
+		stamp = finalStamp(s, seen, ledger.HostBoot{Host: o.Host, Boot: o.Boot})
+		failed = earlier(earlier(s.SilentSince(o, upTo), boot.Gone), stamp.At)
+		failed = earlier(failed, idleSince(s, seen, o))
+		failed = later(failed, earlier(boot.Seen, o.Noticed))
+	}
+	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
+	switch missed := missedShutdown(s, seen, o); {
+	case p.Seen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
+	case stamp.Complete && stamp.At.After(p.Seen) && slices.Contains(stamp.VMs, vm):
+		return stamp.At, true
+	case !missed.IsZero() && p.Gone.IsZero() && stamp.Boot == "":
+		down = earlier(missed, boot.Gone)
+	case !p.Seen.IsZero() && (p.Gone.IsZero() || p.Gone.Sub(p.Seen) <= maxGap):
+		return p.Seen, true
+	case p.Seen.After(down): // It ran on after its host announced a shutdown.
+		down = p.Gone
+	case !p.Gone.IsZero():
+		down = earlier(down, p.Gone)
+	case stamp.Boot != "":
+		down = earlier(down, stamp.At.Add(lastalive.Interval))
+	}
+	return down, false
+}
+
+// missedShutdown returns a time by which an announced shutdown was over, if this agent did not see it end, or
+// else zero. No verdict marks that end, so the VMs may have run for long after this agent last saw them.
+func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
+	announced := func(d ledger.Decision) bool {
+		return d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown
+	}
+	if !o.WithHost() || !slices.ContainsFunc(s.Decisions, announced) {
+		return time.Time{}
+	}
+	return seen.MissedEnd(o.Host, o.Boot)
+}
+
+// idleSince returns when a host got the verdict unreachable, if no write was seen after that, or else zero.
+// That verdict may rest on a host's last writes before it died, and lasts until its disks count as idle.
+func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
+	wrote := seen.LastWrite(o.Host, o.Boot)
+	for _, d := range slices.Backward(s.Decisions) {
+		if d.Host != o.Host || d.Boot != o.Boot || d.At.After(o.Noticed) || d.To.Actionable() || d.To == haven.VerdictSuspect {
+			continue
+		}
+		if d.To == haven.VerdictUnreachable && !wrote.IsZero() && !wrote.After(d.At) {
+			return d.At
+		}
+		break
+	}
+	return time.Time{}
+}
+
+// finalStamp returns the stamp of a boot, unless the host is known to have run on for longer.
+func finalStamp(s *ledger.State, seen *lastalive.Tracker, b ledger.HostBoot) lastalive.Stamp {
+	boot, stamp := seen.Boot(b.Host, b.Boot)
+	ranOn := func(d ledger.Decision) bool {
+		if d.Host != b.Host || d.Boot != b.Boot {
+			return false
+		}
+		after := d.At.Sub(stamp.At)
+		agentless := d.To == haven.VerdictAgentDown || d.To == haven.VerdictStopped || d.To == haven.VerdictUnreachable
+		return agentless && after > 0 && after < startUp
+	}
+	if stamp.Boot == "" || boot.Seen.Sub(stamp.At) > lastalive.Interval+2*time.Second || slices.ContainsFunc(s.Decisions, ranOn) {
+		return lastalive.Stamp{}
+	}
+	return stamp
+}
+
+// vmsWith returns the VMs that have a matching outage, sorted by name.
+func vmsWith(s *ledger.State, match func(ledger.Outage) bool) (all []*ledger.VM) {
+	for _, vm := range s.VMs {
+		if slices.ContainsFunc(vm.Outages, match) {
+			all = append(all, vm)
+		}
+	}
+	slices.SortFunc(all, func(a, b *ledger.VM) int { return cmp.Or(natural.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return all
+}
+
+// earlier returns the earlier of two times, or a if b is unknown.
+func earlier(a, b time.Time) time.Time {
+	if b.IsZero() || a.Before(b) {
+		return a
+	}
+	return b
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

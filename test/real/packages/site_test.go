@@ -1,0 +1,227 @@
+//go:build lab
+
+package packages
+
+import (
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/test/lab/labfs"
+)
+
+// qemuExceptions is appended to the distribution's qemu.conf.
+const qemuExceptions = `
+# AppArmor profiles belong to the kernel, which all machines share: a VM that stops on one
+# would unload the profile of its copy on another. This leaves dynamic ownership on.
+security_driver = "none"
+# The machine sees only a nested cgroup v2, which has no controllers if the real host uses v1.
+cgroup_controllers = [ ]
+`
+
+const bmcPassword = "first-secret"
+
+// site has what docs/install.md asks for: hosts kvm-01 and so on with BMCs, a network and
+// shared storage. All of it is in the test's own network namespace.
+type site struct {
+	t       *testing.T
+	page    string
+	storage string
+	hosts   map[string]*machine
+	bmcs    map[string]*ipmitest.BMC
+	// token is the last one that a command printed.
+	token string
+	// power keeps a BMC from cutting the power of a host that TestHosts is booting.
+	power sync.Mutex
+	// poweredOn receives the hosts that their BMCs power on. Only TestHosts boots them.
+	poweredOn chan string
+}
+
+func newSite(t *testing.T, hosts int) *site {
+	t.Helper()
+	if *debian == "" {
+		t.Skip("make installtest runs this")
+	}
+	page, err := os.ReadFile("../../../docs/install.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &site{t: t, page: string(page), storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
+	s.poweredOn = make(chan string, hosts)
+	must(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
+	t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
+	for n := 1; n <= hosts; n++ {
+		s.addHost(n)
+	}
+	return s
+}
+
+// addHost boots a machine and installs the packages.
+func (s *site) addHost(n int) {
+	s.t.Helper()
+	m := s.addBareHost(n)
+	for _, b := range s.blocks("Install the packages") {
+		m.run("cd /packages; " + b.text)
+	}
+}
+
+// addBareHost boots a machine without Haven.
+func (s *site) addBareHost(n int) *machine {
+	t, name := s.t, fmt.Sprintf("kvm-%02d", n)
+	t.Helper()
+	m := newMachine(t, name)
+	s.mountStorage(m)
+	m.run("cat >>/etc/libvirt/qemu.conf <<'EOF'" + qemuExceptions + "EOF")
+	m.run(fmt.Sprintf("echo 10.0.0.1%d %s >>/etc/hosts", n, name)) // libvirt looks its name up during a migration.
+	// libvirt refuses to migrate between hosts with the same UUID.
+	m.run(fmt.Sprintf(`echo 'host_uuid = "5a17c39e-4108-4db2-866f-20e4731cd9%02d"' >>/etc/libvirt/libvirtd.conf`, n))
+	m.write("/root/bmc.password", bmcPassword+"\n")
+	s.hosts[name] = m
+	s.powerOn(name)
+	address := fmt.Sprintf("10.1.0.1%d", n)
+	must(t, "ip", "addr", "add", address+"/32", "dev", "lan")
+	bmc, err := ipmitest.Start(address+":623", ipmitest.Config{
+		Accounts: []ipmitest.Account{{Name: "haven", Password: bmcPassword, Privilege: ipmitest.Operator}},
+		GUID:     [16]byte{0x5a, 0x17, 0xc3, 0x9e, 0x41, 0x08, 0x4d, 0xb2, 0x86, 0x6f, 0x20, 0xe4, 0x73, 0x1c, 0xd9, byte(n)},
+		OnPower: func(on bool) error {
+			if on {
+				select {
+				case s.poweredOn <- name:
+				default:
+				}
+				return nil
+			}
+			s.power.Lock()
+			defer s.power.Unlock()
+			return m.cutPower()
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = bmc.Close() }) // The test is over.
+	s.bmcs[name] = bmc
+	return m
+}
+
+// storageServer is the argument with which the test program serves one machine's mount.
+const storageServer = "serve-storage"
+
+func TestMain(m *testing.M) {
+	if len(os.Args) == 5 && os.Args[1] == storageServer {
+		log.Fatal(labfs.Serve(labfs.Options{Export: os.Args[2], Mount: os.Args[3], Control: os.Args[4], Locks: true}))
+	}
+	if len(os.Args) == 4 && os.Args[1] == hostsClient {
+		if err := sendCommand(os.Args[2], os.Args[3]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		return
+	}
+	os.Exit(m.Run())
+}
+
+// mountStorage uses the lab's file system: Haven does not take a local one for shared.
+func (s *site) mountStorage(m *machine) {
+	s.t.Helper()
+	at := m.path("/mnt/nfs1")
+	must(s.t, "mkdir", at)
+	server := exec.Command(os.Args[0], storageServer, s.storage, at, filepath.Join(s.t.TempDir(), "control"))
+	server.Stderr, server.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := server.Start(); err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() {
+		_ = server.Process.Kill() // It has ended already if it could not mount.
+		_ = server.Wait()
+		must(s.t, "umount", "--lazy", at)
+	})
+	m.comes("test $(stat -c %d /mnt/nfs1) != $(stat -c %d /mnt)")
+}
+
+// powerOn boots a machine and gives it its address.
+func (s *site) powerOn(name string) {
+	s.t.Helper()
+	m, n := s.hosts[name], name[len(name)-1:]
+	m.boot()
+	port := m.port()
+	must(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))
+	must(s.t, "ip", "link", "set", port, "up")
+	must(s.t, "nsenter", "-t", fmt.Sprint(m.pid), "-n", "sh", "-ec", "ip addr add 10.0.0.1"+n+"/24 dev eth0; ip link set eth0 up; ip route add default via 10.0.0.1")
+}
+
+// hang stops all of a machine's processes and its network, as a kernel hang does.
+func (s *site) hang(name string) {
+	s.t.Helper()
+	m := s.hosts[name]
+	groups, err := filepath.Glob(fmt.Sprintf("/sys/fs/cgroup/*/haven-packages-%d/cgroup.freeze", m.host.Process.Pid))
+	groups = append(groups, fmt.Sprintf("/sys/fs/cgroup/haven-packages-%d/cgroup.freeze", m.host.Process.Pid))
+	if err == nil {
+		err = os.WriteFile(groups[0], []byte("1"), 0o644)
+	}
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	must(s.t, "ip", "link", "set", m.port(), "down")
+}
+
+// block is a fenced code block of the page.
+type block struct{ kind, where, text string }
+
+// blocks returns those of one section.
+func (s *site) blocks(section string) []block {
+	s.t.Helper()
+	_, text, _ := strings.Cut(s.page, "\n## "+section+"\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	var all []block
+	for _, m := range regexp.MustCompile("(?ms)^```(\\w+)(?: (\\S+))?\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
+		all = append(all, block{m[1], m[2], m[3]})
+	}
+	if len(all) == 0 {
+		s.t.Fatalf("the page has no commands in a section %q", section)
+	}
+	return all
+}
+
+// follow types the commands of a section on the hosts' terminals, and returns their output.
+// answers are typed after the first one.
+func (s *site) follow(section string, answers ...string) (outputs []string) {
+	s.t.Helper()
+	for line := range strings.Lines(s.blocks(section)[0].text) {
+		name, command, _ := strings.Cut(strings.TrimSpace(line), "# ")
+		outputs = append(outputs, s.typeOn(name, command, answers...))
+		answers = nil
+	}
+	return outputs
+}
+
+// typeOn runs a command on a terminal, with the last token in the place of TOKEN.
+func (s *site) typeOn(name, command string, answers ...string) string {
+	s.t.Helper()
+	m := s.hosts[name]
+	m.write("/root/answers", strings.Join(append(answers, ""), "\n"))
+	out := m.run("script -qec '" + strings.Replace(command, "TOKEN", s.token, 1) + "' /dev/null </root/answers")
+	s.t.Logf("%s# %s\n%.3000s", name, command, out)
+	if found := regexp.MustCompile(`haven join (havenjoin\S+)`).FindStringSubmatch(out); found != nil {
+		s.token = found[1]
+	}
+	return out
+}
+
+// processes names the runs of the services on some hosts. An agent that executes itself again
+// keeps its process ID, but makes a new socket.
+func (s *site) processes(names ...string) (all string) {
+	s.t.Helper()
+	for _, name := range names {
+		all += s.hosts[name].run("systemctl show -p InvocationID -p MainPID havend haven-helper; find /run/haven -type s -printf '%C@'") + "\n"
+	}
+	return all
+}

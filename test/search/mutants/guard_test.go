@@ -1,0 +1,52 @@
+package mutants
+
+// guardMutants are the mistakes that would let a start by hand through.
+func guardMutants() []mutant {
+	return []mutant{
+		{
+			name: "a claim ignores the VM's holder", promise: "P1", file: "internal/ledger/claim.go",
+			old: "claim.Host); other != \"\"", new: "claim.Host); false", tests: "internal/ledger", only: "TestClaims",
+		},
+		{
+			name: "an order ignores a claim", promise: "P1", file: "internal/ledger/apply_vm.go",
+			old: "case s.ClaimOn(vm.ID).Host != \"\":", new: "case false:", tests: "internal/ledger", only: "TestClaims",
+		},
+		{
+			name: "a late command ends a newer claim", promise: "P1", file: "internal/ledger/claim.go",
+			old: "s.Claims[c.VM].Index == c.Index", new: "true", tests: "internal/ledger", only: "TestClaims",
+		},
+		{
+			name: "a claim ends when its host is silent", promise: "P1", file: "internal/recovery/claims.go",
+			old: "return has == haven.No", new: "return has != haven.Yes", tests: "internal/recovery", only: "TestClaimHoldsFailover",
+		},
+		{
+			name: "an older inventory ends a claim", promise: "P1", file: "internal/recovery/claims.go",
+			old: "since := ct.seen[c.VM].since", new: "since := time.Time{}", tests: "internal/recovery", only: "TestOlderInventoryEndsNoClaim",
+		},
+		{
+			name: "a claim does not reserve its disks", promise: "P1", file: "internal/recovery/writers_start.go",
+			old: "others = append(others, g.claimed.Conflicts(w)...)", new: "", tests: "internal/recovery", only: "TestCheckClaim",
+		},
+		{
+			name: "a claim does not reserve its memory", promise: "P1", file: "internal/recovery/admission.go",
+			old: "maps.Copy(trial.Claims, s.Claims)", new: "", tests: "internal/recovery", only: "TestAdmission",
+		},
+		{
+			name: "a start passes in spite of a known conflict while a host is unheard", promise: "P1", file: "internal/agent/master/claims.go",
+			old: "case conflict != nil && !q.Override:", new: "case conflict != nil && !q.Override && !unheard:",
+			tests: "internal/agent", only: "TestMasterDecidesOnStarts",
+		},
+		{
+			name: "a start passes without a claim when no master answers", promise: "P1", file: "internal/agent/host/startguard/check.go",
+			old: "\tif required {", new: "\tif false {", tests: "internal/agent/host/startguard", only: "TestCheck",
+		},
+		{
+			name: "a start passes without a claim after an offline migration", promise: "P1", file: "internal/daemon/hook/hook.go",
+			old: ".Abs(), !offline", new: ".Abs(), !offline || true", tests: "internal/daemon/hook", only: "TestExemptions",
+		},
+		{
+			name: "a start passes without a claim when no agent answers", promise: "P1", file: "internal/daemon/hook/hook.go",
+			old: "case saved.Refuses(s.VM) &&", new: "case false &&", tests: "internal/daemon/hook", only: "TestWithoutAnAnswer",
+		},
+	}
+}

@@ -1,0 +1,39 @@
+package mutants
+
+// waitMutants end a wait that is still needed.
+func waitMutants() []mutant {
+	return []mutant{
+		{
+			name: "the grace ends while a host is booting", promise: "P6", file: "internal/agent/watch/detect/startup.go",
+			old: "g.seen[h.ID] || exempt", new: "true || exempt", tests: "internal/testkit/sim", only: "TestColdStartGrace",
+		},
+		{
+			name: "a survivor of an outage ends the wait for booting hosts", promise: "P6", file: "internal/agent/core/evidence/startup.go",
+			old: "s.began, s.complete = now, false", new: "s.began = now", tests: "internal/agent/core/evidence", only: "TestStartup",
+		},
+		{
+			name: "a shutdown is fenced before its delay is over", promise: "P4", file: "internal/recovery/shutdown_stranded.go",
+			old: "runs && now.After(end)", new: "runs && !end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
+		},
+		{
+			name: "writes of a silent host are forgotten", promise: "P4", file: "internal/agent/watch/detect/diskwatch/tracker.go",
+			old: "f.changed && f.changedFrom >= before", new: "false", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
+		},
+		{
+			name: "an overdue host that answers is proved off", promise: "P2", file: "detector/power.go",
+			old: "s.h.ShutdownOverdue && s.st.lastCertain.ok", new: "false", tests: "detector", only: "TestOverdueHost",
+		},
+		{
+			name: "a watchdog proves an overdue host dead although it answers", promise: "P2", file: "internal/recovery/incident_proof.go",
+			old: "if view.Overdue && ", new: "if false && ", tests: "internal/recovery", only: "TestOverdueHost",
+		},
+		{
+			name: "any new boot confirms that a VM is absent", promise: "P1", file: "internal/recovery/inventory_boots.go",
+			old: "view.Rebooted && ", new: "", tests: "internal/recovery", only: "TestListingBoot",
+		},
+		{
+			name: "a watchdog proves a live host dead while the cluster starts", promise: "P2", file: "internal/recovery/incident_proof.go",
+			old: " && isSilent(h.ID, view, ih.cfg.DarkAfter)", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
+		},
+	}
+}
