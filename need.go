@@ -1,5 +1,63 @@
 package haven
 
+import (
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// VMFacts has a VM's policy and requirements, as read from its definition by the agent of its host. The
+// ledger stores them beside the definition, so that planning needs no XML.
+type VMFacts struct {
+	// Version is that of the reader, FactsVersion or an older one; 0 when nobody has
+	// read the definition.
+	Version int `json:"version,omitempty"`
+	// HasPolicy is set if its metadata has a haven element, and Policy is the content. If the element is
+	// invalid, PolicyError gives the reason and Policy is empty.
+	HasPolicy   bool   `json:"has_policy,omitempty"`
+	Policy      Policy `json:"policy,omitzero"`
+	PolicyError string `json:"policy_error,omitempty"`
+	// Needs is what a host must have to run it.
+	Needs VMNeeds `json:"needs,omitzero"`
+	// Obstacles are the reasons why it can run on its host only.
+	Obstacles []Obstacle `json:"obstacles,omitempty"`
+	// Source is what the definition was made from.
+	Source DefinitionSource `json:"source,omitzero" level:"4"`
+}
+
+// FactsVersion grows when more is read out of definitions: what an older reader
+// read is read again.
+const FactsVersion = 2
+
+// VMNeeds is what a host must have to run a VM. An empty field needs nothing.
+type VMNeeds struct {
+	MachineType string   `json:"machine_type,omitempty"`
+	CPUModel    string   `json:"cpu_model,omitempty"` // a model by name that the guest must see
+	Networks    []string `json:"networks,omitempty"`  // "network:NAME" of libvirt, "bridge:NAME" of the host
+	Disks       []string `json:"disks,omitempty"`     // paths that a start must read
+	// Host lists everything that a host must provide beyond the fields above, and the disks
+	// again with their identities. Listed is false when that list could not be made.
+	Host   []Need `json:"host,omitempty" level:"3"`
+	Listed bool   `json:"listed,omitempty" level:"3"`
+	// FirmwareState is set when the VM has UEFI variables or an emulated TPM.
+	FirmwareState bool `json:"firmware_state,omitempty" level:"3"`
+	// Writes are the disks that no other VM may be writing to when it starts.
+	Writes []WritableDisk `json:"writes,omitempty" level:"4"`
+	// Connected lists what its network interfaces are connected to; see GuestNetworks.
+	Connected []GuestNetwork `json:"connected,omitempty" level:"4"`
+}
+
+// HostOffers lists a host's capabilities, in the terms of VMNeeds. A nil list was not reported and rules
+// out no VM. An empty list means that the host has none.
+type HostOffers struct {
+	MachineTypes []string `json:"machine_types,omitzero"`
+	CPUModels    []string `json:"cpu_models,omitzero"`
+	Networks     []string `json:"networks,omitzero"`
+	// QEMU and Libvirt are their versions, such as "7.2.17"; empty if not reported.
+	QEMU    string `json:"qemu,omitempty"`
+	Libvirt string `json:"libvirt,omitempty"`
+}
+
 // Need is one thing that a VM requires of the host that starts it. The VM's own host
 // lists the needs, and any host can check them without the VM's definition. Equal needs
 // of different VMs are checked once. A need never holds a secret.
@@ -56,3 +114,62 @@ func (c NeedCheck) String() string {
 	}
 	return c.Problem + " (fix: " + c.Remedy + ")"
 }
+
+// GuestNetwork is what a VM's network interface is connected to, as its definition names it.
+type GuestNetwork struct {
+	Kind      GuestNetworkKind `json:"kind"`
+	Name      string           `json:"name"`
+	PortGroup string           `json:"portgroup,omitempty"`
+	// VLAN is the tag that the interface itself sets; 0 for none.
+	VLAN uint16 `json:"vlan,omitempty"`
+}
+
+// GuestNetworkKind says what the name of a GuestNetwork refers to.
+type GuestNetworkKind string
+
+// The kinds of guest networks.
+const (
+	NetworkBridge  GuestNetworkKind = "bridge"  // a Linux or Open vSwitch bridge
+	NetworkLibvirt GuestNetworkKind = "network" // a libvirt network
+	NetworkDevice  GuestNetworkKind = "device"  // a device of the host, as with macvtap
+)
+
+// String returns a name such as "bridge br0 VLAN 20".
+func (n GuestNetwork) String() string {
+	name := string(n.Kind) + " " + n.Name
+	if n.PortGroup != "" {
+		name += " portgroup " + n.PortGroup
+	}
+	if n.VLAN != 0 {
+		name += " VLAN " + strconv.Itoa(int(n.VLAN))
+	}
+	return name
+}
+
+// GuestNetworks returns the networks that the VM is connected to. If an older version read the
+// definition, they lack VLAN tags and portgroups. The caller must not change the result.
+func (n *VMNeeds) GuestNetworks() (all []GuestNetwork) {
+	if len(n.Connected) > 0 {
+		return slices.Clip(n.Connected)
+	}
+	for _, network := range n.Networks {
+		kind, name, _ := strings.Cut(network, ":")
+		all = append(all, GuestNetwork{Kind: GuestNetworkKind(kind), Name: name})
+	}
+	for _, need := range n.Host {
+		if need.Kind == "interface" {
+			all = append(all, GuestNetwork{Kind: NetworkDevice, Name: need.Name})
+		}
+	}
+	return all
+}
+
+// NetworkLostPolicy says what is done with a VM whose host has lost one of the VM's networks.
+type NetworkLostPolicy string
+
+// The responses to a lost network. Without one, the cluster's configuration decides.
+const (
+	NetworkLostReport  NetworkLostPolicy = "report"  // report it, and avoid that host
+	NetworkLostMigrate NetworkLostPolicy = "migrate" // also move it live to a host that has the network
+	NetworkLostIgnore  NetworkLostPolicy = "ignore"  // its networks are not watched
+)

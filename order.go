@@ -1,5 +1,7 @@
 package haven
 
+import "errors"
+
 // OrderID names an order. It is the VM's id and the epoch of the start, so that
 // two orders for one start cannot exist.
 type OrderID string
@@ -63,3 +65,43 @@ type OrderReport struct {
 	// definition names.
 	Superseded bool `json:"superseded,omitempty" level:"4"`
 }
+
+// MigrationState is how a live migration stands at its source.
+type MigrationState string
+
+// The states of a migration at its source.
+const (
+	MigrationNone    MigrationState = ""        // nothing was heard of it
+	MigrationWaits   MigrationState = "waits"   // it has not begun yet
+	MigrationRunning MigrationState = "running" //
+	MigrationOver    MigrationState = "over"    // it is not at work, and never will be; the inventories tell who has the VM
+)
+
+// MigrationReport is what the agent at the source says about a migration.
+type MigrationReport struct {
+	VM     VMID           `json:"vm"`
+	N      int            `json:"n"` // counts the VM's migrations
+	State  MigrationState `json:"state"`
+	Detail string         `json:"detail,omitempty"` // why it is over, or waits
+	// Arrived says that the source gave the VM away whole: what is at the target,
+	// paused or not, is the VM, and no stale copy of it.
+	Arrived bool `json:"arrived,omitempty"`
+	// Percent is how much of the VM's memory is there, as far as that is known.
+	Percent int `json:"percent,omitempty"`
+	// WaitsFor names the job of the VM that must end first, such as "backup job".
+	WaitsFor string `json:"waits_for,omitempty"`
+}
+
+// Errors that more than one package gives or looks for.
+var (
+	// ErrNotMaster is returned when something only the master may do was asked
+	// of another agent, or of a master that could not verify its leadership.
+	ErrNotMaster = errors.New("not the master")
+	// ErrStaleTerm is returned when an order or request carries an older term
+	// than one that was seen already.
+	ErrStaleTerm = errors.New("stale term")
+	// ErrNotFound is returned when a named host, VM, incident or order does not exist.
+	ErrNotFound = errors.New("not found")
+	// ErrUnavailable is returned when a part did not answer within its bound.
+	ErrUnavailable = errors.New("unavailable")
+)

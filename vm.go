@@ -180,3 +180,120 @@ type VMStanding struct {
 	// RestoreFirmware asks the host to fetch a state that an operator restored, and to write it.
 	RestoreFirmware bool `json:"restore_firmware,omitempty"`
 }
+
+// Standing is what Haven makes of a VM's state and of the reason that its VM
+// manager gives for it.
+type Standing string
+
+// The standings of a VM.
+const (
+	StandingRuns    Standing = "runs"     // it executes, or is on its way up or down
+	StandingPaused  Standing = "paused"   // by somebody, by its guest, or for a moment: left alone
+	StandingStuck   Standing = "stuck"    // paused by the VM manager or for a look, and nothing ends that by itself
+	StandingIOError Standing = "io-error" // paused, because a disk failed it
+	StandingHung    Standing = "hung"     // paused, because the watchdog of its guest fired
+	StandingMoving  Standing = "moving"   // one end of a migration: started by nobody until both ends are known
+	StandingMoved   Standing = "moved"    // not here: it was handed to another host
+	StandingStopped Standing = "stopped"  // not here, by the will of its user or of its guest: it stays so
+	StandingFailed  Standing = "failed"   // not here, though nobody wanted that: it is started again
+	StandingUnknown Standing = "unknown"  // nobody can tell: it counts as there (P5)
+)
+
+// Standing reads the state and its reason. What its user wants follows from it: a
+// VM that fails is wanted, one that its user or its guest stopped is not.
+func (i VMInfo) Standing() Standing {
+	switch i.State {
+	case VMRunning:
+		if i.Reason == "postcopy-failed" { // A part of its memory is at the other end.
+			return StandingMoving
+		}
+		return StandingRuns
+	case VMStopping:
+		return StandingRuns
+	case VMPaused:
+		return i.paused()
+	case VMIncoming, VMMigrating:
+		return StandingMoving
+	case VMShutOff:
+		switch i.Reason {
+		case "shutdown", "destroyed", "saved", "from-snapshot":
+			return StandingStopped
+		case "migrated":
+			return StandingMoved
+		}
+		return StandingFailed
+	case VMCrashed:
+		return StandingFailed
+	case VMUnknown:
+	}
+	return StandingUnknown
+}
+
+func (i VMInfo) paused() Standing {
+	switch i.Reason {
+	case "io-error":
+		return StandingIOError
+	case "watchdog":
+		return StandingHung
+	case "crashed", "api-error", "unknown": // QEMU stopped it by itself, after an error of KVM for example.
+		return StandingStuck
+	case "migration", "postcopy", "postcopy-failed":
+		return StandingMoving
+	}
+	return StandingPaused
+}
+
+// Manager is a cloud manager that owns a VM. Haven never defines, starts, migrates or
+// undefines such a VM. The empty value is a VM that only libvirt knows.
+type Manager string
+
+// The managers that Haven recognises by their VMs' definitions.
+const (
+	ManagerNova       Manager = "nova"
+	ManagerCloudStack Manager = "cloudstack"
+	ManagerOVirt      Manager = "ovirt"
+	ManagerOpenNebula Manager = "opennebula"
+	ManagerKubeVirt   Manager = "kubevirt"
+)
+
+// Title returns the product's name.
+func (m Manager) Title() string {
+	switch m {
+	case ManagerNova:
+		return "OpenStack Nova"
+	case ManagerCloudStack:
+		return "CloudStack"
+	case ManagerOVirt:
+		return "oVirt"
+	case ManagerOpenNebula:
+		return "OpenNebula"
+	case ManagerKubeVirt:
+		return "KubeVirt"
+	}
+	return string(m)
+}
+
+// Obstacle is one reason why a VM cannot be protected, or not be moved to
+// another host.
+type Obstacle struct {
+	Reason ObstacleReason `json:"reason"`
+	Device string         `json:"device,omitempty"` // which one, as the definition names it
+	Why    string         `json:"why"`              // for people
+}
+
+// EmulatedTPM is the Device of a TPM whose memory libvirt keeps.
+const EmulatedTPM = "tpm emulator"
+
+// Travels says whether a live migration takes along what ties the VM to its host. After a
+// failure of the host it is lost all the same.
+func (o Obstacle) Travels() bool { return o.Reason == ObstacleTPMState && o.Device == EmulatedTPM }
+
+// ObstacleReason is why a VM cannot be moved, in one word.
+type ObstacleReason string
+
+// The reasons why a VM cannot be moved.
+const (
+	ObstacleHostDevice ObstacleReason = "host-device" // it uses hardware of its host
+	ObstacleLocalDisk  ObstacleReason = "local-disk"  // a disk that can only be on its host
+	ObstacleTPMState   ObstacleReason = "tpm-state"   // its TPM's memory is on its host
+)

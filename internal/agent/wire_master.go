@@ -1,17 +1,15 @@
 package agent
 
 import (
-	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
+	"github.com/haven-ha/haven/internal/agent/master/platform"
+	"github.com/haven-ha/haven/internal/agent/master/predict"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
 )
-
-func (a *Agent) newLockCheck() *lockcheck.Checker {
-	return lockcheck.New(lockcheck.Deps{
-		Config: a.cfg, Host: a.d.Host, Boot: a.d.Boot, Log: a.log, NFS: a.d.NFS, Step: a.d.LockRelease,
-		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
-	})
-}
 
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{
@@ -31,5 +29,34 @@ func (a *Agent) newMaster() *master.Parts {
 		Consensus: a.consensus, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
 		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, Transition: a.transition, Settings: a.settings,
 		Heartbeats: a.heartbeat,
+	})
+}
+
+func (a *Agent) newPlatform() *platform.Manager {
+	return platform.New(platform.Deps{
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Open: a.d.Platform,
+		Ledger: a.ledger, Consensus: a.consensus, Notices: a.notices, Hosts: a.hostViews,
+	})
+}
+
+// hostViews returns the master's current view of each host, or nil if the term is over.
+func (a *Agent) hostViews(term *consensus.Leadership) map[haven.HostID]recovery.HostView {
+	m := a.master.Reconciler.CurrentTerm()
+	if m == nil || m.Leadership != term {
+		return nil
+	}
+	in, reports := a.master.Reconciler.CurrentInput(m)
+	a.ledger.View(func(s *ledger.State, _ ledger.Position) { a.master.Reconciler.FillLedgerViews(s, &in, reports) })
+	return in.Hosts
+}
+
+func (a *Agent) newPlanner() *predict.Planner {
+	return predict.New(predict.Deps{
+		Config: a.cfg, Credentials: a.d.Credentials, HasMounts: a.d.Machine != nil, Host: a.d.Host, Version: a.d.Version,
+		Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers,
+		Actions: a.master.Actions, Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
+		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
+		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
+		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Paths: a.paths, Helper: a.d.Helper,
 	})
 }

@@ -1,23 +1,16 @@
 package agent
 
 import (
-	"github.com/haven-ha/haven/internal/agent/master/predict"
 	"github.com/haven-ha/haven/internal/agent/operator"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
+	"github.com/haven-ha/haven/internal/agent/operator/join"
+	"github.com/haven-ha/haven/internal/agent/operator/membership"
+	"github.com/haven-ha/haven/internal/agent/operator/overview"
+	"github.com/haven-ha/haven/internal/agent/operator/rebalance"
+	"github.com/haven-ha/haven/internal/agent/operator/rolling"
 	"github.com/haven-ha/haven/internal/agent/operator/telemetry"
 	"github.com/haven-ha/haven/internal/agent/operator/views"
 )
-
-func (a *Agent) newPlanner() *predict.Planner {
-	return predict.New(predict.Deps{
-		Config: a.cfg, Credentials: a.d.Credentials, HasMounts: a.d.Machine != nil, Host: a.d.Host, Version: a.d.Version,
-		Clock: a.clock, Evidence: a.ev, Ledger: a.ledger, Peers: a.peers,
-		Actions: a.master.Actions, Consensus: a.consensus, DataDisk: a.datadisk, Detector: a.detect.Loop, Heartbeats: a.heartbeat,
-		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
-		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
-		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Paths: a.paths, Helper: a.d.Helper,
-	})
-}
 
 func (a *Agent) newDiagnose() *diagnose.Doctor {
 	return diagnose.New(diagnose.Deps{
@@ -52,6 +45,14 @@ func (a *Agent) newOperator() *operator.Parts {
 	})
 }
 
+func (a *Agent) newOverview() *overview.Overview {
+	return overview.New(overview.Deps{
+		Config: a.cfg, Host: a.d.Host, Client: a.client, Evidence: a.ev, Ledger: a.ledger,
+		Audit: a.operator.Audit, Consensus: a.consensus, Heartbeats: a.heartbeat, Hosts: a.members, Views: a.views,
+		Planner: a.planner, PlatformProblems: a.platform.Problems,
+	})
+}
+
 func (a *Agent) newTelemetry() *telemetry.Metrics {
 	return telemetry.New(telemetry.Deps{
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Log: a.log,
@@ -61,4 +62,48 @@ func (a *Agent) newTelemetry() *telemetry.Metrics {
 		Hosts: a.members, Notices: a.notices, Paths: a.paths, Planner: a.planner, Power: a.power,
 		Master: a.master.Reconciler, SelfCheck: a.detect.SelfCheck, Views: a.views,
 	})
+}
+
+// newJoin builds the part that admits hosts, and adds its routes to the operator API.
+func (a *Agent) newJoin() *join.Server {
+	sv := join.New(join.Deps{
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log, Secrets: a.d.Secrets, SignerFile: a.d.SignerFile,
+		Client: a.client, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Audit: a.operator.Audit, Consensus: a.consensus, Notices: a.notices, Power: a.power, Settings: a.settings,
+	})
+	a.operator.API.Add(sv.Routes()...)
+	return sv
+}
+
+func (a *Agent) newMembership() *membership.Keeper {
+	k := membership.New(membership.Deps{
+		Config: a.cfg, Host: a.d.Host, Log: a.log,
+		Evidence: a.ev, Ledger: a.ledger, Mux: a.mux,
+		Audit: a.operator.Audit, Commands: a.operator.Commands, Consensus: a.consensus, Hosts: a.members,
+		Reporter: a.report, Settings: a.settings,
+		GiveBack: a.vms.Definitions.GiveBack,
+	})
+	a.settings.AddGuard(k.Guard)
+	a.operator.API.Add(k.Routes()...)
+	return k
+}
+
+func (a *Agent) newRolling() *rolling.Driver {
+	dr := rolling.New(rolling.Deps{
+		Boot: a.d.Boot, Config: a.cfg, Host: a.d.Host, Log: a.log, Services: a.d.Services,
+		Executor: a.executor, Inventory: a.watch, Ledger: a.ledger, Peers: a.peers,
+		Audit: a.operator.Audit, Consensus: a.consensus, Detector: a.detect.Loop, Master: a.master.Reconciler,
+		Notices: a.notices, Planner: a.planner, Settings: a.settings,
+	})
+	a.operator.API.Add(dr.Routes()...)
+	return dr
+}
+
+func (a *Agent) newRebalance() *rebalance.Balancer {
+	b := rebalance.New(rebalance.Deps{
+		Config: a.cfg, Log: a.log, Ledger: a.ledger,
+		Audit: a.operator.Audit, Consensus: a.consensus, Hosts: a.members, Master: a.master.Reconciler,
+	})
+	a.operator.API.Add(b.Routes()...)
+	return b
 }

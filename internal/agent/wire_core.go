@@ -1,0 +1,96 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/agent/core/datadisk"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
+	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/settings"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/storagebeat"
+)
+
+func (a *Agent) newMembers() *members.List {
+	return members.New(members.Deps{
+		Config: a.cfg, Host: a.d.Host, Ledger: a.ledger,
+	})
+}
+
+func (a *Agent) newInventory() *inventory.Capabilities {
+	return inventory.New(inventory.Deps{
+		Hypervisor: a.hyp.Libvirt, Log: a.log,
+		Throttle:   a.quiet,
+		ReportSoon: func() { a.report.Soon() },
+	})
+}
+
+func (a *Agent) newConsensus() *consensus.Node {
+	return consensus.New(consensus.Deps{
+		Applied: a.d.Applied, Asked: a.d.Asked, Boot: a.d.Boot, Config: a.cfg, GossipKeys: a.d.GossipKeys,
+		Host: a.d.Host, Log: a.d.Log, Net: a.net, OpenStore: a.d.OpenStore, Raft: a.d.Raft, Version: a.d.Version,
+		Executor: a.executor, Ledger: a.ledger, Mux: a.mux, Peers: a.peers, Throttle: a.quiet,
+		Hosts:           a.members,
+		BorrowSnapshots: func() (snaps []storagebeat.Snapshot, done func()) { return a.heartbeat.BorrowSnapshots() },
+		Fail:            a.fail,
+		Leaving:         func() haven.LeaveReason { return a.report.Leaving() },
+		DataDiskProblem: func() *peer.DataDisk { return a.datadisk.Problem() },
+		Redirect:        func() { a.report.Redirect() },
+		ReportSoon:      func() { a.report.Soon() },
+		Searched:        func() error { return a.heartbeat.Searched() },
+		Snapshots:       func() []storagebeat.Snapshot { return a.heartbeat.Snapshots() },
+		Wake:            func() { a.detect.Loop.Wake() },
+	})
+}
+
+func (a *Agent) newSettings() *settings.Store {
+	return settings.New(settings.Deps{
+		Cache: a.d.Settings, Config: a.cfg, Host: a.d.Host, Log: a.log, ReadFile: a.d.ReadFile, ReadLocal: a.d.ReadLocal,
+		Save: a.d.SaveSettings, Secrets: cmp.Or(a.d.Secrets, config.NewSecrets(a.log)),
+		Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		Consensus: a.consensus, Hosts: a.members,
+		Audit:      func() settings.Audit { return a.operator.Audit },
+		ReportSoon: func() { a.report.Soon() },
+		Waiting:    func() string { return a.transition.Waiting() },
+		CheckCuts:  func(next *config.Config) error { return a.power.CheckCuts(next) },
+		TestDevices: func(ctx context.Context, p *settings.Proposal) error {
+			return a.power.TestCandidate(ctx, p.New, p.Secrets, p.ChangedSecrets)
+		},
+	})
+}
+
+// Settings returns the part that keeps the cluster's settings.
+func (a *Agent) Settings() *settings.Store { return a.settings }
+
+func (a *Agent) newNotices() *notices.Sender {
+	return notices.New(notices.Deps{
+		Log: a.log, Metrics: a.d.Metrics, Notifier: a.d.Notifier,
+		Consensus: a.consensus, Ledger: a.ledger,
+	})
+}
+
+func (a *Agent) newDataDisk() *datadisk.Monitor {
+	return datadisk.New(datadisk.Deps{
+		Config: a.cfg, Host: a.d.Host, Log: a.log, Room: a.d.Room, Space: a.d.Space,
+		Throttle:   a.quiet,
+		Notices:    a.notices,
+		ReportSoon: func() { a.report.Soon() },
+	})
+}
+
+func (a *Agent) newPaths() *paths.Monitor {
+	m := paths.New(paths.Deps{
+		Address: a.d.Config.Hosts[a.d.Host].Address, Config: a.cfg, Host: a.d.Host, Log: a.log, Net: a.d.Net,
+		Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Stack: a.net, Throttle: a.quiet,
+		Consensus: a.consensus, Hosts: a.members, Notices: a.notices, Settings: a.settings,
+		Leave: a.Leave, Leaving: a.Leaving,
+	})
+	a.settings.AddGuard(m.Guard)
+	return m
+}
