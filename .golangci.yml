@@ -27,7 +27,7 @@ linters:
     - unparam
     - unused
   settings:
-    # Which package may import which, and which library, is in imports_test.go.
+    # Which package may import which, and which library, is in test/contract/imports_test.go.
     depguard:
       rules:
         log:

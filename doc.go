@@ -1,7 +1,6 @@
-// Package haven holds the nouns that the parts of Haven share: hosts, virtual
-// machines, evidence, verdicts, incidents, proofs and orders. It imports the
-// standard library only and does nothing; the verbs live in the packages that
-// use these words.
+// Package haven has the types that the parts of Haven share: hosts, virtual machines, their disks,
+// needs and policies, evidence, incidents and orders. It imports only the standard library, and
+// does no I/O.
 //
 // docs/concepts.md defines the terms. The rules P1 to P11 that comments refer to
 // are in docs/dev/safety-rules.md.

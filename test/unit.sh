@@ -5,14 +5,14 @@ set -eu
 . test/common.sh
 
 # These run "go" or scripts. Go's test cache cannot see what those read.
-UNCACHED='./test/cli . ./test/contract ./test/contract/compat ./internal/testkit/overlay ./internal/daemon/hook'
+UNCACHED='./test/cli ./test/contract ./test/contract/compat ./internal/testkit/overlay ./internal/daemon/hook'
 # These run agents or child processes against the real clock. With the race detector or at
 # full length, they run after the CPU-bound tests.
 REALTIME=${REALTIME-./test/cli ./internal/agent/... ./internal/testkit/demo ./storagebeat ./fencing/ipmi}
 # These have targets of their own.
 SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test/upgrade}
 # These start no goroutines, and the race detector makes them ten times slower.
-PURE=${PURE-. ./detector ./internal/recovery/... ./internal/recovery/failover/... ./internal/explain/summary ./test/contract/docs ./test/contract/compat ./test/contract/wording ./test/search/mutants}
+PURE=${PURE-. ./detector ./internal/recovery/... ./internal/explain/summary ./test/contract/... ./test/search/mutants}
 
 # plant_bugs FLAG... runs the tests against the bugs in test/search/mutants.
 plant_bugs() {

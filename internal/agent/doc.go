@@ -1,7 +1,7 @@
-// Package agent builds the agent that runs on every host from the parts in its sub-packages, and
-// runs them. It holds no logic of its own.
+// Package agent builds the agent that runs on every host, and runs it. It has no logic of its own.
 //
-// The wire_*.go files show what each part is given, peers.go which part answers each call from
-// another agent, and run.go which loops run. In each sub-package, part.go declares the part's
-// state and dependencies. See docs/dev/architecture.md.
+// The agent's parts are in five groups: core, watch, host, master and operator. Each group imports only
+// those before it, and its wire_*.go file shows what each part is given. peers.go shows which part
+// answers each call from another agent, and run.go which loops run. Package system connects the agent
+// to a real host. See docs/dev/architecture.md.
 package agent

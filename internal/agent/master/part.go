@@ -1,5 +1,3 @@
-// Package master does what only the master does. It receives reports, lets the recovery machine
-// decide, commits the decisions, and carries them out.
 package master
 
 import (

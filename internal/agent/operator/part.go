@@ -1,4 +1,3 @@
-// Package operator serves the operator API: routes, commands and the audit log.
 package operator
 
 import (
