@@ -49,15 +49,16 @@ func (ac *Actions) ServeSaveHistory(ctx context.Context, from haven.HostID, u pe
 	if len(u.Copy.Data) > room {
 		return peer.None{}, api.Refused("the metadata takes %d KiB, and the ledger has room for %d KiB; delete old snapshots or checkpoints", len(u.Copy.Data)>>10+1, room>>10)
 	}
-	errs, err := ac.d.Consensus.Commit(ctx, save)
+	var alarms []recovery.Notice
+	for _, e := range events {
+		alarms = append(alarms, recovery.Notice{Kind: notify.KindNeedsFullBackup, Alarm: true, Host: from, VM: u.VM, About: fmt.Sprint(u.Copy.Revision), Text: e.Text})
+	}
+	errs, err := ac.d.Notices.Commit(ctx, []ledger.Command{save}, alarms...)
 	if err != nil {
 		return peer.None{}, err
 	}
 	if errs[0] != nil {
 		return peer.None{}, api.Refused("%s", errs[0])
-	}
-	for _, e := range events {
-		ac.d.Notices.Publish(recovery.Notice{Kind: notify.KindNeedsFullBackup, Alarm: true, Host: from, VM: u.VM, About: fmt.Sprint(u.Copy.Revision), Text: e.Text})
 	}
 	return peer.None{}, nil
 }

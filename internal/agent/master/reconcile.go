@@ -58,7 +58,6 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	}
 	m := rn.updateTerm(ctx)
 	if m == nil {
-		rn.d.Notices.SendPending()
 		return 0, false
 	}
 	rn.followConfig(m)
@@ -78,20 +77,17 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
 	})
-	notices := rn.d.Notices.Prepare(out.Notices...)
 	commands := append(out.Commands, rn.pendingUpdates()...)
 	commands = append(commands, rn.recordFailures(m)...)
+	_, err := rn.d.Notices.Commit(ctx, commands, out.Notices...)
 	if len(commands) > 0 {
-		err := rn.d.Consensus.Propose(ctx, commands...)
 		rn.decided.Store(rn.d.Consensus.LedgerIndex())
-		if err != nil {
-			rn.d.Log.Warn("decisions were not committed", "error", err)
-			rn.d.Notices.Send(notices, false)
-			rn.failActions(ctx, m, out.Acts, err)
-			return detect.IdleInterval, true
-		}
 	}
-	rn.d.Notices.Send(notices, true)
+	if err != nil {
+		rn.d.Log.Warn("decisions were not committed", "error", err)
+		rn.failActions(ctx, m, out.Acts, err)
+		return detect.IdleInterval, true
+	}
 	rn.logDecisions(out.Commands)
 	rn.measureRecoveries(out.Commands)
 	for _, act := range out.Acts {

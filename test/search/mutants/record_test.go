@@ -8,8 +8,8 @@ func recordMutants() []mutant {
 			old: "return down, false", new: "return down, true", tests: "internal/recovery/outage", only: "TestDate",
 		},
 		{
-			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/core/notices/pending.go",
-			old: "return certain || ", new: "return true || certain || ", tests: "internal/testkit/sim", only: "TestRecordOfLostQuorum",
+			name: "an incident is announced without being committed", promise: "P9", file: "internal/agent/core/notices/commit.go",
+			old: "if len(cmds) == 0", new: "if len(cmds) >= 0", tests: "internal/testkit/sim", only: "TestRecordOfLostQuorum",
 		},
 		{
 			name: "any new address restores the trust in a BMC", promise: "P2", file: "internal/agent/watch/power/trust.go",

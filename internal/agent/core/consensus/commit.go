@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -39,6 +40,13 @@ func (nd *Node) Propose(ctx context.Context, cmds ...ledger.Command) error {
 
 // Commit applies the commands through Raft and returns one error per command, nil if it was accepted.
 func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, error) {
+	return nd.CommitThen(ctx, cmds, nil)
+}
+
+// CommitThen is Commit, and calls applied when this agent applies the first log entry of the commands,
+// with the results of that entry. After election.ErrAmbiguous, that can be up to AwaitFor later, or never.
+// An entry that arrives as part of a snapshot is not seen. applied must not block.
+func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied func(results []error)) ([]error, error) {
 	var all []error
 	level := nd.d.Ledger.Level()
 	for len(cmds) > 0 {
@@ -46,10 +54,17 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 		if err != nil {
 			return all, err
 		}
+		var awaited *awaitedEntry
+		if applied != nil && len(all) == 0 {
+			awaited = nd.awaited.add(data, applied)
+		}
 		ctx, cancel := context.WithTimeout(ctx, ApplyTimeout)
 		answer, err := nd.applyEntry(ctx, data)
 		cancel()
 		if err != nil {
+			if !errors.Is(err, election.ErrAmbiguous) {
+				nd.awaited.remove(awaited)
+			}
 			return all, fmt.Errorf("commit %s: %w", ledger.Kind(cmds[0]), err)
 		}
 		errs, ok := answer.Value.([]error)

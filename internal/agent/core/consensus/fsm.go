@@ -20,8 +20,13 @@ func (m fsm) Apply(index, term uint64, at time.Time, data []byte) any {
 	if err, broken := answer.(error); broken {
 		m.nd.d.Fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))
 	}
-	if results, applied := answer.([]error); applied && m.nd.d.Applied != nil {
-		m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, results)
+	if results, applied := answer.([]error); applied {
+		if m.nd.d.Applied != nil {
+			m.nd.d.Applied(ledger.Position{Index: index, Term: term}, data, results)
+		}
+		for _, e := range m.nd.awaited.take(data) {
+			e.applied(results)
+		}
 	}
 	m.nd.d.Wake()
 	return answer

@@ -79,6 +79,7 @@ type Node struct {
 	Events       *events.Log
 	Gossip       *cluster.Cluster
 	Election     *election.Node
+	awaited      awaitedEntries
 	newest       atomic.Uint64 // highest generation that a host has reported
 	otherMasters atomic.Pointer[[]quorum.OtherMaster]
 	Leadership   atomic.Pointer[Leadership] // set while this agent is master and ready

@@ -47,32 +47,29 @@ func inFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	return vm.Phase != ledger.PhaseOwned || h != nil && h.Incident != "" || n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second
 }
 
-// Prepared is a notice with its event, before the decisions that came with it are committed.
-type Prepared struct {
+// prepared is a notice with its event, before the decisions that came with it are committed.
+type prepared struct {
 	event notify.Event
 	alarm bool
 	step  bool
 }
 
-// Prepare converts notices while the ledger still has what they name. It must not be called while the
+// prepare converts a notice while the ledger still has what it names. It must not be called while the
 // ledger is viewed.
-func (ns *Sender) Prepare(all ...recovery.Notice) (out []Prepared) {
-	for _, n := range all {
-		p := Prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
-		ns.view(func(s *ledger.State) {
-			p.step = isStep(s, n, time.Now())
-			repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
-			if s.Level >= ledger.FailuresLevel && (p.step || repeats) || p.event.Hold == haven.HoldGrace {
-				p.event.Audience = notify.OnlyAll
-			}
-		})
-		out = append(out, p)
-	}
-	return out
+func (ns *Sender) prepare(n recovery.Notice) prepared {
+	p := prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
+	ns.view(func(s *ledger.State) {
+		p.step = isStep(s, n, time.Now())
+		repeats := time.Since(s.AlarmSentAt(p.event.ID)) < time.Duration(ns.remindEvery.Load())
+		if s.Level >= ledger.FailuresLevel && (p.step || repeats) || p.event.Hold == haven.HoldGrace {
+			p.event.Audience = notify.OnlyAll
+		}
+	})
+	return p
 }
 
 // deliver counts, logs and sends a notice.
-func (ns *Sender) deliver(p Prepared) {
+func (ns *Sender) deliver(p prepared) {
 	e := p.event
 	ns.noticeCount.Inc(e.Kind)
 	level := slog.LevelInfo

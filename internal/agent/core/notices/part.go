@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -33,11 +34,11 @@ type Sender struct {
 	mu     sync.Mutex
 	alarms []string // IDs that are not in the ledger yet
 
-	pendingMu sync.Mutex // taken before mu and the ledger's lock
-	pending   []pendingNotice
+	lateMu   sync.Mutex           // taken before mu
+	sentLate map[string]time.Time // when the notices of late commits were sent, by ID
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Sender {
-	return &Sender{d: &d, kinds: notify.NewCatalogue(), noticeCount: newNoticeCounter(d.Metrics)}
+	return &Sender{d: &d, kinds: notify.NewCatalogue(), noticeCount: newNoticeCounter(d.Metrics), sentLate: map[string]time.Time{}}
 }

@@ -53,7 +53,7 @@ func (ns *Sender) Notify(e notify.Event) {
 }
 
 // Publish counts and logs a notice, and notifies operators of it.
-func (ns *Sender) Publish(n recovery.Notice) { ns.deliver(ns.Prepare(n)[0]) }
+func (ns *Sender) Publish(n recovery.Notice) { ns.deliver(ns.prepare(n)) }
 
 // VMName returns the name of a VM in the ledger, or "". It must not be called while the ledger is viewed.
 func (ns *Sender) VMName(id haven.VMID) (name string) {

@@ -93,18 +93,13 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 	for _, send := range out.Sends {
 		commands = append(commands, send.Record)
 	}
-	rejections, err := r.d.Consensus.Commit(ctx, commands...)
+	rejections, err := r.d.Notices.Commit(ctx, commands, out.Notices...)
 	for i, send := range out.Sends {
 		unrecorded := err
 		if err == nil {
 			unrecorded = rejections[len(out.Commands)+i]
 		}
 		r.start(ctx, func() takeover.Result { return r.send(ctx, send, unrecorded) })
-	}
-	if err == nil { // The other commands of a rejected one are committed, and their notices are not made again.
-		for _, n := range out.Notices {
-			r.d.Notices.Publish(n)
-		}
 	}
 	if err = errors.Join(append(rejections, err)...); err != nil {
 		// A rejected command changes the ledger's position too, which would start the next step at once.

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/rollout"
 )
 
@@ -137,18 +138,16 @@ func (dr *Driver) withFacts(use func(*ledger.State, *rollout.Facts) error) (err 
 }
 
 func (dr *Driver) commit(ctx context.Context, d rollout.Decision) {
-	rejected, err := dr.d.Consensus.Commit(ctx, d.Command)
+	var announce []recovery.Notice
+	if d.Notice != nil {
+		announce = append(announce, *d.Notice)
+	}
+	rejected, err := dr.d.Notices.Commit(ctx, []ledger.Command{d.Command}, announce...)
 	if err = errors.Join(append(rejected, err)...); err != nil {
 		dr.d.Log.Info("a step of planned work was not committed", "error", err)
-		if d.Notice != nil {
-			dr.d.Notices.PublishOnceRecorded(*d.Notice, d.Recorded)
-		}
 		return
 	}
 	dr.d.Detector.Wake()
-	if d.Notice != nil {
-		dr.d.Notices.Publish(*d.Notice)
-	}
 }
 
 // act performs a decision's action, if this agent is still the master and the step is still in progress (P3).

@@ -1,0 +1,68 @@
+package notices
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Commit commits commands as [consensus.Node.Commit] does, and sends their notices when the ledger
+// accepts any of them. That can be after Commit has returned an error, even under the next master,
+// who will not make the decision again. Without commands, the notices are sent at once.
+func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...recovery.Notice) ([]error, error) {
+	b := &batch{cmds: cmds, begun: time.Now()}
+	for _, n := range notices {
+		if len(cmds) == 0 {
+			ns.Publish(n)
+		} else {
+			b.notices = append(b.notices, ns.prepare(n))
+		}
+	}
+	if len(b.notices) == 0 {
+		return ns.d.Consensus.Commit(ctx, cmds...)
+	}
+	defer b.late.Store(true)
+	return ns.d.Consensus.CommitThen(ctx, cmds, func(results []error) { ns.sendApplied(b, results) })
+}
+
+// batch is the commands of one commit, and their notices.
+type batch struct {
+	cmds    []ledger.Command
+	notices []prepared
+	begun   time.Time
+	late    atomic.Bool // set once Commit has returned
+}
+
+// sendApplied sends the notices of a batch, given the ledger's results for its first commands.
+func (ns *Sender) sendApplied(b *batch, results []error) {
+	if len(results) == len(b.cmds) && !slices.Contains(results, nil) {
+		return
+	}
+	unopened := map[haven.IncidentID]bool{} // The ledger rejects a second incident for one host.
+	for i, err := range results {
+		if open, ok := b.cmds[i].(ledger.OpenIncident); ok && err != nil {
+			unopened[open.ID] = true
+		}
+	}
+	ns.lateMu.Lock()
+	defer ns.lateMu.Unlock()
+	maps.DeleteFunc(ns.sentLate, func(_ string, at time.Time) bool { return time.Since(at) > consensus.AwaitFor })
+	due := slices.DeleteFunc(b.notices, func(p prepared) bool {
+		// A decision that was made again while its first commit was under way has the same notice.
+		repeated := !ns.sentLate[p.event.ID].Before(b.begun)
+		return repeated || unopened[p.event.Incident]
+	})
+	for _, p := range due {
+		if b.late.Load() {
+			ns.sentLate[p.event.ID] = time.Now()
+		}
+		ns.deliver(p)
+	}
+}

@@ -1,0 +1,43 @@
+package notices
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+func TestNoticesAfterALateCommit(t *testing.T) {
+	rejected := ledger.ErrRejected
+	for name, c := range map[string]struct {
+		incident haven.IncidentID
+		results  []error
+		more     []string
+	}{
+		"the same decision again":       {"i1", []error{nil, nil}, nil},
+		"another decision":              {"i2", []error{nil, nil}, []string{"held/i2", "roll-paused/i2"}},
+		"a second incident is rejected": {"i2", []error{rejected, nil}, []string{"roll-paused/i2"}},
+		"all commands are rejected":     {"i2", []error{rejected, rejected}, nil},
+	} {
+		ns, sent := newSender()
+		begin := func(id haven.IncidentID) *batch {
+			return &batch{begun: time.Now(), cmds: []ledger.Command{ledger.OpenIncident{ID: id}, ledger.AdvanceRoll{}}, notices: []prepared{
+				ns.prepare(recovery.Notice{Kind: "held", Incident: id}), ns.prepare(recovery.Notice{Kind: "roll-paused", About: string(id)}),
+			}}
+		}
+		first, second := begin("i1"), begin(c.incident)
+		first.late.Store(true)
+		ns.sendApplied(first, []error{nil, nil})
+		ns.sendApplied(second, c.results)
+		var got []string
+		for _, e := range sent.events {
+			got = append(got, e.ID)
+		}
+		if want := append([]string{"held/i1", "roll-paused/i1"}, c.more...); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+	}
+}
