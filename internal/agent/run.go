@@ -49,7 +49,6 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("notifications", infallible(func(ctx context.Context) { a.notices.Run(ctx, a.cfg) }))
 	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	part("data disk", infallible(a.datadisk.Run))
-	part("resealing", infallible(a.keyring.RunReseal))
 	part("settings", infallible(a.settings.Run))
 	part("bootstrap", a.consensus.RunBootstrap)
 	part("pending audit entries", infallible(a.operator.Audit.RecordPending))
@@ -58,7 +57,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("isolation", infallible(a.detect.SelfCheck.RunSelfCheck))
 	part("detector", infallible(a.detect.Loop.Run))
 	part("flight recorder", infallible(a.detect.Loop.RunRecorder))
-	a.runMasterParts(part)
+	part("reconcile loop", infallible(a.master.Reconciler.Run))
+	part("master's tasks", infallible(a.runMasterTasks))
+	part("cloud manager", infallible(a.platform.RunSurvey))
 	part("reports", infallible(a.report.Run))
 	part("master keep-alive", infallible(a.report.RunKeepAlive))
 	part("definitions", infallible(a.vms.Definitions.Run))
@@ -113,10 +114,8 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness
 	}, a.selffence.RunPills))
 	part("poison pill withdrawal", infallible(a.fence.RunPillWithdrawal))
-	part("new boots", infallible(a.master.Reconciler.Boots.Run))
 	part("crash dumps", infallible(a.kdump.Run))
 	if a.d.LockRelease != nil || a.d.NFS != nil {
-		part("lock release", infallible(a.fence.RunLockRelease))
 		part("lock release tests", infallible(a.lockcheck.Run))
 	}
 }
@@ -127,8 +126,6 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("addresses", a.paths.Follow)
 	part("network paths", infallible(a.paths.Run))
 	part("transition", a.transition.Run)
-	part("removal of hosts", infallible(a.membership.RunRemovals))
-	part("rolls", infallible(a.rolling.Run))
 	part("membership questions", infallible(a.membership.ServeStandings))
 	part("membership", a.membership.WatchStanding)
 }
@@ -184,15 +181,4 @@ func within(limit time.Duration, wait func()) bool {
 	case <-t.C:
 		return false
 	}
-}
-
-// runMasterParts starts the parts that work while this agent is the master.
-func (a *Agent) runMasterParts(part func(string, func(context.Context) error)) {
-	part("reconcile loop", infallible(a.master.Reconciler.Run))
-	part("capacity", a.while(func(c *config.Config) bool { return c.Restart.HostFailures > 0 }, a.planner.RunCapacity))
-	part("cloud manager", infallible(a.platform.RunSurvey))
-	part("takeovers", infallible(a.platform.RunTakeovers))
-	part("readiness", infallible(a.planner.Run))
-	part("VM requirements", infallible(a.master.Surveyor.Run))
-	part("rebalancing", infallible(a.rebalance.Run))
 }

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"context"
+
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/master"
@@ -10,6 +12,26 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
+
+// runMasterTasks runs the tasks that start and end with each term as master.
+func (a *Agent) runMasterTasks(ctx context.Context) {
+	a.master.Reconciler.RunTasks(ctx,
+		a.master.Surveyor.RunNeeds,
+		a.master.Surveyor.RunNetworks,
+		a.master.Surveyor.RunStorage,
+		a.master.Reconciler.Boots.Run,
+		a.planner.RunCapacity,
+		a.planner.RunReadiness,
+		a.planner.RunStandby,
+		a.planner.RunHelperChecks,
+		a.rebalance.Run,
+		a.rolling.Run,
+		func(ctx context.Context, m *master.Term) { a.fence.RunLockRelease(ctx, m.Leadership) },
+		func(ctx context.Context, m *master.Term) { a.platform.RunTakeovers(ctx, m.Leadership) },
+		func(ctx context.Context, _ *master.Term) { a.membership.RunRemovals(ctx) },
+		func(ctx context.Context, _ *master.Term) { a.keyring.RunReseal(ctx) },
+	)
+}
 
 func (a *Agent) newFence() *fence.Fencer {
 	return fence.New(fence.Deps{

@@ -76,8 +76,8 @@ func (bc *BootCheck) admits(ctx context.Context, id peer.Identity) (ok bool, ref
 		id.Host, c.refused, strings.ReplaceAll(notify.ImpostorAdvice, "{host}", string(id.Host)))
 }
 
-// Run checks the boots that show only in heartbeats, while this agent is the master.
-func (bc *BootCheck) Run(ctx context.Context) {
+// Run is the task that checks the boots that show only in heartbeats.
+func (bc *BootCheck) Run(ctx context.Context, _ *Term) {
 	tick := time.NewTicker(scanEvery)
 	defer tick.Stop()
 	for {
@@ -86,10 +86,8 @@ func (bc *BootCheck) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if bc.d.Consensus.IsMaster() {
-			for _, c := range bc.heartbeatClaims() {
-				bc.check(ctx, c)
-			}
+		for _, c := range bc.heartbeatClaims() {
+			bc.check(ctx, c)
 		}
 		bc.mu.Lock()
 		maps.DeleteFunc(bc.claims, func(_ haven.HostID, all []openClaim) bool {
@@ -97,6 +95,12 @@ func (bc *BootCheck) Run(ctx context.Context) {
 		})
 		bc.mu.Unlock()
 	}
+}
+
+func (bc *BootCheck) forgetClaims() {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	clear(bc.claims)
 }
 
 // check decides on a claim, and reports it if it is refused.

@@ -86,6 +86,8 @@ type Reconciler struct {
 	decided atomic.Uint64 // the ledger's index after the latest decisions
 	results chan *actionResult
 	current atomic.Pointer[Term] // the latest term that became ready; see CurrentTerm
+	// taskTerm starts and ends the tasks; see RunTasks.
+	taskTerm taskTerm
 	// askNetworks requests a round of questions about the guests' networks.
 	askNetworks chan struct{}
 }
@@ -123,6 +125,7 @@ func New(d Deps) *Parts {
 		d: &d, actions: actions, phases: newPhaseHistogram(d.Metrics),
 		Boots: &BootCheck{d: &d, claims: map[haven.HostID][]openClaim{}},
 		turn:  make(chan struct{}, 1), results: make(chan *actionResult, doneQueueLimit), askNetworks: make(chan struct{}, 1),
+		taskTerm: taskTerm{changed: make(chan struct{})},
 	}
 	actions.reconciler = reconciler
 	return &Parts{

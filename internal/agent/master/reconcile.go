@@ -76,6 +76,7 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 		rn.hurryNetworks(m)
 		m.unrecorded.Store(new(out.Unrecorded))
 		m.timers.Store(new(out.Timers))
+		rn.taskTerm.set(m.Leadership)
 	})
 	commands := append(out.Commands, rn.pendingUpdates()...)
 	commands = append(commands, rn.recordFailures(m)...)

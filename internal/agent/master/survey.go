@@ -28,27 +28,13 @@ const (
 	maxProblems = 200
 )
 
-// Run runs survey rounds while this agent is the master, until ctx ends.
-func (sv *Surveyor) Run(ctx context.Context) {
-	var watches sync.WaitGroup
-	defer watches.Wait()
-	watches.Go(func() { sv.watchNetworks(ctx) })
-	watches.Go(func() { sv.watchStorage(ctx) })
-	timer := time.NewTimer(surveyInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		m := sv.reconciler.CurrentTerm()
-		if m != nil {
-			sv.Round(ctx, m, nil)
-			sv.reconciler.recordGuests(ctx, m)
-		}
-		timer.Reset(max(surveyInterval, surveyPerVM*time.Duration(len(m.Assessed()))))
-	}
+// RunNeeds is the task that runs survey rounds.
+func (sv *Surveyor) RunNeeds(ctx context.Context, m *Term) {
+	Repeat(ctx, surveyInterval, func() time.Duration {
+		sv.Round(ctx, m, nil)
+		sv.reconciler.recordGuests(ctx, m)
+		return surveyPerVM * time.Duration(len(m.Assessed()))
+	})
 }
 
 // Round sends the checks that are due, and then assesses all VMs. For the VMs of urgent hosts it

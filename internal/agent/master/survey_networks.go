@@ -44,8 +44,8 @@ func (rn *Reconciler) hurryNetworks(m *Term) {
 	}
 }
 
-// watchNetworks asks the hosts about the guests' networks until ctx ends.
-func (sv *Surveyor) watchNetworks(ctx context.Context) {
+// RunNetworks is the task that asks the hosts about the guests' networks.
+func (sv *Surveyor) RunNetworks(ctx context.Context, m *Term) {
 	timer := time.NewTimer(networksInterval)
 	defer timer.Stop()
 	for {
@@ -55,10 +55,7 @@ func (sv *Surveyor) watchNetworks(ctx context.Context) {
 		case <-timer.C:
 		case <-sv.reconciler.askNetworks:
 		}
-		m := sv.reconciler.CurrentTerm()
-		if m != nil && m.LastInput() != nil {
-			m.networks.Store(new(sv.askAboutNetworks(ctx, m)))
-		}
+		m.networks.Store(new(sv.askAboutNetworks(ctx, m)))
 		timer.Reset(max(networksInterval, networksPerHost*time.Duration(len(m.Networks().Asked))))
 	}
 }

@@ -27,23 +27,15 @@ const (
 	urgentAsks = 6
 )
 
-// watchStorage has the hosts test the VMs' storage until ctx ends. It has a loop of its own, because
-// hung storage delays the other checks.
-func (sv *Surveyor) watchStorage(ctx context.Context) {
-	timer := time.NewTimer(storageInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		m := sv.reconciler.CurrentTerm()
-		if m != nil && m.LastInput() != nil && sv.testStorage(ctx, m, nil) {
+// RunStorage has the hosts test the VMs' storage. It is a task of its own, because hung storage
+// would delay the other checks.
+func (sv *Surveyor) RunStorage(ctx context.Context, m *Term) {
+	Repeat(ctx, storageInterval, func() time.Duration {
+		if sv.testStorage(ctx, m, nil) {
 			sv.assess(m)
 		}
-		timer.Reset(max(storageInterval, storagePerVM*time.Duration(len(m.Assessed()))))
-	}
+		return storagePerVM * time.Duration(len(m.Assessed()))
+	})
 }
 
 // testStorage asks the hosts, and reports whether any fault has appeared or ended.

@@ -96,9 +96,11 @@ func (rn *Reconciler) followConfig(m *Term) {
 
 func (rn *Reconciler) endTerm() {
 	rn.term = nil
+	rn.taskTerm.set(nil)
 	rn.d.Consensus.SetLeading(nil)
 	rn.current.Store(nil)
 	rn.d.Evidence.ForgetReports()
+	rn.Boots.forgetClaims()
 }
 
 // CurrentTerm returns the state of the current term if this agent is the master and ready, or nil.

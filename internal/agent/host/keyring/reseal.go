@@ -13,8 +13,8 @@ import (
 // resealEvery is how often the master looks for secrets under a key that no longer encrypts.
 const resealEvery = 5 * time.Second
 
-// RunReseal has the master move the cluster's secrets to the primary key. An operator who rotates
-// the keys by editing files can then remove the old key.
+// RunReseal is the master's task that moves the cluster's secrets to the primary key. An operator who
+// rotates the keys by editing files can then remove the old key.
 func (kr *Ring) RunReseal(ctx context.Context) {
 	tick := time.NewTicker(resealEvery)
 	defer tick.Stop()
@@ -32,7 +32,7 @@ func (kr *Ring) RunReseal(ctx context.Context) {
 
 func (kr *Ring) reseal(ctx context.Context) error {
 	keys := kr.d.Consensus.Gossip.Ring()
-	if len(keys) < 2 || !kr.d.Consensus.IsMaster() {
+	if len(keys) < 2 {
 		return nil
 	}
 	for _, old := range keys[1:] {

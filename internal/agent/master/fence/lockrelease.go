@@ -38,10 +38,20 @@ type lockReleaser struct {
 	runs     sync.WaitGroup
 }
 
-// RunLockRelease releases the locks of dead hosts whenever this agent is the master. After a change of the
+// RunLockRelease releases the locks of dead hosts during one master term. After a change of the
 // settings it begins again, as a new master does.
-func (fc *Fencer) RunLockRelease(ctx context.Context) {
-	config.Follow(ctx, config.Select(fc.d.Config, fc.releaseSettings), fc.releaseLocks)
+func (fc *Fencer) RunLockRelease(ctx context.Context, term *consensus.Leadership) {
+	defer fc.tried.Store(map[lockrelease.Job]bool{})
+	config.Follow(ctx, config.Select(fc.d.Config, fc.releaseSettings), func(ctx context.Context, settings lockrelease.Settings) {
+		if !settings.NFS && len(settings.Steps) == 0 {
+			return
+		}
+		r := &lockReleaser{
+			fc: fc, term: term, settings: settings, machine: lockrelease.New(settings),
+			cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, 2*lockrelease.MaxRunning),
+		}
+		r.run(ctx)
+	})
 }
 
 // releaseSettings leaves out what this host has no means for.
@@ -59,31 +69,11 @@ func (fc *Fencer) AwaitingRelease(now time.Time, s *ledger.State) map[haven.VMID
 	return fc.releaseSettings(fc.d.Config.Current()).Awaiting(now, s, tried)
 }
 
-func (fc *Fencer) releaseLocks(ctx context.Context, settings lockrelease.Settings) {
-	for (settings.NFS || len(settings.Steps) > 0) && ctx.Err() == nil {
-		if term := fc.d.Consensus.Leading(); term != nil {
-			r := &lockReleaser{
-				fc: fc, term: term, settings: settings, machine: lockrelease.New(settings),
-				cancels: map[lockrelease.Job]context.CancelFunc{}, results: make(chan lockrelease.Result, 2*lockrelease.MaxRunning),
-			}
-			r.run(ctx)
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-fc.d.Ledger.Changed():
-		case <-time.After(lockReleaseIdle):
-		}
-	}
-}
-
-// run returns when the term or the context has ended and all commands are stopped.
+// run returns when ctx has ended and all commands are stopped.
 func (r *lockReleaser) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
 	defer r.runs.Wait()
-	defer cancel()
 	var results []lockrelease.Result
-	for ctx.Err() == nil && r.fc.d.Consensus.Leading() == r.term {
+	for ctx.Err() == nil {
 		changed := r.fc.d.Ledger.Changed()
 		pause := lockReleaseIdle
 		if r.step(ctx, results) {

@@ -26,24 +26,19 @@ type runner struct {
 	jobs    sync.WaitGroup
 }
 
-// RunTakeovers has the cloud manager recover guests whenever this agent is the master.
-func (p *Manager) RunTakeovers(ctx context.Context) {
+// RunTakeovers has the cloud manager recover guests during one master term.
+func (p *Manager) RunTakeovers(ctx context.Context, term *consensus.Leadership) {
 	for ctx.Err() == nil {
 		cfg, replaced := p.d.Config.Watch()
-		term := p.d.Consensus.Leading()
-		if term != nil && (cfg.Platform.Type != "" || p.unfinished()) {
+		if cfg.Platform.Type != "" || p.unfinished() {
 			r := &runner{Manager: p, term: term, machine: takeover.New(), results: make(chan takeover.Result)}
 			r.run(ctx)
-			continue
-		}
-		pause := idle
-		if cfg.Platform.Type != "" {
-			pause = idle / 10 // The failed host may have been the master.
+			return
 		}
 		select {
 		case <-ctx.Done():
 		case <-replaced:
-		case <-time.After(pause):
+		case <-time.After(idle):
 		}
 	}
 }
@@ -61,13 +56,11 @@ func (p *Manager) unfinished() (found bool) {
 	return found
 }
 
-// run returns when the term or the context has ended, and all jobs with it.
+// run returns when ctx has ended, and all jobs with it.
 func (r *runner) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
 	defer r.jobs.Wait()
-	defer cancel()
 	var results []takeover.Result
-	for ctx.Err() == nil && r.d.Consensus.Leading() == r.term {
+	for ctx.Err() == nil {
 		changed := r.d.Ledger.Changed()
 		pause := r.step(ctx, results)
 		results = nil

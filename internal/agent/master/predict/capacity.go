@@ -70,27 +70,20 @@ func (pl *Planner) RegisterCapacityMetrics(m *prom.Metrics) {
 		}))
 }
 
-// RunCapacity checks the capacity periodically while this agent is the master, until ctx ends.
-func (pl *Planner) RunCapacity(ctx context.Context) {
+// RunCapacity is the master's task that checks the capacity, while restart.host_failures asks for it.
+func (pl *Planner) RunCapacity(ctx context.Context, m *master.Term) {
 	var alarm failover.CapacityAlarm
-	timer := time.NewTimer(capacityInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
+	master.Repeat(ctx, capacityInterval, func() time.Duration {
 		begun := time.Now()
-		if m := pl.d.Master.CurrentTerm(); m == nil {
+		if pl.d.Config.Current().Restart.HostFailures == 0 {
 			alarm = failover.CapacityAlarm{}
-		} else if found := pl.checkCapacity(m); found != nil {
+		} else if found := pl.checkCapacity(m); found != nil && ctx.Err() == nil {
 			if n := alarm.Step(begun, found.View); n != nil {
 				pl.d.Notices.Publish(*n)
 			}
 		}
-		timer.Reset(max(capacityInterval, capacityIdle*time.Since(begun)))
-	}
+		return capacityIdle * time.Since(begun)
+	})
 }
 
 // assessedOutlook returns the current input for placement, and the assessments that restrict it. It

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 )
 
 // Limits of the master's probes of helpers.
@@ -15,9 +16,13 @@ const (
 	helpersPerRound = 32
 )
 
-// runHelperChecks finds stopped helpers while this agent is the master, until ctx ends. It probes
-// only those whose heartbeats it does not see, so usually none.
-func (pl *Planner) runHelperChecks(ctx context.Context) {
+// RunHelperChecks is the master's task that finds stopped helpers. It probes only those whose
+// heartbeats it does not see, so usually none.
+func (pl *Planner) RunHelperChecks(ctx context.Context, m *master.Term) {
+	if pl.d.Helper == nil {
+		return
+	}
+	defer pl.helpersDown.Clear()
 	tick := time.NewTicker(helperInterval)
 	defer tick.Stop()
 	for first := 0; ; first += helpersPerRound {
@@ -26,7 +31,7 @@ func (pl *Planner) runHelperChecks(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		hosts := pl.silentHelpers()
+		hosts := pl.silentHelpers(m)
 		var probes sync.WaitGroup
 		for i := range min(len(hosts), helpersPerRound) {
 			probes.Go(func() { pl.probeHelper(ctx, hosts[(first+i)%len(hosts)]) })
@@ -37,12 +42,7 @@ func (pl *Planner) runHelperChecks(ctx context.Context) {
 
 // silentHelpers lists the hosts that report while their helper's heartbeats are not seen. It forgets
 // the results of the others.
-func (pl *Planner) silentHelpers() (hosts []haven.HostID) {
-	m := pl.d.Master.CurrentTerm()
-	if m == nil || m.LastInput() == nil || pl.d.Helper == nil {
-		pl.helpersDown.Clear()
-		return nil
-	}
+func (pl *Planner) silentHelpers(m *master.Term) (hosts []haven.HostID) {
 	alive := map[haven.HostID]bool{}
 	for _, snap := range pl.d.Heartbeats.Snapshots() {
 		for i := range snap.Hosts {

@@ -3,7 +3,6 @@
 package predict
 
 import (
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,13 +86,4 @@ func New(d Deps) *Planner {
 		d: &d, standbys: standbys{answers: map[haven.HostID]standby{}},
 		planning: make(chan struct{}, 1), drilling: make(chan struct{}, 1), refreshing: make(chan struct{}, 1),
 	}
-}
-
-// Run keeps the facts for readiness up to date while this agent is the master, until ctx ends.
-func (pl *Planner) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	wg.Go(func() { pl.runStandby(ctx) })
-	wg.Go(func() { pl.runHelperChecks(ctx) })
-	pl.runReadiness(ctx)
-	wg.Wait()
 }

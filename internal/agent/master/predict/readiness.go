@@ -27,31 +27,18 @@ type placements struct {
 	offline   map[haven.HostID][]string
 }
 
-// runReadiness refreshes the expensive readiness facts while this agent is the master, and sends
-// notifications when readiness changes. It returns when ctx ends.
-func (pl *Planner) runReadiness(ctx context.Context) {
+// RunReadiness is the master's task that refreshes the expensive readiness facts, and sends
+// notifications when readiness changes.
+func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 	var alarm failover.Alarm
-	timer := time.NewTimer(readinessInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
+	master.Repeat(ctx, readinessInterval, func() time.Duration {
+		worked := pl.planEachFailure(ctx, m)
+		begun := time.Now()
+		if n, due := alarm.Step(begun, pl.Readiness()); due && ctx.Err() == nil {
+			pl.d.Notices.Publish(n)
 		}
-		var worked time.Duration
-		if m := pl.d.Master.CurrentTerm(); m == nil {
-			alarm = failover.Alarm{}
-		} else {
-			worked = pl.planEachFailure(ctx, m)
-			begun := time.Now()
-			if n, due := alarm.Step(begun, pl.Readiness()); due {
-				pl.d.Notices.Publish(n)
-			}
-			worked += time.Since(begun)
-		}
-		timer.Reset(max(readinessInterval, readinessIdle*worked))
-	}
+		return readinessIdle * (worked + time.Since(begun))
+	})
 }
 
 // planEachFailure plans for the failure of each host. It returns the time spent computing, without

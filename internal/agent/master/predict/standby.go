@@ -63,8 +63,8 @@ func (st *standbys) current(m *master.Term, now time.Time) map[haven.HostID]stan
 	return maps.Clone(st.answers)
 }
 
-// runStandby asks the other voters regularly while this agent is the master, until ctx ends.
-func (pl *Planner) runStandby(ctx context.Context) {
+// RunStandby is the master's task that asks the other voters regularly.
+func (pl *Planner) RunStandby(ctx context.Context, m *master.Term) {
 	tick := time.NewTicker(standbyInterval)
 	defer tick.Stop()
 	for {
@@ -73,11 +73,9 @@ func (pl *Planner) runStandby(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if m := pl.readyTerm(); m != nil {
-			round, cancel := context.WithTimeout(ctx, greetTimeout+peer.OperatorTimeout)
-			pl.askStandbys(round, m, false)
-			cancel()
-		}
+		round, cancel := context.WithTimeout(ctx, greetTimeout+peer.OperatorTimeout)
+		pl.askStandbys(round, m, false)
+		cancel()
 	}
 }
 

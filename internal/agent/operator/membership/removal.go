@@ -138,12 +138,10 @@ func (k *Keeper) nextStep() (next step) {
 	return next
 }
 
-// RunRemovals carries out removals while this agent is the master, until ctx ends.
+// RunRemovals is the master's task that carries out removals.
 func (k *Keeper) RunRemovals(ctx context.Context) {
+	defer k.failure.Store(nil)
 	for sleep(ctx, removalEvery) {
-		if !k.d.Consensus.IsMaster() {
-			continue
-		}
 		if err := k.take(ctx, k.nextStep()); err != nil {
 			k.failure.Store(&err)
 		} else {

@@ -33,9 +33,11 @@ type termState struct {
 	proposeAt time.Time
 }
 
-// Run refreshes the proposal and advances runs while this agent is the master, until ctx ends.
-func (b *Balancer) Run(ctx context.Context) {
-	var t termState
+// Run is the master's task that refreshes the proposal and advances runs.
+func (b *Balancer) Run(ctx context.Context, m *master.Term) {
+	defer b.latest.Store(nil)
+	defer b.obstacle.Store(nil)
+	t := termState{term: m}
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
 	for {
@@ -45,18 +47,12 @@ func (b *Balancer) Run(ctx context.Context) {
 		case <-timer.C:
 		case <-b.started:
 		}
-		m, pause, begun := b.readyTerm(), idleInterval, time.Now()
-		if m != t.term {
-			t = termState{term: m}
-			b.latest.Store(nil)
+		pause, begun := idleInterval, time.Now()
+		cmd := b.step(ctx, &t)
+		if cmd != nil || b.currentRun().Next() != nil {
+			pause = max(runInterval, reuseFactor*time.Since(begun))
 		}
-		if m != nil {
-			cmd := b.step(ctx, &t)
-			if cmd != nil || b.currentRun().Next() != nil {
-				pause = max(runInterval, reuseFactor*time.Since(begun))
-			}
-			b.commit(ctx, cmd)
-		}
+		b.commit(ctx, cmd)
 		timer.Reset(pause)
 	}
 }

@@ -53,22 +53,14 @@ func (dr *Driver) outcomeOf(s *ledger.State) outcome {
 	return outcome{position: positionOf(s)}
 }
 
-// Run advances a roll or cluster shutdown while this agent is the master, until ctx ends.
-func (dr *Driver) Run(ctx context.Context) {
-	timer := time.NewTimer(stepEvery)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
+// Run is the master's task that advances a roll or cluster shutdown.
+func (dr *Driver) Run(ctx context.Context, m *master.Term) {
+	defer dr.last.Store(nil)
+	master.Repeat(ctx, stepEvery, func() time.Duration {
 		begun := time.Now()
-		if m := dr.d.Master.CurrentTerm(); m != nil {
-			dr.step(ctx, m)
-		}
-		timer.Reset(max(stepEvery, min(time.Since(begun), callTimeout)))
-	}
+		dr.step(ctx, m)
+		return min(time.Since(begun), callTimeout)
+	})
 }
 
 func (dr *Driver) step(ctx context.Context, m *master.Term) {
