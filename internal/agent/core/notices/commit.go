@@ -15,11 +15,11 @@ import (
 
 // Commit commits commands as [consensus.Node.Commit] does, and sends their notices when the ledger
 // accepts any of them. That can be after Commit has returned an error, even under the next master,
-// who will not make the decision again. Without commands, the notices are sent at once.
+// who will not make the decision again. Observations, and notices without commands, are sent at once.
 func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...recovery.Notice) ([]error, error) {
 	b := &batch{cmds: cmds, begun: time.Now()}
 	for _, n := range notices {
-		if len(cmds) == 0 {
+		if len(cmds) == 0 || isObservation(n) {
 			ns.Publish(n)
 		} else {
 			b.notices = append(b.notices, ns.prepare(n))
@@ -30,6 +30,23 @@ func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...
 	}
 	defer b.late.Store(true)
 	return ns.d.Consensus.CommitThen(ctx, cmds, func(results []error) { ns.sendApplied(b, results) })
+}
+
+// isObservation reports whether a notice is true whatever becomes of the commands of the same pass.
+// The master remembers having raised it, so it would be lost with a commit that fails.
+func isObservation(n recovery.Notice) bool {
+	switch n.Kind {
+	case recovery.KindActionRequired, "awaits-release", "brake-holds", "hold-lasts", "hold-over", "disarm-pending", "disarmed",
+		"fence-device-mismatch", "storage-cut-failed", "readmit-failed", "blink", "power-on-failed", "power-on-over", "power-on-withheld",
+		"host-network-lost", "host-network-back", "vm-network-lost", "vm-disk-errors", "vm-disk-errors-over",
+		"runs-twice", "vm-autostart-waits", "vm-firmware-replaced":
+		return true
+	case "held":
+		return n.About == "not-in-service"
+	case "vm-failed": // A cloud manager's guest cannot be resumed, or keeps crashing.
+		return n.About == "resume" || n.Incident == "" && n.Do != ""
+	}
+	return false
 }
 
 // batch is the commands of one commit, and their notices.
@@ -48,7 +65,7 @@ func (ns *Sender) sendApplied(b *batch, results []error) {
 	unopened := map[haven.IncidentID]bool{} // The ledger rejects a second incident for one host.
 	for i, err := range results {
 		if open, ok := b.cmds[i].(ledger.OpenIncident); ok && err != nil {
-			unopened[open.ID] = true
+			ns.view(func(s *ledger.State) { unopened[open.ID] = s.Incidents[open.ID] == nil })
 		}
 	}
 	ns.lateMu.Lock()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 )
@@ -23,6 +24,7 @@ func TestNoticesAfterALateCommit(t *testing.T) {
 		"all commands are rejected":     {"i2", []error{rejected, rejected}, nil},
 	} {
 		ns, sent := newSender()
+		ns.d.Ledger = ledger.NewStore()
 		begin := func(id haven.IncidentID) *batch {
 			return &batch{begun: time.Now(), cmds: []ledger.Command{ledger.OpenIncident{ID: id}, ledger.AdvanceRoll{}}, notices: []prepared{
 				ns.prepare(recovery.Notice{Kind: "held", Incident: id}), ns.prepare(recovery.Notice{Kind: "roll-paused", About: string(id)}),
@@ -39,5 +41,15 @@ func TestNoticesAfterALateCommit(t *testing.T) {
 		if want := append([]string{"held/i1", "roll-paused/i1"}, c.more...); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q, want %q", name, got, want)
 		}
+	}
+}
+
+func TestFailedCommitSendsOnlyObservations(t *testing.T) {
+	ns, sent := newSender()
+	ns.d.Consensus = consensus.New(consensus.Deps{Ledger: ledger.NewStore()})
+	unencodable := ledger.OpenIncident{SuspectedAt: time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)}
+	_, err := ns.Commit(t.Context(), []ledger.Command{unencodable}, recovery.Notice{Kind: "vm-ordered"}, recovery.Notice{Kind: "runs-twice"})
+	if err == nil || len(sent.events) != 1 || sent.events[0].Kind != "runs-twice" {
+		t.Errorf("error %v, sent %+v", err, sent.events)
 	}
 }
