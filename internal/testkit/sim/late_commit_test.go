@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/election"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
+	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -55,7 +56,7 @@ func interruptCommit(t *testing.T, command, alarm string, lands bool) {
 		var senders []int
 		for n := range mail {
 			for _, e := range mail[n].take(alarm) {
-				if e.Host == victim.ID {
+				if e.Host == victim.ID && e.Audience != notify.OnlyBrief { // The summary of a failure has the same kind.
 					senders = append(senders, n)
 				}
 			}
