@@ -223,7 +223,6 @@ func (fc *fencer) keepProof(s *ledger.State, act Fence, d Done) bool {
 	fc.proofs[in.ID] = ledger.ProveDead{
 		ID: in.ID, Proof: *d.Proof, Entry: fc.entry(d.Proof.Evidence, "confirmed off: %s", d.Proof.Detail), Manual: fc.cfg.ManualRelease[in.Host],
 	}
-	fc.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.Confirmed(*d.Proof)})
 	return true
 }
 

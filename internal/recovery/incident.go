@@ -139,6 +139,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 	proof, proved := ih.fencing.unrecordedProof(in.ID)
 	if proved {
 		ih.propose(proof)
+		ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.Confirmed(proof.Proof)})
 		ih.wake(time.Millisecond)
 	}
 	if attempt, pending := in.Pending(); pending {

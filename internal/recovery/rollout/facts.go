@@ -58,17 +58,6 @@ type Decision struct {
 	Waiting string
 }
 
-// Recorded reports whether the decision's command is the latest step that the ledger has accepted.
-func (d Decision) Recorded(s *ledger.State) bool {
-	switch c := d.Command.(type) {
-	case ledger.AdvanceRoll:
-		return s.Rollout != nil && s.Rollout.Revision == c.Revision && s.Rollout.Since.Equal(c.Since)
-	case ledger.AdvanceShutdown:
-		return s.Shutdown != nil && s.Shutdown.Phase == c.To && s.Shutdown.Since.Equal(c.At)
-	}
-	return false
-}
-
 // waited returns for how long this master has watched something that began at since. Time without
 // a master does not count, and a clock that was reset does no harm.
 func (f *Facts) waited(since time.Time) time.Duration {

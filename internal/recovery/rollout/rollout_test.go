@@ -186,19 +186,3 @@ func TestDoneNoticeNamesSkipOnLastHost(t *testing.T) {
 		t.Errorf("got %+v", n)
 	}
 }
-
-func TestOnlyTheAppliedDecisionIsRecorded(t *testing.T) {
-	s := rollingAt(t, ledger.RollReturn)
-	check := func(step func(*ledger.State, *Facts) Decision) {
-		t.Helper()
-		first := step(s.State, s.f)
-		s.f.Now = s.f.Now.Add(time.Second)
-		again, early := step(s.State, s.f), first.Recorded(s.State)
-		if s.apply(first.Command); early || !first.Recorded(s.State) || again.Recorded(s.State) {
-			t.Errorf("%T: before %t, after %t, its repetition %t", first.Command, early, first.Recorded(s.State), again.Recorded(s.State))
-		}
-	}
-	check(StepRoll)
-	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now})
-	check(StepShutdown)
-}

@@ -41,7 +41,7 @@ func (a *awaitedEntries) remove(e *awaitedEntry) {
 	a.entries = slices.DeleteFunc(a.entries, func(other *awaitedEntry) bool { return other == e })
 }
 
-// take removes and returns the entries with the given content, oldest first.
+// take removes and returns the entries with the given content, oldest first. For nil, it takes all.
 func (a *awaitedEntries) take(data []byte) (found []*awaitedEntry) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -51,10 +51,11 @@ func (a *awaitedEntries) take(data []byte) (found []*awaitedEntry) {
 	}
 	sum := sha256.Sum256(data)
 	a.entries = slices.DeleteFunc(a.entries, func(e *awaitedEntry) bool {
-		if e.sum == sum {
+		matches := data == nil || e.sum == sum
+		if matches {
 			found = append(found, e)
 		}
-		return e.sum == sum
+		return matches
 	})
 	return found
 }

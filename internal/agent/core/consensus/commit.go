@@ -45,7 +45,8 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 
 // CommitThen is Commit, and calls applied when this agent applies the first log entry of the commands,
 // with the results of that entry. After election.ErrAmbiguous, that can be up to AwaitFor later, or never.
-// An entry that arrives as part of a snapshot is not seen. applied must not block.
+// If a snapshot arrives first, which may or may not include the entry, the results are nil.
+// applied must not block.
 func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied func(results []error)) ([]error, error) {
 	var all []error
 	level := nd.d.Ledger.Level()

@@ -43,5 +43,8 @@ func (m fsm) Restore(state []byte) error {
 		return err
 	}
 	m.nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { m.nd.Events.Jump(s.Generation, at.Index) })
+	for _, e := range m.nd.awaited.take(nil) {
+		e.applied(nil)
+	}
 	return nil
 }

@@ -58,13 +58,14 @@ type batch struct {
 }
 
 // sendApplied sends the notices of a batch, given the ledger's results for its first commands.
+// If the results are unknown, it sends only the alarms: a superfluous one is better than a lost one.
 func (ns *Sender) sendApplied(b *batch, results []error) {
 	if len(results) == len(b.cmds) && !slices.Contains(results, nil) {
 		return
 	}
 	unopened := map[haven.IncidentID]bool{} // The ledger rejects a second incident for one host.
-	for i, err := range results {
-		if open, ok := b.cmds[i].(ledger.OpenIncident); ok && err != nil {
+	for i, cmd := range b.cmds {
+		if open, ok := cmd.(ledger.OpenIncident); ok && (results == nil || i < len(results) && results[i] != nil) {
 			ns.view(func(s *ledger.State) { unopened[open.ID] = s.Incidents[open.ID] == nil })
 		}
 	}
@@ -74,7 +75,7 @@ func (ns *Sender) sendApplied(b *batch, results []error) {
 	due := slices.DeleteFunc(b.notices, func(p prepared) bool {
 		// A decision that was made again while its first commit was under way has the same notice.
 		repeated := !ns.sentLate[p.event.ID].Before(b.begun)
-		return repeated || unopened[p.event.Incident]
+		return repeated || unopened[p.event.Incident] || results == nil && !p.alarm
 	})
 	for _, p := range due {
 		if b.late.Load() {

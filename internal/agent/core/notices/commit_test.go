@@ -44,6 +44,19 @@ func TestNoticesAfterALateCommit(t *testing.T) {
 	}
 }
 
+func TestCommitWithUnknownResultsSendsItsAlarms(t *testing.T) {
+	ns, sent := newSender()
+	ns.d.Ledger = ledger.NewStore()
+	ns.sendApplied(&batch{begun: time.Now(), cmds: []ledger.Command{ledger.OpenIncident{ID: "unopened"}}, notices: []prepared{
+		ns.prepare(recovery.Notice{Kind: "incident-opened", Alarm: true, Incident: "unopened"}),
+		ns.prepare(recovery.Notice{Kind: "vm-ordered"}),
+		ns.prepare(recovery.Notice{Kind: "vm-failed", Alarm: true}),
+	}}, nil)
+	if len(sent.events) != 1 || sent.events[0].Kind != "vm-failed" {
+		t.Errorf("sent %+v", sent.events)
+	}
+}
+
 func TestFailedCommitSendsOnlyObservations(t *testing.T) {
 	ns, sent := newSender()
 	ns.d.Consensus = consensus.New(consensus.Deps{Ledger: ledger.NewStore()})
