@@ -27,8 +27,8 @@ func (m *Term) Assessed() Assessments {
 }
 
 // Assess assesses all VMs now, with the answers that hosts have given so far.
-func (m *Term) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostView) Assessments {
-	return m.survey.Assess(s, hosts)
+func (m *Term) Assess(s *ledger.State, at ledger.Position, hosts map[haven.HostID]recovery.HostView) Assessments {
+	return m.survey.Assess(s, at, hosts)
 }
 
 // Describe adds to the view of a protected VM whether it could fail over.

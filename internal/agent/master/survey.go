@@ -45,8 +45,8 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 		return
 	}
 	var due []hostcheck.Question
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		due = m.survey.Due(time.Now(), s, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
+	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
+		due = m.survey.Due(time.Now(), s, at, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
 	})
 	var asking sync.WaitGroup
 	if len(urgent) > 0 {
@@ -66,7 +66,7 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 
 func (sv *Surveyor) assess(m *Term) {
 	var all Assessments
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { all = m.survey.Assess(s, m.LastInput().Hosts) })
+	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) { all = m.survey.Assess(s, at, m.LastInput().Hosts) })
 	m.assessments.Store(&all)
 }
 

@@ -41,8 +41,8 @@ func (sv *Surveyor) RunStorage(ctx context.Context, m *Term) {
 // testStorage asks the hosts, and reports whether any fault has appeared or ended.
 func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.HostID) bool {
 	var questions []hostcheck.StorageQuestion
-	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		questions = m.survey.StorageQuestions(time.Now(), s, sv.d.Config.Current().Restart.SharedPaths, urgent)
+	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
+		questions = m.survey.StorageQuestions(time.Now(), s, at, sv.d.Config.Current().Restart.SharedPaths, urgent)
 	})
 	var asking sync.WaitGroup
 	var changed atomic.Bool
@@ -82,7 +82,7 @@ func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.Storage
 	defer cancel()
 	// The list is long and seldom changes, so it is sent only to a host that does not have it.
 	disks := q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)]
-	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Repeat: peer.DisksSHA(disks), Term: m.Term})
+	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Repeat: q.SHA, Term: m.Term})
 	if err == nil && !answer.Repeated {
 		answer, err = sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: disks, Term: m.Term})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/internal/recovery/hostcheck"
@@ -30,11 +31,13 @@ func BenchmarkPrediction(b *testing.B) {
 		c.in.Hosts[id] = v
 	}
 	var survey hostcheck.Survey
-	for _, q := range survey.Due(noon(), c.s, func(haven.HostID) bool { return true }, nil) {
+	var at ledger.Position
+	for _, q := range survey.Due(noon(), c.s, at, func(haven.HostID) bool { return true }, nil) {
 		survey.Record(noon(), q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 	}
 	outlook := func() recovery.Outlook {
-		o, assessed := recovery.Look(c.s, c.in, c.cfg), survey.Assess(c.s, c.in.Hosts)
+		at.Index++ // Nothing is reused after a change of the ledger.
+		o, assessed := recovery.Look(c.s, c.in, c.cfg), survey.Assess(c.s, at, c.in.Hosts)
 		hostcheck.Restrict(&o, c.s, assessed)
 		if o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed); len(o.VMs) != len(c.s.VMs) {
 			b.Fatalf("only %d VMs are checked", len(o.VMs))

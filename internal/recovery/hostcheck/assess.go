@@ -2,6 +2,7 @@ package hostcheck
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -29,8 +30,8 @@ type Assessment struct {
 	// Storage lists the other hosts that cannot use its disks.
 	Storage []StorageProblem
 
-	ready []haven.HostID          // hosts that meet every need
-	lacks map[haven.HostID]string // hosts that do not, or could not tell, with the reason
+	checked []haven.HostID          // its owner, and then the hosts that meet every need
+	lacks   map[haven.HostID]string // hosts that do not, or could not tell, with the reason
 }
 
 // StorageProblem is why a host cannot use a VM's disks.
@@ -41,23 +42,45 @@ type StorageProblem struct {
 	Missing bool
 }
 
-// Assess returns an Assessment for each protected VM that is to run.
-func (sv *Survey) Assess(s *ledger.State, hosts map[haven.HostID]recovery.HostView) map[haven.VMID]Assessment {
+// assessed is the latest result of Assess, with its arguments.
+type assessed struct {
+	reusable bool
+	at       ledger.Position
+	views    map[haven.HostID]hostView
+	vms      map[haven.VMID]Assessment
+}
+
+// hostView is the part of a recovery.HostView that assessments depend on.
+type hostView struct {
+	connected bool
+	offers    haven.HostOffers
+}
+
+// Assess returns an Assessment for each protected VM that is to run. The caller must not modify them.
+func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.HostID]recovery.HostView) map[haven.VMID]Assessment {
+	views := make(map[haven.HostID]hostView, len(hosts))
+	for id := range hosts {
+		views[id] = hostView{hosts[id].Connected, hosts[id].Offers}
+	}
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
+	if last := sv.assessed; last.reusable && last.at == at && reflect.DeepEqual(last.views, views) {
+		return last.vms
+	}
 	targets := newTargets(s)
 	all := make(map[haven.VMID]Assessment, len(s.VMs))
+	sv.assessed = assessed{reusable: true, at: at, views: views, vms: all}
 	for _, vm := range s.VMs {
 		if vm.Desired == ledger.DesiredRunning && !vm.Passenger {
-			all[vm.ID] = sv.assess(s, vm, targets.of(vm), hosts)
+			all[vm.ID] = sv.assess(s, vm, targets.of(vm), views)
 		}
 	}
 	return all
 }
 
-func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]recovery.HostView) Assessment {
-	a := Assessment{Name: vm.Name, Owner: vm.Owner}
-	if c, late := sv.storageOf(s, vm.Owner, vm); (c.Met == haven.No || late) && vm.Phase == ledger.PhaseOwned && views[vm.Owner].Connected {
+func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID, views map[haven.HostID]hostView) Assessment {
+	a := Assessment{Name: vm.Name, Owner: vm.Owner, checked: []haven.HostID{vm.Owner}}
+	if c, late := sv.storageOf(s, vm.Owner, vm); (c.Met == haven.No || late) && vm.Phase == ledger.PhaseOwned && views[vm.Owner].connected {
 		a.OwnStorage = c
 	}
 	policy, own := s.PolicyOf(vm), ownProblems(vm)
@@ -70,7 +93,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 	}
 	unknown, late, lackingDisk := 0, 0, map[string]int{}
 	for _, host := range targets {
-		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].Offers)
+		met, overdue, absent := sv.assessOn(&a, s, vm, host, views[host].offers)
 		for _, disk := range absent {
 			if lackingDisk[disk]++; lackingDisk[disk] == len(targets) {
 				a.LocalDisk = disk
@@ -78,7 +101,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 		}
 		switch met {
 		case haven.Yes:
-			a.ready = append(a.ready, host)
+			a.checked = append(a.checked, host)
 		case haven.Unknown:
 			if unknown++; overdue {
 				late++
@@ -138,10 +161,10 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 }
 
 func (a *Assessment) conclude(tied bool, unknown int) {
-	switch {
-	case tied || len(a.ready)+unknown == 0:
-		a.State, a.ready = client.FailoverBlocked, nil
-	case len(a.ready) == 0:
+	switch ready := len(a.checked) - 1; {
+	case tied || ready+unknown == 0:
+		a.State, a.checked = client.FailoverBlocked, a.checked[:1]
+	case ready == 0:
 		a.State = client.FailoverUnchecked
 	default:
 		a.State = client.FailoverReady
@@ -237,7 +260,7 @@ func Restrict(o *recovery.Outlook, s *ledger.State, all map[haven.VMID]Assessmen
 			want.Allowed, want.AllowedWhy = []haven.HostID{vm.Owner}, fmt.Sprintf("it can run on %s only: %s: no other host can read it", vm.Owner, a.LocalDisk)
 		}
 		if len(vm.Facts.Needs.Host) > 0 || a.State == client.FailoverUnchecked || vm.Hold.Reason == haven.HoldOutdated {
-			want.Checked = append([]haven.HostID{vm.Owner}, a.ready...)
+			want.Checked = slices.Clip(a.checked)
 		}
 		want.Notes = a.notes()
 	}

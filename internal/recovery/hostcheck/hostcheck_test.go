@@ -32,7 +32,7 @@ func all(haven.HostID) bool { return true }
 
 // answer has each host give one result for all that is due, and returns who was asked.
 func answer(sv *Survey, now time.Time, s *ledger.State, says map[haven.HostID]haven.Tri, urgent ...haven.HostID) (asked []haven.HostID) {
-	for _, q := range sv.Due(now, s, all, urgent) {
+	for _, q := range sv.Due(now, s, position(s), all, urgent) {
 		check := haven.NeedCheck{Met: says[q.Host]}
 		if check.Met == haven.No {
 			check.Problem, check.Remedy = "it is missing", "add it"
@@ -47,7 +47,7 @@ func answer(sv *Survey, now time.Time, s *ledger.State, says map[haven.HostID]ha
 func plan(sv *Survey, s *ledger.State, views map[haven.HostID]recovery.HostView) (vmrestart.Placement, vmrestart.PlanVM) {
 	o := recovery.Look(s, recovery.Input{Hosts: views}, recovery.Config{})
 	o.Hosts = []vmrestart.PlanHost{{ID: "a"}, {ID: "b", FreeMiB: 2}, {ID: "c", FreeMiB: 1}}
-	Restrict(&o, s, sv.Assess(s, views))
+	Restrict(&o, s, sv.Assess(s, position(s), views))
 	return vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, []haven.HostID{"a"})[0], o.VMs[0]
 }
 
@@ -81,7 +81,7 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 			s, _ := cluster(tt.needs, "a", "b", "c")
 			var sv Survey
 			answer(&sv, time.Unix(1, 0), s, map[haven.HostID]haven.Tri{"b": tt.b, "c": tt.c})
-			a, where := sv.Assess(s, nil)["1"], ""
+			a, where := sv.Assess(s, position(s), nil)["1"], ""
 			for _, p := range a.Problems {
 				if where = plain.Join(p.Hosts); p.Stuck != (tt.state == client.FailoverBlocked) || p.Remedy != "add it" {
 					t.Errorf("problem %+v", p)
@@ -118,7 +118,7 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 			s, vm := cluster(haven.VMNeeds{}, "a", "b", "c")
 			tt.change(vm)
 			var sv Survey
-			if a := sv.Assess(s, noBridge)["1"]; a.State != tt.state || !strings.Contains(fmt.Sprint(a.Problems), tt.remedy) {
+			if a := sv.Assess(s, position(s), noBridge)["1"]; a.State != tt.state || !strings.Contains(fmt.Sprint(a.Problems), tt.remedy) {
 				t.Errorf("assessed as %+v", a)
 			}
 			if p, _ := plan(&sv, s, noBridge); p.Host != "" {
@@ -148,7 +148,7 @@ func TestWhenHostsAreAskedAgain(t *testing.T) {
 	expect("what was missing", unmetFor, "c")
 	expect("for a plan", urgentFor, "b, c", "a")
 	s.Hosts["b"].Boot = "next"
-	if a := sv.Assess(s, nil)["1"]; a.State != client.FailoverUnchecked {
+	if a := sv.Assess(s, position(s), nil)["1"]; a.State != client.FailoverUnchecked {
 		t.Errorf("after a reboot of the only good host: %+v", a)
 	}
 	expect("after a reboot", 0, "b")
@@ -174,7 +174,7 @@ func TestLargeClustersAreSampled(t *testing.T) {
 		s.VMs[vm.ID] = &vm
 	}
 	total := 0
-	for _, q := range new(Survey).Due(time.Unix(1, 0), s, all, nil) {
+	for _, q := range new(Survey).Due(time.Unix(1, 0), s, position(s), all, nil) {
 		total += len(q.Needs)
 	}
 	if total > maxResults || total < minHosts*len(s.VMs) {

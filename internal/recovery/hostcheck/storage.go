@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
@@ -19,7 +20,15 @@ type StorageQuestion struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	Disks []storagewatch.Disk
+	SHA   string    // the peer.DisksSHA of those that fit into one request
 	At    time.Time // when it is asked
+}
+
+// diskLists are the latest questions of a round without urgent hosts, with what they were made from.
+type diskLists struct {
+	at        ledger.Position
+	shared    []string
+	questions []StorageQuestion
 }
 
 // storageAnswer is a host's latest answer about storage.
@@ -39,8 +48,28 @@ type storageAnswer struct {
 //
 // Disks below shared, which is restart.shared_paths, are tested only where their VM runs: elsewhere
 // they may be unusable until a hook activates them.
-func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, shared []string, urgent []haven.HostID) (all []StorageQuestion) {
-	targets := newTargets(s)
+func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, at ledger.Position, shared []string, urgent []haven.HostID) []StorageQuestion {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	sv.now = now
+	lists := sv.diskLists
+	if len(urgent) > 0 || lists.questions == nil || lists.at != at || !slices.Equal(lists.shared, shared) {
+		targets := newTargets(s)
+		sv.follow(s, targets.all)
+		lists = diskLists{at, shared, listDisks(s, targets, shared, urgent)}
+	}
+	if len(urgent) == 0 {
+		sv.diskLists = lists
+	}
+	all := slices.Clone(lists.questions)
+	for i := range all {
+		all[i].At = now
+	}
+	return all
+}
+
+// listDisks builds the questions for StorageQuestions, without their time.
+func listDisks(s *ledger.State, targets targets, shared []string, urgent []haven.HostID) (all []StorageQuestion) {
 	disks, concerned := map[haven.HostID][]storagewatch.Disk{}, map[haven.HostID]bool{}
 	for _, vm := range watched(s) {
 		hosts := append(targets.of(vm), home(vm))
@@ -58,12 +87,10 @@ func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, shared []stri
 			}
 		})
 	}
-	sv.mu.Lock()
-	defer sv.mu.Unlock()
-	sv.follow(now, s, targets.all)
 	for _, host := range targets.all {
 		if len(urgent) == 0 || concerned[host] {
-			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], At: now})
+			sha := peer.DisksSHA(disks[host][:min(len(disks[host]), peer.MaxStorageDisks)])
+			all = append(all, StorageQuestion{Host: host, Boot: s.Hosts[host].Boot, Disks: disks[host], SHA: sha})
 		}
 	}
 	return all
@@ -108,10 +135,12 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	}
 	if !maps.Equal(last.present, next.present) || last.present == nil && len(results) > 0 {
 		a.recheckDisks()
+		sv.nextDue = time.Time{}
 	}
 	if a.storage = next; maps.Equal(last.faults, next.faults) {
 		return false
 	}
+	sv.assessed = assessed{}
 	sv.faults.Store(q.Host, next.faults)
 	return true
 }
@@ -123,6 +152,7 @@ func (sv *Survey) DoubtStorage(host haven.HostID) {
 	defer sv.mu.Unlock()
 	if a := sv.hosts[host]; a != nil {
 		a.storage.doubted = !a.storage.unknownSince.IsZero()
+		sv.assessed = assessed{}
 	}
 }
 

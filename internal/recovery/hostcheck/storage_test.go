@@ -22,7 +22,7 @@ func overlayOnBase() haven.VMNeeds {
 
 // answerStorage has every host report a state for one disk, if it is asked about it.
 func answerStorage(sv *Survey, now time.Time, s *ledger.State, disk string, state storagewatch.State, shared ...string) {
-	for _, q := range sv.StorageQuestions(now, s, shared, nil) {
+	for _, q := range sv.StorageQuestions(now, s, position(s), shared, nil) {
 		r := storagewatch.Result{State: state, Disks: []int{-1, len(q.Disks)}} // Bad indexes are ignored.
 		for i, d := range q.Disks {
 			if d.Path == disk {
@@ -55,12 +55,12 @@ func TestWhichStorageFaultsCount(t *testing.T) {
 		answer(&sv, time.Unix(1, 0), s, map[haven.HostID]haven.Tri{"b": haven.Yes})
 		answerStorage(&sv, time.Unix(3, 0), s, tt.disk, tt.state, tt.shared...)
 		answerStorage(&sv, time.Unix(2, 0), s, tt.disk, storagewatch.OK) // An older answer arrives late.
-		a := sv.Assess(s, map[haven.HostID]recovery.HostView{"a": {Connected: true}})["1"]
+		a := sv.Assess(s, position(s), map[haven.HostID]recovery.HostView{"a": {Connected: true}})["1"]
 		if a.State != tt.want || (a.OwnStorage.Problem != "") != tt.unhealthy {
 			t.Errorf("%+v: assessed as %+v", tt, a)
 		}
 		s.Hosts["b"].Boot = "next"
-		if sv.Due(time.Unix(4, 0), s, all, nil); len(sv.StorageFaults("b")) > 0 {
+		if sv.Due(time.Unix(4, 0), s, position(s), all, nil); len(sv.StorageFaults("b")) > 0 {
 			t.Errorf("%+v: the fault outlives a reboot", tt)
 		}
 	}
@@ -75,7 +75,7 @@ func TestPendingStorage(t *testing.T) {
 		t.Helper()
 		now = now.Add(after)
 		answerStorage(&sv, now, s, "/top/a", state)
-		if a := sv.Assess(s, map[haven.HostID]recovery.HostView{"a": {Connected: true}})["1"]; a.State != want || (a.OwnStorage.Problem != "") != unhealthy {
+		if a := sv.Assess(s, position(s), map[haven.HostID]recovery.HostView{"a": {Connected: true}})["1"]; a.State != want || (a.OwnStorage.Problem != "") != unhealthy {
 			t.Errorf("assessed as %+v", a)
 		}
 	}
@@ -93,7 +93,7 @@ func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
 	yes := map[haven.HostID]haven.Tri{"b": haven.Yes}
 	for name, round := range map[string]func(*Survey, time.Time, *ledger.State){
 		"unknown answers": func(sv *Survey, now time.Time, s *ledger.State) { answer(sv, now, s, nil) },
-		"a stale yes":     func(sv *Survey, now time.Time, s *ledger.State) { sv.Due(now, s, all, nil) },
+		"a stale yes":     func(sv *Survey, now time.Time, s *ledger.State) { sv.Due(now, s, position(s), all, nil) },
 		"older agents": func(sv *Survey, now time.Time, s *ledger.State) {
 			s.VMs["1"].Facts.Needs = haven.VMNeeds{Disks: []string{"/top/a"}}
 			answer(sv, now, s, nil)
@@ -104,7 +104,7 @@ func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
 		},
 		"no answer about storage": func(sv *Survey, now time.Time, s *ledger.State) {
 			answer(sv, now, s, yes)
-			for _, q := range sv.StorageQuestions(now, s, nil, nil) {
+			for _, q := range sv.StorageQuestions(now, s, position(s), nil, nil) {
 				sv.RecordStorage(q, nil, false)
 			}
 		},
@@ -114,14 +114,15 @@ func TestUnknownIsOverdueAfterAMinute(t *testing.T) {
 		answer(&sv, time.Unix(1, 0), s, yes)
 		for after := time.Duration(0); after < 2*time.Minute; after += 10 * time.Second {
 			round(&sv, time.Unix(1, 0).Add(metFor+after), s)
-			if a := sv.Assess(s, nil)["1"]; a.Overdue != (after >= time.Minute) {
+			if a := sv.Assess(s, position(s), nil)["1"]; a.Overdue != (after >= time.Minute) {
 				t.Errorf("%s, after %s: %+v", name, after, a)
 			}
 		}
 	}
 }
 
-// BenchmarkStorageRound is the master's work for one round at 1000 hosts and 20000 VMs, without the calls.
+// BenchmarkStorageRound is the master's work for one round after a change of the ledger,
+// at 1000 hosts and 20000 VMs, without the calls.
 func BenchmarkStorageRound(b *testing.B) {
 	var hosts []haven.HostID
 	for i := range 1000 {
@@ -135,7 +136,11 @@ func BenchmarkStorageRound(b *testing.B) {
 		s.VMs[vm.ID] = &vm
 	}
 	var sv Survey
+	var at ledger.Position
 	for b.Loop() {
-		answerStorage(&sv, time.Unix(1, 0), s, "", storagewatch.OK)
+		at.Index++
+		for _, q := range sv.StorageQuestions(time.Unix(1, 0), s, at, nil, nil) {
+			sv.RecordStorage(q, []storagewatch.Result{{State: storagewatch.OK}}, true)
+		}
 	}
 }

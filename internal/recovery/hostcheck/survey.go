@@ -42,6 +42,9 @@ const (
 )
 
 // Survey holds the hosts' answers. The zero value is ready, and safe for concurrent use.
+//
+// Its work grows with VMs times hosts, so it reuses a result until one of the inputs changes.
+// The ledger counts as unchanged while its position is the same.
 type Survey struct {
 	mu    sync.Mutex
 	hosts map[haven.HostID]*answers
@@ -53,6 +56,13 @@ type Survey struct {
 	faults sync.Map
 	// unmet is replaced as a whole, so that recovery never waits for mu.
 	unmet atomic.Pointer[map[haven.HostID]map[haven.Need]haven.NeedCheck]
+
+	// No need is due before nextDue, while the ledger is at scanned.
+	nextDue time.Time
+	scanned ledger.Position
+	// assessed is reset by every change to hosts or unlisted that an assessment could show.
+	assessed  assessed
+	diskLists diskLists
 }
 
 // answers is what a host said in one boot.
@@ -78,12 +88,17 @@ type Question struct {
 
 // Due returns the questions for the hosts that are reachable, and forgets what no VM needs
 // any more. The VMs of the urgent hosts are checked again even if their results are recent.
-func (sv *Survey) Due(now time.Time, s *ledger.State, reachable func(haven.HostID) bool, urgent []haven.HostID) []Question {
+func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reachable func(haven.HostID) bool, urgent []haven.HostID) []Question {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
+	sv.now = now
+	if len(urgent) == 0 && at == sv.scanned && now.Before(sv.nextDue) {
+		return nil
+	}
 	sv.round++
+	sv.scanned, sv.nextDue, sv.assessed = at, now.Add(metFor), assessed{}
 	targets := newTargets(s)
-	sv.follow(now, s, targets.all)
+	sv.follow(s, targets.all)
 	due := map[haven.HostID][]haven.Need{}
 	vms := watched(s)
 	// Urgent VMs come first: a need that two VMs share is looked at once.
@@ -103,7 +118,11 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, reachable func(haven.HostI
 					continue
 				}
 				r.round = sv.round
-				if len(due[host]) < maxDue && (r.at.IsZero() || now.Sub(r.at) >= lifetime(r.check, patience)) {
+				expires := r.at.Add(lifetime(r.check, patience))
+				if expires.Before(sv.nextDue) {
+					sv.nextDue = expires
+				}
+				if len(due[host]) < maxDue && !now.Before(expires) {
 					due[host] = append(due[host], need)
 					if len(urgent) == 0 { // An urgent round may end before it has asked every host.
 						r.open = cmp.Or(r.open, now)
@@ -155,8 +174,7 @@ func lifetime(c haven.NeedCheck, patience int) time.Duration {
 }
 
 // follow keeps one record for each host, and starts it afresh when the host has rebooted.
-func (sv *Survey) follow(now time.Time, s *ledger.State, hosts []haven.HostID) {
-	sv.now = now
+func (sv *Survey) follow(s *ledger.State, hosts []haven.HostID) {
 	next := make(map[haven.HostID]*answers, len(hosts))
 	for _, id := range hosts {
 		if next[id] = sv.hosts[id]; next[id] == nil || next[id].boot != s.Hosts[id].Boot {
@@ -166,6 +184,7 @@ func (sv *Survey) follow(now time.Time, s *ledger.State, hosts []haven.HostID) {
 	for id, a := range sv.hosts {
 		if next[id] != a {
 			sv.faults.Delete(id)
+			sv.assessed = assessed{}
 		}
 	}
 	sv.hosts = next
@@ -179,6 +198,7 @@ func (sv *Survey) Record(now time.Time, q Question, checks []haven.NeedCheck) {
 	if a == nil || a.boot != q.Boot {
 		return
 	}
+	sv.nextDue, sv.assessed = time.Time{}, assessed{}
 	for i, need := range q.Needs {
 		r, wanted := a.results[need]
 		if !wanted {
@@ -246,8 +266,17 @@ func (sv *Survey) check(a *answers, need haven.Need) (c haven.NeedCheck, overdue
 	return r.check, overdue
 }
 
+// overdue reports whether an answer has been awaited for too long. While one is awaited and not
+// overdue yet, time alone can change the assessments, so they are not reused.
 func (sv *Survey) overdue(since time.Time) bool {
-	return !since.IsZero() && sv.now.Sub(since) >= unknownFor
+	if since.IsZero() {
+		return false
+	}
+	if sv.now.Sub(since) >= unknownFor {
+		return true
+	}
+	sv.assessed.reusable = false
+	return false
 }
 
 func unanswered() haven.NeedCheck {

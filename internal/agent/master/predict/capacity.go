@@ -93,8 +93,8 @@ func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all mast
 	if in == nil {
 		return o, nil, false
 	}
-	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		o, all = recovery.Look(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, in.Hosts)
+	pl.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
+		o, all = recovery.Look(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, at, in.Hosts)
 		hostcheck.Restrict(&o, s, all)
 	})
 	return o, all, true

@@ -41,7 +41,7 @@ func (b *Balancer) gather(m *master.Term) *proposal {
 	collecting := time.Since(m.ReadyAt) < b.d.Hosts.ConnectedFor()
 	in, reports := b.d.Master.CurrentInput(m)
 	cfg := b.d.Master.RecoveryConfig()
-	b.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+	b.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		if p.after, p.blocked = s.Rebalance.Number(), recovery.CheckQuiet(s); p.blocked != nil {
 			return
 		}
@@ -50,7 +50,7 @@ func (b *Balancer) gather(m *master.Term) *proposal {
 			return
 		}
 		b.d.Master.FillLedgerViews(s, &in, reports)
-		o, assessed := recovery.Look(s, in, cfg), m.Assess(s, in.Hosts)
+		o, assessed := recovery.Look(s, in, cfg), m.Assess(s, at, in.Hosts)
 		for _, vm := range o.VMs {
 			if a := assessed[vm.ID]; a.State == client.FailoverUnchecked && !a.Overdue {
 				p.blocked = errors.New("the master is still checking which hosts can run " + vm.Name)
