@@ -12,9 +12,9 @@ import (
 // the field Last of a VM is the host that it runs on, and starts in flight bound
 // nothing. The answers are for the VMs on the failed hosts, in their order.
 func PlanFailure(hosts []PlanHost, vms []PlanVM, limits PlanLimits, failed []haven.HostID) []Placement {
-	hosts, _ = running(hosts, vms)
+	hosts = withGroups(hosts, vms)
 	limits.StartsPerHost = math.MaxInt
-	var down []PlanVM
+	down := make([]PlanVM, 0, len(vms))
 	for _, vm := range vms {
 		if slices.Contains(failed, vm.Last) {
 			down = append(down, vm)

@@ -101,8 +101,27 @@ func Survives(hosts []PlanHost, vms []PlanVM, limits PlanLimits, r int) Survival
 // most first, and the VMs on each.
 func running(hosts []PlanHost, vms []PlanVM) ([]PlanHost, [][]PlanVM) {
 	byHost := map[haven.HostID][]PlanVM{}
-	groups := map[haven.HostID]map[PlanGroup]int{}
 	size := map[haven.HostID]uint64{}
+	for _, vm := range vms {
+		if vm.Priority != haven.PriorityOff {
+			byHost[vm.Last] = append(byHost[vm.Last], vm)
+			size[vm.Last] += vm.MemoryMiB
+		}
+	}
+	hosts = withGroups(hosts, vms)
+	slices.SortFunc(hosts, func(a, b PlanHost) int {
+		return cmp.Or(cmp.Compare(size[b.ID], size[a.ID]), cmp.Compare(b.FreeMiB, a.FreeMiB), cmp.Compare(a.ID, b.ID))
+	})
+	on := make([][]PlanVM, len(hosts))
+	for h := range hosts {
+		on[h] = byHost[hosts[h].ID]
+	}
+	return hosts, on
+}
+
+// withGroups returns a copy of the hosts in which Groups counts the VMs that run on each.
+func withGroups(hosts []PlanHost, vms []PlanVM) []PlanHost {
+	groups := map[haven.HostID]map[PlanGroup]int{}
 	for _, vm := range vms {
 		if groups[vm.Last] == nil {
 			groups[vm.Last] = map[PlanGroup]int{}
@@ -114,20 +133,12 @@ func running(hosts []PlanHost, vms []PlanVM) ([]PlanHost, [][]PlanVM) {
 				seen[g] = true
 			}
 		}
-		if vm.Priority != haven.PriorityOff {
-			byHost[vm.Last] = append(byHost[vm.Last], vm)
-			size[vm.Last] += vm.MemoryMiB
-		}
 	}
 	hosts = slices.Clone(hosts)
-	slices.SortFunc(hosts, func(a, b PlanHost) int {
-		return cmp.Or(cmp.Compare(size[b.ID], size[a.ID]), cmp.Compare(b.FreeMiB, a.FreeMiB), cmp.Compare(a.ID, b.ID))
-	})
-	on := make([][]PlanVM, len(hosts))
 	for h := range hosts {
-		hosts[h].Groups, on[h] = maps.Clone(groups[hosts[h].ID]), byHost[hosts[h].ID]
+		hosts[h].Groups = maps.Clone(groups[hosts[h].ID])
 	}
-	return hosts, on
+	return hosts
 }
 
 // fail plans for the failure of some hosts, given by their numbers in order.

@@ -63,6 +63,7 @@ func indexOutlook(o Outlook) outlookIndex {
 func (x outlookIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
 	vms := make([]vmrestart.PlanVM, 0, len(x.on[failed]))
 	targets, added, restricted := map[haven.HostID]bool{}, map[haven.VMID]bool{}, true
+	var previous []haven.HostID
 	for _, vm := range x.on[failed] {
 		vms = append(vms, *vm)
 		only := vm.Checked
@@ -72,9 +73,12 @@ func (x outlookIndex) unplaced(failed haven.HostID) []vmrestart.Placement {
 		if len(only) == 0 {
 			only, restricted = x.roomy, false
 		}
-		for _, id := range only {
-			targets[id] = true
+		if !slices.Equal(only, previous) { // The VMs of one host mostly have the same targets.
+			for _, id := range only {
+				targets[id] = true
+			}
 		}
+		previous = only
 		for _, g := range vm.Groups { // The planner must see where the other members run.
 			for _, m := range x.members[g] {
 				if m.Last != failed && !added[m.ID] {

@@ -53,7 +53,7 @@ type Instruction struct {
 // what another host reported last.
 func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest func(haven.HostID) haven.Inventory) Instruction {
 	var to Instruction
-	for _, info := range inv.VMs {
+	for i, info := range inv.VMs {
 		vm := s.VMs[info.ID]
 		if vm == nil || info.Manager != "" {
 			continue
@@ -63,6 +63,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
+		to.Protected = slices.Grow(to.Protected, len(inv.VMs)-i)
 		to.Protected = append(to.Protected, haven.VMStanding{
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
