@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // keyAwaited is set in a storage that SetAside began. Such a server waits for the log of one
@@ -74,11 +75,7 @@ func (d dirStorage) setAside(label string) (string, error) {
 	if err := os.Rename(dir, kept); err != nil {
 		return "", err
 	}
-	parent, err := os.Open(filepath.Dir(dir))
-	if err != nil {
-		return "", err
-	}
-	return kept, errors.Join(parent.Sync(), parent.Close())
+	return kept, atomicfile.SyncDir(filepath.Dir(dir))
 }
 
 func (m *MemStorage) setAside(label string) (string, error) {

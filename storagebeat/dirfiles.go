@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -78,7 +79,7 @@ func (osFiles) names(dir string, limit int) ([]string, error) {
 	return names, err
 }
 
-func (osFiles) syncDir(dir string) error { return blockio.SyncDir(dir) }
+func (osFiles) syncDir(dir string) error { return atomicfile.SyncDir(dir) }
 
 // readIdentity reads the identity of the store at a path.
 func readIdentity(path string) (Identity, error) {

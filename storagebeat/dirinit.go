@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
@@ -50,7 +51,7 @@ func createStore(path string, opt InitOptions) (Identity, error) {
 	if err := removeBeats(path); err != nil {
 		return Identity{}, err
 	}
-	return id, blockio.SyncDir(path)
+	return id, atomicfile.SyncDir(path)
 }
 
 // unlessExists drops the error of a mkdir if the path exists. An NFS client that may not
@@ -104,26 +105,8 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 // putIdentity writes the identity whole or not at all. Of two that make a
 // store at once, one wins and the other fails.
 func putIdentity(path string, id Identity, text []byte, replace bool) error {
-	tmp, final := filepath.Join(path, identityName+"."+id.ID.String()), filepath.Join(path, identityName)
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return fmt.Errorf("write identity: %w", err)
-	}
-	_, err = f.Write(text)
-	if err == nil {
-		err = f.Sync()
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil && replace {
-		err = os.Rename(tmp, final)
-	} else if err == nil {
-		err = os.Link(tmp, final)
-	}
-	if rerr := os.Remove(tmp); err == nil && !errors.Is(rerr, os.ErrNotExist) {
-		err = rerr
-	}
+	opts := atomicfile.Options{TempSuffix: "." + id.ID.String(), KeepExisting: !replace, Sync: atomicfile.SyncContent}
+	err := atomicfile.WriteWith(filepath.Join(path, identityName), text, opts)
 	if errors.Is(err, os.ErrExist) {
 		return fmt.Errorf("write identity: another process is creating a store here: %w", ErrNotEmpty)
 	}

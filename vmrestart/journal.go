@@ -3,16 +3,14 @@ package vmrestart
 import (
 	"cmp"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"syscall"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Journal keeps what an executor must not forget. Save has it on disk when it
@@ -62,19 +60,12 @@ type FileJournal struct{ Path string }
 // Load reads the file. A file that does not exist is an empty journal; one that
 // cannot be read whole is an error, never an empty journal.
 func (j FileJournal) Load() (JournalState, error) {
-	data, err := os.ReadFile(j.Path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return JournalState{Version: journalVersion, VMs: map[haven.VMID]OrderRecord{}}, nil
-	}
+	s, err := atomicfile.ReadVersioned[JournalState](j.Path, journalVersion)
 	if err != nil {
 		return JournalState{}, err
 	}
-	var s JournalState
-	if err := json.Unmarshal(data, &s); err != nil {
-		return JournalState{}, fmt.Errorf("%s is damaged: %w", j.Path, err)
-	}
-	if s.Version != journalVersion {
-		return JournalState{}, fmt.Errorf("%s has version %d, this agent reads %d", j.Path, s.Version, journalVersion)
+	if s.Version == 0 { // There is no file.
+		return JournalState{Version: journalVersion, VMs: map[haven.VMID]OrderRecord{}}, nil
 	}
 	if s.VMs == nil {
 		return JournalState{}, fmt.Errorf("%s is damaged: the list of orders is missing", j.Path)
@@ -90,14 +81,10 @@ func (j FileJournal) Load() (JournalState, error) {
 // Save puts the new journal in the place of the old one.
 func (j FileJournal) Save(s JournalState) error {
 	s.Version = journalVersion
-	data, err := json.Marshal(s)
-	if err != nil {
-		return err
-	}
 	// After an error the file may be either one. The caller takes neither for granted.
-	err = blockio.ReplaceFile(j.Path, data)
+	err := atomicfile.WriteJSON(j.Path, s)
 	if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); full && os.Remove(j.reserve()) == nil {
-		return blockio.ReplaceFile(j.Path, data)
+		return atomicfile.WriteJSON(j.Path, s)
 	}
 	return err
 }
@@ -112,7 +99,7 @@ func (j FileJournal) reserve() string { return j.Path + ".reserve" }
 // That is for orders which are on their way by then.
 func (j FileJournal) Room() error {
 	if _, err := os.Stat(j.reserve()); err != nil {
-		if err := blockio.ReplaceFile(j.reserve(), noise(reserveSize)); err != nil {
+		if err := atomicfile.Write(j.reserve(), noise(reserveSize)); err != nil {
 			return err
 		}
 	}

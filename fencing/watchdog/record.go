@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Record is what one process leaves for the next one of the same boot: whether
@@ -75,11 +76,7 @@ func (f File) Save(r Record) error {
 	if err := os.MkdirAll(filepath.Dir(string(f)), 0o750); err != nil {
 		return fmt.Errorf("write watchdog state: %w", err)
 	}
-	next := string(f) + ".new"
-	if err := os.WriteFile(next, append(text, '\n'), 0o600); err != nil {
-		return fmt.Errorf("write watchdog state: %w", err)
-	}
-	if err := os.Rename(next, string(f)); err != nil {
+	if err := atomicfile.WriteWith(string(f), append(text, '\n'), atomicfile.Options{Sync: atomicfile.SyncNothing}); err != nil {
 		return fmt.Errorf("write watchdog state: %w", err)
 	}
 	return nil

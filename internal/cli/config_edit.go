@@ -17,7 +17,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 const (
@@ -109,12 +109,12 @@ func (e *settingsEdit) write(remarks string, base, edited config.Settings) error
 	e.base = readable(base)
 	data, err := json.Marshal(e.base)
 	if err == nil {
-		err = blockio.ReplaceFile(e.path, append([]byte(editHeader+remarks), readable(edited).YAML()...))
+		err = atomicfile.Write(e.path, append([]byte(editHeader+remarks), readable(edited).YAML()...))
 	}
 	if err != nil {
 		return err
 	}
-	return blockio.ReplaceFile(e.basePath(), data)
+	return atomicfile.Write(e.basePath(), data)
 }
 
 // readable leaves out the values that are hidden from the caller's role. An edit keeps them.

@@ -8,12 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // keyOctets makes gossip use AES-256.
@@ -138,26 +137,9 @@ func fingerprint(key []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// writeSecret makes a file whole or not at all, for its owner only.
-func writeSecret(path, text string, replace bool) (err error) {
-	f, err := os.CreateTemp(filepath.Dir(path), ".haven-*") // 0600
-	if err != nil {
-		return fmt.Errorf("cannot write %s: %w", path, err)
-	}
-	defer func() {
-		if rerr := os.Remove(f.Name()); err == nil && !errors.Is(rerr, fs.ErrNotExist) {
-			err = rerr
-		}
-	}()
-	_, err = f.WriteString(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return fmt.Errorf("cannot write %s: %w", path, err)
-	}
-	if replace {
-		err = os.Rename(f.Name(), path)
-	} else {
-		err = os.Link(f.Name(), path)
-	}
+// writeSecret atomically writes a file of mode 0600.
+func writeSecret(path, text string, replace bool) error {
+	err := atomicfile.WriteWith(path, []byte(text), atomicfile.Options{TempPrefix: ".haven-", KeepExisting: !replace, Sync: atomicfile.SyncContent})
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s already exists; use --replace to overwrite it", path)
 	}

@@ -11,6 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // cacheFormat is the format of the cache file. Added fields do not change it.
@@ -97,20 +99,5 @@ func WriteCache(dataDir string, c Cache) error {
 
 // replaceFile writes a file of mode 0600 atomically and durably.
 func replaceFile(path string, data []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.WriteWith(path, data, atomicfile.Options{TempPrefix: "." + filepath.Base(path) + "-"})
 }

@@ -1,12 +1,12 @@
 package pki
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // File modes: a certificate may be read by everybody, a key by its owner only.
@@ -90,33 +90,6 @@ func readFile(path string) ([]byte, error) {
 }
 
 func writeFile(path string, data []byte, mode fs.FileMode, replace bool) error {
-	dir := filepath.Dir(path)
-	tmp, err := os.CreateTemp(dir, ".haven-pki-*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(tmp.Name()) //nolint:errcheck // After a rename it is gone already.
-	_, err = tmp.Write(data)
-	err = errors.Join(err, tmp.Chmod(mode), tmp.Sync(), tmp.Close())
-	if err != nil {
-		return err
-	}
-	if replace {
-		err = os.Rename(tmp.Name(), path)
-	} else {
-		// A link fails when somebody else made the file in the meantime.
-		err = os.Link(tmp.Name(), path)
-	}
-	if err != nil {
-		return err
-	}
-	return syncDir(dir)
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	chmod := func(f *os.File) error { return f.Chmod(mode) }
+	return atomicfile.WriteWith(path, data, atomicfile.Options{TempPrefix: ".haven-pki-", Prepare: chmod, KeepExisting: !replace})
 }

@@ -13,7 +13,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // SetAside takes the definition of a VM that moved away off this host, so that
@@ -119,7 +119,7 @@ func keepDefinition(dir, name string, id haven.VMID, xml []byte) error {
 	if err := keepFile(definitionFile(dir, name, id, xml), xml); err != nil {
 		return fmt.Errorf("keep definition: %w", err)
 	}
-	return errors.Join(blockio.SyncDir(dir), blockio.SyncDir(filepath.Dir(dir))) // dir itself may be new.
+	return errors.Join(atomicfile.SyncDir(dir), atomicfile.SyncDir(filepath.Dir(dir))) // dir itself may be new.
 }
 
 // keepFile writes a file, whole or not at all. Its directory is the caller's to flush.
@@ -127,16 +127,7 @@ func keepFile(path string, xml []byte) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(xml) {
 		return nil // Kept by a call that died half-way.
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), ".definition-*")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(f.Name()) }()
-	_, err = f.Write(xml)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.WriteWith(path, xml, atomicfile.Options{TempPrefix: ".definition-", Sync: atomicfile.SyncContent})
 }
 
 // keepSavedImage renames the managed-save image of a VM so that libvirt does
@@ -150,7 +141,7 @@ func keepSavedImage(saveDir, dir, name string, id haven.VMID) error {
 	if err := os.Remove(from); err != nil {
 		return fmt.Errorf("set managed-save image aside: %w", err)
 	}
-	return blockio.SyncDir(saveDir)
+	return atomicfile.SyncDir(saveDir)
 }
 
 // linkSavedImage gives the managed-save image of a VM a second name, under which it
@@ -180,7 +171,7 @@ func linkSavedImage(saveDir, dir, name string, id haven.VMID) (from string, err 
 			}
 		}
 		if err == nil {
-			return from, errors.Join(dropSavedImages(place[0], prefix, place[1]), blockio.SyncDir(place[0]))
+			return from, errors.Join(dropSavedImages(place[0], prefix, place[1]), atomicfile.SyncDir(place[0]))
 		}
 	}
 	return "", fmt.Errorf("set managed-save image aside: %w", err)

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // BootFiles are the files by which a host's VMs are started at boot without anybody's
@@ -63,7 +63,7 @@ func (f BootFiles) HoldBack(links []string) error {
 			errs = append(errs, err)
 		}
 	}
-	return errors.Join(append(errs, blockio.SyncDir(f.Autostart))...)
+	return errors.Join(append(errs, atomicfile.SyncDir(f.Autostart))...)
 }
 
 // TakeOffGuests takes VMs off the list of those that libvirt-guests starts again, and
@@ -106,9 +106,5 @@ func replace(path, text string) error {
 	if text == "" {
 		return os.Remove(path)
 	}
-	next := path + ".haven"
-	if err := os.WriteFile(next, []byte(text), 0o600); err != nil {
-		return errors.Join(err, os.Remove(next))
-	}
-	return os.Rename(next, path)
+	return atomicfile.WriteWith(path, []byte(text), atomicfile.Options{TempSuffix: ".haven", Sync: atomicfile.SyncNothing})
 }

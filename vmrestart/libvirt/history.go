@@ -11,7 +11,7 @@ import (
 
 	lv "github.com/digitalocean/go-libvirt"
 
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -146,7 +146,7 @@ func (h history) keep(path string) (fresh bool, err error) {
 	dir := filepath.Dir(path)
 	if _, err := os.Stat(path); err == nil {
 		// Somebody may have taken files out of it. Its time tells which one is the latest.
-		return false, errors.Join(h.write(path), os.Chtimes(path, time.Time{}, time.Now()), blockio.SyncDir(dir))
+		return false, errors.Join(h.write(path), os.Chtimes(path, time.Time{}, time.Now()), atomicfile.SyncDir(dir))
 	}
 	tmp, err := os.MkdirTemp(dir, ".history-*")
 	if err != nil {
@@ -159,7 +159,7 @@ func (h history) keep(path string) (fresh bool, err error) {
 	if err := os.Rename(tmp, path); err != nil {
 		return false, err
 	}
-	return true, blockio.SyncDir(dir)
+	return true, atomicfile.SyncDir(dir)
 }
 
 func (h history) write(dir string) error {
@@ -168,5 +168,5 @@ func (h history) write(dir string) error {
 			return err
 		}
 	}
-	return blockio.SyncDir(dir)
+	return atomicfile.SyncDir(dir)
 }

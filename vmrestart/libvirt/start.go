@@ -12,7 +12,7 @@ import (
 	lv "github.com/digitalocean/go-libvirt"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // StartOptions are what a start may do besides.
@@ -79,7 +79,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 		if err := l.DomainSetAutostart(d, flag); err != nil || on {
 			return err
 		}
-		if err := blockio.SyncDir(filepath.Join(c.opts.ConfigDir, "autostart")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := atomicfile.SyncDir(filepath.Join(c.opts.ConfigDir, "autostart")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil

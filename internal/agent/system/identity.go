@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 type identityFile struct {
@@ -38,10 +38,7 @@ func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 		}
 	}
 	id.Incarnation++
-	if data, err = json.Marshal(id); err != nil {
-		return "", 0, fmt.Errorf("write identity: %w", err)
-	}
-	if err := blockio.ReplaceFile(path, data); err != nil {
+	if err := atomicfile.WriteJSON(path, id); err != nil {
 		return "", 0, fmt.Errorf("write identity: %w", err)
 	}
 	return id.State, id.Incarnation, nil

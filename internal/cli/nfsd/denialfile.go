@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // denial is the file in /etc/exports.d that keeps one address denied across
@@ -49,34 +51,17 @@ func (s Server) writeDenial(addr netip.Addr, d denial) error {
 	for _, e := range d.entries {
 		fmt.Fprintln(&text, e)
 	}
-	path := s.denialFile(addr)
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
+	if err := atomicfile.WriteWith(s.denialFile(addr), []byte(text.String()), atomicfile.Options{Perm: 0o644}); err != nil {
 		return fmt.Errorf("save the denial: %w", err)
 	}
-	_, err = f.WriteString(text.String())
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		return fmt.Errorf("save the denial: %w", err)
-	}
-	return s.syncExportsDir()
+	return nil
 }
 
 func (s Server) removeDenial(addr netip.Addr) error {
 	if err := os.Remove(s.denialFile(addr)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the denial: %w", err)
 	}
-	return s.syncExportsDir()
-}
-
-func (s Server) syncExportsDir() error {
-	dir, err := os.Open(s.ExportsDir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.SyncDir(s.ExportsDir)
 }
 
 // lockDenials waits until no other command changes a denial. Closing the file unlocks.

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Files beside the local configuration.
@@ -112,31 +113,11 @@ func (h *Host) localConfig(l layout, m material) []byte {
 
 // writeFile replaces a file atomically and durably.
 func writeFile(path string, data []byte, mode fs.FileMode) error {
-	dir := filepath.Dir(path)
-	tmp, err := os.CreateTemp(dir, tempPrefix+"*")
-	if err != nil {
-		return fmt.Errorf("cannot write %s: %w", path, err)
-	}
-	defer os.Remove(tmp.Name()) //nolint:errcheck // After the rename it is gone.
-	_, err = tmp.Write(data)
-	if err = errors.Join(err, tmp.Chmod(mode), tmp.Sync(), tmp.Close()); err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err == nil {
-		err = syncDir(dir)
-	}
-	if err != nil {
+	chmod := func(f *os.File) error { return f.Chmod(mode) }
+	if err := atomicfile.WriteWith(path, data, atomicfile.Options{TempPrefix: tempPrefix, Prepare: chmod}); err != nil {
 		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	return nil
-}
-
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // exists also returns true if the path cannot be examined, so that it is not overwritten.

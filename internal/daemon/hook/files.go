@@ -13,7 +13,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // OverrideFor is how long an unused override is valid.
@@ -73,7 +73,7 @@ func (d Dir) write(name string, v any) error {
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return err
 	}
-	return blockio.ReplaceFile(d.path(name), data)
+	return atomicfile.Write(d.path(name), data)
 }
 
 // Load returns what the agent saved last.

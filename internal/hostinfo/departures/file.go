@@ -3,16 +3,13 @@
 package departures
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"syscall"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // File is the path of the file, which is replaced atomically.
@@ -29,30 +26,13 @@ type record struct {
 }
 
 // Load reads the file. A missing file counts as empty.
-func (f File) Load() (none haven.Departures, _ error) {
-	data, err := os.ReadFile(string(f))
-	if errors.Is(err, fs.ErrNotExist) {
-		return none, nil
-	}
-	if err != nil {
-		return none, err
-	}
-	var r record
-	if err := json.Unmarshal(data, &r); err != nil {
-		return none, fmt.Errorf("%s is damaged: %w", f, err)
-	}
-	if r.Version != version {
-		return none, fmt.Errorf("%s has version %d, this program reads %d", f, r.Version, version)
-	}
-	return r.VMs, nil
+func (f File) Load() (haven.Departures, error) {
+	r, err := atomicfile.ReadVersioned[record](string(f), version)
+	return r.VMs, err
 }
 
 // Save replaces the file. It fails while the other program is saving.
 func (f File) Save(all haven.Departures) error {
-	data, err := json.Marshal(record{version, all})
-	if err != nil {
-		return err
-	}
 	lock, err := os.OpenFile(string(f)+".lock", os.O_RDONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
@@ -61,5 +41,5 @@ func (f File) Save(all haven.Departures) error {
 	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return fmt.Errorf("lock %s: %w", f, err)
 	}
-	return blockio.ReplaceFile(string(f), data)
+	return atomicfile.WriteJSON(string(f), record{version, all})
 }

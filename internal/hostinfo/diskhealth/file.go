@@ -1,15 +1,10 @@
 package diskhealth
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // File is a Store at a path.
@@ -28,31 +23,14 @@ type fileContent struct {
 
 // Load reads the file. One that is missing, or from another boot, counts as empty.
 func (f File) Load(boot haven.BootID) ([]History, error) {
-	data, err := os.ReadFile(string(f))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
+	content, err := atomicfile.ReadVersioned[fileContent](string(f), fileVersion)
+	if err != nil || content.Boot != boot {
 		return nil, err
-	}
-	var content fileContent
-	if err := json.Unmarshal(data, &content); err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w", f, err)
-	}
-	if content.Version != fileVersion {
-		return nil, fmt.Errorf("%s has version %d, this program reads %d", f, content.Version, fileVersion)
-	}
-	if content.Boot != boot {
-		return nil, nil
 	}
 	return content.Disks, nil
 }
 
 // Save replaces the file atomically.
 func (f File) Save(boot haven.BootID, all []History) error {
-	data, err := json.Marshal(fileContent{fileVersion, boot, all})
-	if err != nil {
-		return err
-	}
-	return blockio.ReplaceFile(string(f), data)
+	return atomicfile.WriteJSON(string(f), fileContent{fileVersion, boot, all})
 }

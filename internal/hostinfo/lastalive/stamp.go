@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Interval is how often an agent saves its stamp.
@@ -63,10 +63,7 @@ func (f File) Load() (s Stamp, _ error) {
 
 // Save replaces the stamp. If that fails it removes the old one, which would date an outage too early.
 func (f File) Save(s Stamp) error {
-	data, err := json.Marshal(s)
-	if err == nil {
-		err = blockio.ReplaceFile(string(f), data)
-	}
+	err := atomicfile.WriteJSON(string(f), s)
 	if err != nil {
 		_ = os.Remove(string(f)) // The first error names the cause.
 	}

@@ -11,10 +11,11 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Align is the alignment in octets of buffers, lengths and offsets. It covers
@@ -159,42 +160,6 @@ func (f *File) Is(path string) bool {
 // Close closes the file. Nothing is lost: every write was waited for.
 func (f *File) Close() error { return f.f.Close() }
 
-// SyncDir makes new, renamed and deleted names in a directory survive a crash.
-func SyncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}
-
-// ReplaceFile puts a file of its owner's in place as a whole: it writes a new one beside
-// it and renames that. The file is on disk when it returns. When only the last step
-// fails, it may be the new one or, after a crash, the old one.
-func ReplaceFile(path string, data []byte) error {
-	tmp := path + ".new"
-	f, err := os.OpenFile(tmp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Sync()
-	}
-	err = errors.Join(err, f.Close())
-	if err == nil {
-		err = os.Rename(tmp, path)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(tmp))
-	}
-	return SyncDir(filepath.Dir(path))
-}
-
 // FileSystem names the type of the file system that holds path, and says
 // whether it is of a kind that only one host can mount. The name is a number
 // in hex when the type is not known.
@@ -267,3 +232,6 @@ func (f *File) forget(off, n int64) {
 }
 
 func (f *File) control(fn func(fd int) error) error { return controlFile(f.f, fn) }
+
+// SyncDir calls atomicfile.SyncDir.
+func SyncDir(path string) error { return atomicfile.SyncDir(path) }

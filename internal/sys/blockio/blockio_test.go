@@ -155,30 +155,7 @@ func TestIsNoticesAnotherFile(t *testing.T) {
 	}
 }
 
-// A file is replaced whole, for its owner only, whatever an earlier attempt left beside it.
-func TestReplaceFile(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "state")
-	if err := os.WriteFile(path+".new", []byte("half of a longer te"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for _, text := range []string{"first", "2"} {
-		if err := ReplaceFile(path, []byte(text)); err != nil {
-			t.Fatal(err)
-		}
-		got, err := os.ReadFile(path)
-		if st, serr := os.Stat(path); err != nil || serr != nil || string(got) != text || st.Mode() != 0o600 {
-			t.Errorf("%q, %v, %v", got, err, serr)
-		}
-	}
-	if _, err := os.Lstat(path + ".new"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("left behind: %v", err)
-	}
-	if err := ReplaceFile(filepath.Join(path, "none"), nil); err == nil {
-		t.Error("a file in no directory was written")
-	}
-}
-
-func TestFileSystemAndSyncDir(t *testing.T) {
+func TestFileSystem(t *testing.T) {
 	dir := t.TempDir()
 	if name, _, err := FileSystem(dir); name == "" || err != nil {
 		t.Fatalf("%q, %v", name, err)
@@ -188,12 +165,6 @@ func TestFileSystemAndSyncDir(t *testing.T) {
 	}
 	if _, _, err := FileSystem(filepath.Join(dir, "none")); err == nil {
 		t.Fatal("a missing path has a type")
-	}
-	if err := SyncDir(dir); err != nil {
-		t.Fatal(err)
-	}
-	if err := SyncDir(filepath.Join(dir, "none")); err == nil {
-		t.Fatal("synced a missing directory")
 	}
 }
 

@@ -1,15 +1,11 @@
 package lockcheck
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"slices"
 
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // UnsafeFileName is the file in the data directory that lists the NFS servers that failed the safety test.
@@ -35,39 +31,18 @@ func (l *unsafeList) sync(path string) error {
 	if path == "" {
 		return nil
 	}
-	saved, err := readUnsafeFile(path)
+	file, err := atomicfile.ReadVersioned[unsafeFile](path, unsafeFileVersion)
 	if err != nil {
-		return fmt.Errorf("the list of unsafe NFS servers in %s cannot be read; repair or delete it: %w", path, err)
+		return fmt.Errorf("the list of unsafe NFS servers cannot be read; repair or delete it: %w", err)
 	}
-	l.saved = saved
-	l.unsaved = slices.DeleteFunc(l.unsaved, func(u ledger.UnsafeServer) bool { return slices.Contains(saved, u) })
+	l.saved = file.Servers
+	l.unsaved = slices.DeleteFunc(l.unsaved, func(u ledger.UnsafeServer) bool { return slices.Contains(l.saved, u) })
 	if len(l.unsaved) == 0 {
 		return nil
 	}
-	data, err := json.Marshal(unsafeFile{Version: unsafeFileVersion, Servers: l.all()})
-	if err == nil {
-		err = blockio.ReplaceFile(path, data)
-	}
-	if err != nil {
+	if err := atomicfile.WriteJSON(path, unsafeFile{Version: unsafeFileVersion, Servers: l.all()}); err != nil {
 		return fmt.Errorf("the list of unsafe NFS servers cannot be saved: %w", err)
 	}
 	l.saved, l.unsaved = l.all(), nil
 	return nil
-}
-
-func readUnsafeFile(path string) ([]ledger.UnsafeServer, error) {
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	var file unsafeFile
-	if err := json.Unmarshal(data, &file); err != nil {
-		return nil, err
-	}
-	if file.Version != unsafeFileVersion {
-		return nil, fmt.Errorf("it has version %d, and this program reads version %d", file.Version, unsafeFileVersion)
-	}
-	return file.Servers, nil
 }

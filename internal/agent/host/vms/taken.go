@@ -2,18 +2,13 @@ package vms
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Taken records a VM whose autostart Haven took over from libvirt, so that it can be restored.
@@ -55,30 +50,13 @@ type takenRecord struct {
 
 // Load reads the file. A missing file counts as empty.
 func (f TakenFile) Load() (map[haven.VMID]Taken, error) {
-	data, err := os.ReadFile(string(f))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	var r takenRecord
-	if err := json.Unmarshal(data, &r); err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w", f, err)
-	}
-	if r.Version != takenVersion {
-		return nil, fmt.Errorf("%s has version %d, this agent reads %d", f, r.Version, takenVersion)
-	}
-	return r.VMs, nil
+	r, err := atomicfile.ReadVersioned[takenRecord](string(f), takenVersion)
+	return r.VMs, err
 }
 
 // Save replaces the file.
 func (f TakenFile) Save(all map[haven.VMID]Taken) error {
-	data, err := json.Marshal(takenRecord{takenVersion, all})
-	if err != nil {
-		return err
-	}
-	return blockio.ReplaceFile(string(f), data)
+	return atomicfile.WriteJSON(string(f), takenRecord{takenVersion, all})
 }
 
 // unprotectedFor is how long a VM must be missing from consecutive instructions before its

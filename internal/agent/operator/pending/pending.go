@@ -12,7 +12,7 @@ import (
 	"sync"
 
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Limit is how many entries are kept. Beyond it the oldest are only in the agent's log.
@@ -88,9 +88,5 @@ func (q *Queue) save() error {
 	if q.path == "" {
 		return nil
 	}
-	data, err := json.Marshal(q.acts)
-	if err != nil {
-		return err
-	}
-	return blockio.ReplaceFile(q.path, data)
+	return atomicfile.WriteJSON(q.path, q.acts)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 	"github.com/haven-ha/haven/internal/sys/fileid"
 )
 
@@ -168,18 +169,8 @@ func tpmEntries(dir string) ([]string, error) {
 
 // replace writes a part's content to path in one step.
 func replace(path string, p part) error {
-	temp := path + tempSuffix
-	_ = os.Remove(temp) // left by a crash; if it stays, the next line fails
-	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(p.content)
-	if err = errors.Join(err, p.File.apply(f), f.Sync(), f.Close()); err == nil {
-		err = os.Rename(temp, path)
-	}
-	if err != nil {
-		_ = os.Remove(temp)
+	opts := atomicfile.Options{TempSuffix: tempSuffix, Prepare: p.File.apply, Sync: atomicfile.SyncContent}
+	if err := atomicfile.WriteWith(path, p.content, opts); err != nil {
 		return err
 	}
 	return flush(filepath.Dir(path))
