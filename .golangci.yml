@@ -54,7 +54,7 @@ linters:
         - pattern: ^(print|println)$
           msg: packages return values or write to a given writer or logger
         - pattern: ^time\.Sleep$
-          msg: wait for a timer and the context together, so that the wait can be ended
+          msg: use sleep.For, so that a context can end the wait
         - pattern: ^slog\.(Default|SetDefault|Debug|Info|Warn|Error|Log)(Context)?$
           msg: a *slog.Logger is passed in
         - pattern: ^os\.Exit$

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // ErrClosed is returned when the cluster was closed, or this agent has left it.
@@ -376,7 +377,7 @@ func (c *Cluster) announceLoop(ctx context.Context) {
 			return
 		}
 		c.announceMeta(ctx)
-		if !sleep(ctx, c.cfg.Timing.MetaInterval) {
+		if !sleep.For(ctx, c.cfg.Timing.MetaInterval) {
 			return
 		}
 	}
@@ -407,16 +408,4 @@ func (c *Cluster) announced() bool {
 	defer c.mu.Unlock()
 	e := c.table.members[c.cfg.Host]
 	return c.leaving || string(e.raw) == string(c.raw)
-}
-
-// sleep waits, and returns false if the context ended before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

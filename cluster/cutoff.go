@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // memberlist declares members dead one at a time, and slows down as probes fail. A host that is cut off
@@ -30,7 +32,7 @@ func (c *Cluster) cutOff() bool {
 
 func (c *Cluster) pingAllLoop(ctx context.Context) {
 	var s silence
-	for sleep(ctx, pingAllAfter*c.cfg.Timing.ProbeInterval) {
+	for sleep.For(ctx, pingAllAfter*c.cfg.Timing.ProbeInterval) {
 		if heard := c.transport.heard.Load(); heard != s.heard {
 			s = silence{heard: heard}
 			continue

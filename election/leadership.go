@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Leadership says who leads, as far as this server knows.
@@ -157,10 +158,8 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 		if !at.Before(started) {
 			return Verified{Term: lead.Term, At: started}, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, verifyPause) {
 			return Verified{}, notMaster("verify leadership", ctx.Err())
-		case <-time.After(verifyPause):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/haven-ha/haven/election/internal/storevote"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // To Raft, the store is a voter that never campaigns. Its calls to that voter are answered here.
@@ -66,7 +67,7 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 	}
 	state, err := v.use(id, readSeat)
 	for pulse := state.Other.Pulse; err == nil && time.Now().Before(v.current().otherAliveUntil); state, err = v.use(id, readSeat) {
-		if state.Other.Pulse != pulse || !v.pause(v.n.cfg.Heartbeat/4) {
+		if state.Other.Pulse != pulse || !sleep.For(v.ctx, v.n.cfg.Heartbeat/4) {
 			return false, 0, nil
 		}
 	}
@@ -101,7 +102,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 				return storeTerm, nil
 			}
 		}
-		if !v.pause(wait) {
+		if !sleep.For(v.ctx, wait) {
 			return 0, v.ctx.Err()
 		}
 	}
@@ -127,15 +128,4 @@ func (v *storeVoter) append(id ServerID, term uint64, last storevote.Position) (
 		v.n.contacts.note(id, contact{term: term, at: begun}, 0)
 	}
 	return max(term, state.Term()), err
-}
-
-func (v *storeVoter) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-v.ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // StoreHealth is what the leader knows about stores as voters.
@@ -81,7 +82,7 @@ func (v *storeVoter) confirm(change Change, c VoterConfig, term uint64) bool {
 		return true
 	}
 	begun := time.Now()
-	if !v.pause(v.n.cfg.Heartbeat / 2) {
+	if !sleep.For(v.ctx, v.n.cfg.Heartbeat/2) {
 		return false
 	}
 	contacts := v.n.contactsOf(term)

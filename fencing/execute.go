@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Execute carries out one fence run on one device and returns its outcome; it
@@ -76,11 +77,6 @@ func logCommand(ctx context.Context, log *slog.Logger, action haven.FenceAction,
 }
 
 func waitUntil(ctx context.Context, until time.Time) Event {
-	t := time.NewTimer(time.Until(until))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
+	sleep.For(ctx, time.Until(until))
 	return Event{Kind: EventTime}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	haven "github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 var (
@@ -221,7 +222,7 @@ func (c *Child) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), reapWait)
 	defer cancel()
 	for !c.reap() {
-		if !pause(ctx, time.Millisecond) {
+		if !sleep.For(ctx, time.Millisecond) {
 			return fmt.Errorf("close store child %d: %w", c.proc.pid, ErrStuck)
 		}
 	}
@@ -282,11 +283,11 @@ func (c *Child) ready(ctx context.Context) error {
 		if ago > killWait {
 			return fmt.Errorf("process %d, killed %s ago: %w", c.proc.pid, ago.Round(time.Millisecond), ErrStuck)
 		}
-		if !pause(ctx, killWait/20) {
+		if !sleep.For(ctx, killWait/20) {
 			return c.because(ErrStuck)
 		}
 	}
-	if !c.started.IsZero() && !pause(ctx, restartPause-time.Since(c.started)) {
+	if !c.started.IsZero() && !sleep.For(ctx, restartPause-time.Since(c.started)) {
 		return c.because(ErrTimeout)
 	}
 	c.started = time.Now()
@@ -297,21 +298,6 @@ func (c *Child) ready(ctx context.Context) error {
 	c.proc = p
 	c.note(func(s *ChildStats) { s.PID = p.pid; s.Started++ })
 	return nil
-}
-
-// pause waits for d and reports whether ctx lasted as long.
-func pause(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // abandon kills the process and leaves it. It is not waited for: in the middle

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // FileAttr has the attributes of a file that are available without opening it.
@@ -50,7 +51,7 @@ func (c *Child) Rest() bool {
 	ctx, cancel := context.WithTimeout(c.ctx, reapWait)
 	defer cancel()
 	for !c.reap() {
-		if !pause(ctx, time.Millisecond) {
+		if !sleep.For(ctx, time.Millisecond) {
 			return false
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Run works on accepted orders until the context ends. It returns when every
@@ -215,10 +216,7 @@ func (e *Executor) confirm(ctx context.Context, o haven.Order) (time.Duration, e
 		if err == nil || errors.Is(err, ErrVoid) {
 			return asked, err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(100 * time.Millisecond):
-		}
+		sleep.For(ctx, 100*time.Millisecond)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
@@ -115,7 +116,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 			continue
 		}
 		err = failure(res.status, messageIDs(res.body, s.password, s.token), q.reset, s.token != "" && !q.anonymous)
-		if pause, ok := retryAfter(res.header); ok && errors.Is(err, fencing.ErrBusy) && busies < busyMax && sleep(ctx, pause) {
+		if pause, ok := retryAfter(res.header); ok && errors.Is(err, fencing.ErrBusy) && busies < busyMax && waitToRetry(ctx, pause) {
 			busies++
 			continue
 		}
@@ -171,19 +172,12 @@ func retryAfter(h http.Header) (time.Duration, bool) {
 	return 0, false
 }
 
-// sleep waits, and says whether there is time left after it.
-func sleep(ctx context.Context, d time.Duration) bool {
+// waitToRetry waits for d, and reports whether ctx has time left. It does not wait in vain.
+func waitToRetry(ctx context.Context, d time.Duration) bool {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) <= d {
 		return false
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return ctx.Err() == nil
-	case <-ctx.Done():
-		return false
-	}
+	return sleep.For(ctx, d)
 }
 
 // errIdle is returned when the board closed a connection between two requests, as

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // shutdownGap is how long a cluster shutdown is followed without an answer. A UPS script must soon
@@ -56,10 +57,8 @@ func (a *app) shutCluster(ctx context.Context, to *target, q client.ShutdownRequ
 	v, err := exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
 	// The power failure may just have taken the master, and the request is safe to repeat.
 	for begun := time.Now(); unreachableError(err) && !q.DryRun && time.Since(begun) < to.timeout; {
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return err
-		case <-time.After(waitEvery):
 		}
 		v, err = exchange[client.Shutdown](ctx, to, client.PathShutdown, q)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // comeBack is how long to wait before a lost stream of events is opened again.
@@ -72,10 +73,8 @@ func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each 
 			a.warnf("lost the connection to the agent; reconnecting: %s", s.explain(err))
 		}
 		q.After = last
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, comeBack) {
 			return nil
-		case <-time.After(comeBack):
 		}
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 func (a *app) hostRemove() *cobra.Command {
@@ -124,10 +124,8 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 		default:
 			gaps = 0
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return fmt.Errorf("the master continues to remove %s; to stop it, run 'haven host remove %[1]s --cancel': %w", host, ctx.Err())
-		case <-time.After(waitEvery):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 func (a *app) maintenance() *cobra.Command {
@@ -139,10 +140,8 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 		if stuck {
 			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return ctx.Err()
-		case <-time.After(waitEvery):
 		}
 	}
 }

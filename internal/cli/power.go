@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // powerVerb is an action on a host's power.
@@ -145,10 +146,8 @@ func (a *app) awaitPower(ctx context.Context, to *target, answer client.FenceAns
 				return powerAnswer{answer, doc, err}
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return powerAnswer{err: fmt.Errorf("fence %s has no result yet; to see the power state, run: haven fence status %s", answer.Action, answer.Host)}
-		case <-time.After(waitEvery):
 		}
 	}
 }

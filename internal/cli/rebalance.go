@@ -10,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // rebalanceOutage is how long --wait goes on without an answer, as during a change of master.
@@ -150,10 +151,8 @@ func (r rebalancer) follow(ctx context.Context, v client.Rebalance) error {
 			shown = v.Sentence
 			r.a.progress(shown)
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return ctx.Err()
-		case <-time.After(waitEvery):
 		}
 		switch _, next, err := r.ask(ctx, nil); {
 		case err != nil && time.Since(answered) > rebalanceOutage:

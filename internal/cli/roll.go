@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 func (a *app) roll() *cobra.Command {
@@ -209,10 +210,8 @@ func followWork[T any](ctx context.Context, to *target, path string, state T, ga
 			to.a.progress(line)
 			last = line
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return state, ctx.Err()
-		case <-time.After(waitEvery):
 		}
 		if next, err := exchange[T](ctx, to, path, nil); err == nil {
 			state, answered = next, time.Now()

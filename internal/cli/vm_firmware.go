@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // firmwareWait is how long a host gets to write a restored state.
@@ -110,10 +111,8 @@ func (t *target) waitFirmware(ctx context.Context, name string) (client.VMDetail
 		if err != nil || r == nil || r.Problem != "" || vm.Phase != "owned" || hostIsAway(vm.VM) || time.Now().After(deadline) {
 			return vm, err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return vm, ctx.Err()
-		case <-time.After(waitEvery):
 		}
 	}
 }

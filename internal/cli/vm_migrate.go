@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 func (a *app) vmMigrate() *cobra.Command {
@@ -96,10 +97,8 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 			a.progress(vm.Name + ": " + line)
 			told = line
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, waitEvery) {
 			return ctx.Err()
-		case <-time.After(waitEvery):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
@@ -72,10 +73,7 @@ func listen(ctx context.Context, s *session, news chan<- client.Event) {
 			return nil
 		})
 		q.After = last
-		select {
-		case <-ctx.Done():
-		case <-time.After(comeBack):
-		}
+		sleep.For(ctx, comeBack)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // scanner finds VM processes in the process table. Reading a process's command
@@ -148,10 +149,7 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 		dir := filepath.Join(root, strconv.Itoa(pid))
 		id, err := vmOf(dir, buf)
 		for n := 0; mayBeVM(err) && before[pid] == "" && n < looksAgain; n++ {
-			select {
-			case <-ctx.Done():
-			case <-time.After(lookAgainAfter << n):
-			}
+			sleep.For(ctx, lookAgainAfter<<n)
 			id, err = vmOf(dir, buf)
 		}
 		if ending := (*endingError)(nil); errors.As(err, &ending) {

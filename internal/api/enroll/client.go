@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
@@ -186,10 +187,8 @@ func (c *Client) apply(ctx context.Context, path string, a Applicant, out any) (
 		if !transient(err) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, retryAfter) {
 			return err
-		case <-time.After(retryAfter):
 		}
 		if _, lost := errors.AsType[*net.OpError](err); lost { // Another agent may answer.
 			c.agent = c.token.Addresses[(slices.Index(c.token.Addresses, c.agent)+1)%len(c.token.Addresses)]

@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -154,10 +155,8 @@ func (h *Host) activeWriter(ctx context.Context, s config.Store, counts func(sto
 			if since = cmp.Or(since, time.Now()); watch == 0 || began.Sub(since) >= watch {
 				return nil
 			}
-			select {
-			case <-ctx.Done():
+			if !sleep.For(ctx, min(pollInterval, watch)) {
 				return ctx.Err()
-			case <-time.After(min(pollInterval, watch)):
 			}
 		}
 	})

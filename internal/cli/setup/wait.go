@@ -9,6 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
@@ -30,9 +31,7 @@ func poll(ctx context.Context, limit time.Duration, try func(context.Context) er
 		if last == nil || bounded.Err() == nil {
 			last = err
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-bounded.Done():
+		if !sleep.For(bounded, pollInterval) {
 			if ctx.Err() != nil {
 				return errors.New("interrupted")
 			}

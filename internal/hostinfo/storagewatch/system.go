@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -73,10 +74,8 @@ func (s *System) Probe(ctx context.Context, disk Disk) error {
 			if !errors.Is(err, storagebeat.ErrTimeout) && !errors.Is(err, storagebeat.ErrStuck) {
 				return err
 			}
-			select {
-			case <-ctx.Done():
+			if !sleep.For(ctx, retryPause) {
 				return err
-			case <-time.After(retryPause):
 			}
 		}
 	})

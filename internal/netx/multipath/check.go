@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Counts of Config.Interval.
@@ -181,9 +183,7 @@ func (s *Stack) readAnswers(socket net.PacketConn) {
 		case errors.Is(err, net.ErrClosed):
 			return
 		case err != nil:
-			select {
-			case <-time.After(s.cfg.Interval):
-			case <-s.ctx.Done():
+			if !sleep.For(s.ctx, s.cfg.Interval) {
 				return
 			}
 		case n == answerSize:

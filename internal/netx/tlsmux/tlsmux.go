@@ -34,6 +34,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // The protocols spoken on the port.
@@ -190,7 +191,7 @@ func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wg.Go(func() {
-		for sleep(ctx, lapseEvery) {
+		for sleep.For(ctx, lapseEvery) {
 			m.cutLapsed()
 		}
 		_ = m.ln.Close()
@@ -213,7 +214,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			// Out of file descriptors, most likely: it passes.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			m.cfg.Log.Warn("cannot accept a connection", "err", err, "retry_after", delay)
-			if !sleep(ctx, delay) {
+			if !sleep.For(ctx, delay) {
 				return nil
 			}
 			continue
@@ -250,17 +251,6 @@ func (m *Mux) cutLapsed() {
 		} else if conn.host != "" && m.cfg.Known != nil && !m.cfg.Known(conn.host) {
 			_ = conn.Close()
 		}
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }
 

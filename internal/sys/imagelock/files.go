@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // The bytes of an image that are locked.
@@ -151,10 +152,8 @@ func (img *image) lockMetadata(ctx context.Context) error {
 		case !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EACCES):
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return errors.New("another process has locked it")
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }

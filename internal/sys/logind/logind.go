@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/godbus/dbus/v5"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // DefaultAddress is where the system's bus listens.
@@ -61,7 +63,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			w.Log.Warn("cannot connect to logind: a shutdown of this host will be noticed only when the agent is stopped", "error", err)
 			failing = why
 		}
-		wait(ctx, cmp.Or(w.Retry, 5*time.Second))
+		sleep.For(ctx, cmp.Or(w.Retry, 5*time.Second))
 	}
 }
 
@@ -80,15 +82,6 @@ var (
 	errService = errors.New("no logind on the bus")
 	errEnded   = errors.New("the bus closed the connection")
 )
-
-func wait(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
-}
 
 // session is one connection to the bus.
 type session struct {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // programs are what must be installed.
@@ -272,9 +273,7 @@ func (c *Cluster) WaitFor(ctx context.Context, limit time.Duration, what string,
 				return fmt.Errorf("wait for %s: ceph-%s ended: %s", what, d.name, d.lastWords())
 			}
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !sleep.For(ctx, 100*time.Millisecond) {
 			return fmt.Errorf("waited %s for %s: %w", limit, what, err)
 		}
 	}

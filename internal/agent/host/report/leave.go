@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Announce tells the cluster that this host is about to shut down, while the agent keeps running.
@@ -52,9 +53,7 @@ func (rp *Reporter) reportLeaving(ctx context.Context, master haven.HostID) erro
 		if told {
 			return nil
 		}
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-ctx.Done():
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // listenAgain is the pause after the socket failed. The agent runs on without it: a dump is worth
@@ -32,10 +33,8 @@ func (l *Listener) serve(ctx context.Context, address string) {
 			return
 		}
 		l.d.Throttle.Warn(ctx, l.d.Log, "kdump socket", "cannot receive crash dump messages; free the port or change fencing.kdump.port", "address", address, "error", err)
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, listenAgain) {
 			return
-		case <-time.After(listenAgain):
 		}
 	}
 }

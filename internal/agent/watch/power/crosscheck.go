@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Outlets may be cabled to the wrong machine. A level that is off therefore proves nothing until the
@@ -273,10 +274,8 @@ func (pw *Devices) readWhileBusy(ctx context.Context, host haven.HostID, d Devic
 		if !errors.Is(err, errBusyForNow) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !sleep.For(ctx, busyPause) {
 			return ctx.Err()
-		case <-time.After(busyPause):
 		}
 	}
 }

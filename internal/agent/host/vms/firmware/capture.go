@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const (
@@ -89,8 +90,8 @@ func readSettled(ctx context.Context, p part) (part, error) {
 			// The last reads make do without a pause: two equal ones still show a state
 			// that the file had, as after a power failure.
 			if reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < quiet || reads > 1 && invalid != nil {
-				if err := pause(ctx, quiet); err != nil {
-					return p, err
+				if !sleep.For(ctx, quiet) {
+					return p, ctx.Err()
 				}
 			}
 			again, after, err := read(p, path)
@@ -167,15 +168,4 @@ func ownerOf(info fs.FileInfo) owner {
 		}
 	}
 	return o
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/test/lab/uefiguest"
 )
 
@@ -77,7 +78,7 @@ func boot(t *testing.T, l Location, disk string, number uint64) (uefiguest.Repor
 	}
 	until := func(what string, done func() bool) {
 		for !done() {
-			if pause(ctx, 20*time.Millisecond) != nil {
+			if !sleep.For(ctx, 20*time.Millisecond) {
 				t.Fatalf("waited in vain for %s", what)
 			}
 		}

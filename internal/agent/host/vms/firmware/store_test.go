@@ -20,6 +20,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 const vm haven.VMID = "5b1d0c1e-0000-4000-8000-000000000004"
@@ -276,7 +277,7 @@ func TestStamp(t *testing.T) {
 		last = next
 	}
 	for next := s.Stamp(l); next != last; last, next = next, s.Stamp(l) { // It settles.
-		ok(t, pause(t.Context(), quiet))
+		sleep.For(t.Context(), quiet)
 	}
 	capture(t, s, l)
 	if s.Stamp(l) != last {
