@@ -148,7 +148,7 @@ func (c Config) prepare() (Config, error) {
 	}
 	c.Bind, c.Advertise = unmap(c.Bind), unmap(c.Advertise)
 	var errs []error
-	if c.Cluster == "" || !plain(c.Cluster) {
+	if c.Cluster == "" || !isPlainText(c.Cluster) {
 		errs = append(errs, fmt.Errorf("cluster name %q: want 1 to %d printable ASCII bytes without spaces", c.Cluster, maxMetaString))
 	}
 	if _, err := haven.ParseHostID(string(c.Host)); err != nil {

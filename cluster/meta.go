@@ -124,7 +124,7 @@ func (m Meta) encode() ([]byte, error) {
 	b = binary.AppendUvarint(b, m.MasterTerm.Generation)
 	b = binary.AppendUvarint(b, m.MasterTerm.Term)
 	for _, s := range []string{string(m.Boot), m.Server, string(m.Master), m.Version} {
-		if !plain(s) {
+		if !isPlainText(s) {
 			return nil, fmt.Errorf("%q: want at most %d printable ASCII bytes without spaces", s, maxMetaString)
 		}
 		b = append(b, byte(len(s)))
@@ -199,16 +199,16 @@ func (d *metaReader) string() string {
 	}
 	s := string(d.rest[1 : 1+int(d.rest[0])])
 	d.rest = d.rest[1+len(s):]
-	if !plain(s) {
+	if !isPlainText(s) {
 		d.bad = true
 		return ""
 	}
 	return s
 }
 
-// plain reports whether s is short and printable, so that it can be shown in a
+// isPlainText reports whether s is short and printable, so that it can be shown in a
 // log or a table whoever wrote it.
-func plain(s string) bool {
+func isPlainText(s string) bool {
 	if len(s) > maxMetaString {
 		return false
 	}
@@ -238,7 +238,7 @@ func (n notice) encode() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.host == "" || !plain(n.host) {
+	if n.host == "" || !isPlainText(n.host) {
 		return nil, fmt.Errorf("invalid host name %q", n.host)
 	}
 	b := []byte{noticeKind, metaVersion, code}

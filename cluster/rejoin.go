@@ -9,6 +9,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // rejoinLoop joins, for ever, every configured host that is not alive at its
@@ -70,7 +72,7 @@ func joinGap(hosts int) time.Duration {
 
 // missingAfter waits, and ends the join of a host that was heard of meanwhile.
 func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {
-	open := sleep(c.transport.ctx, wait)
+	open := sleep.For(c.transport.ctx, wait)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if open && !c.leaving && c.table.peers[id].IsValid() && !c.table.joined(id) {
@@ -90,7 +92,7 @@ func (c *Cluster) join(id haven.HostID, addr netip.AddrPort) {
 	if err == nil {
 		delete(c.joinErr, id)
 	} else {
-		c.joinErr[id] = cut(err.Error(), 300)
+		c.joinErr[id] = plain.Abbreviate(err.Error(), 300)
 	}
 	closing := c.closing
 	c.mu.Unlock()
@@ -103,13 +105,6 @@ func (c *Cluster) join(id haven.HostID, addr netip.AddrPort) {
 	case !failedBefore:
 		c.log.Info("cannot join a configured host, will keep trying", "host", id, "address", addr, "error", err)
 	}
-}
-
-func cut(s string, n int) string {
-	if len(s) > n {
-		return s[:n] + "…"
-	}
-	return s
 }
 
 // logLoop writes memberlist's log. memberlist logs while it holds its locks, and a

@@ -85,7 +85,7 @@ func (t *table) forgetUnknown(now time.Time) {
 
 // admits returns an error if a member with this name may not be added.
 func (t *table) admits(now time.Time, name string) error {
-	if name == "" || !plain(name) {
+	if name == "" || !isPlainText(name) {
 		return fmt.Errorf("name is not 1 to %d printable ASCII bytes", maxMetaString)
 	}
 	if t.members[haven.HostID(name)] != nil {

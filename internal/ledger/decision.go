@@ -2,10 +2,10 @@ package ledger
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Limits of the record of decisions.
@@ -50,7 +50,7 @@ func (c RecordDecisions) apply(s *State, _ Position) error {
 			d.Evidence = d.Evidence[:MaxDecisionEvidence]
 		}
 		if len(d.Why) > MaxDecisionWhy {
-			d.Why = strings.ToValidUTF8(d.Why[:MaxDecisionWhy], "") // it may be cut within a character
+			d.Why = plain.Clip(d.Why, MaxDecisionWhy)
 		}
 		s.Decisions = append(s.Decisions, d)
 	}

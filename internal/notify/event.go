@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Severity says how urgent an event is.
@@ -129,9 +130,5 @@ func clean(s string, limit int) string {
 		}
 		return r
 	}, strings.ToValidUTF8(s, "?"))
-	if len(s) <= limit {
-		return s
-	}
-	const more = "…"
-	return strings.ToValidUTF8(s[:limit-len(more)], "") + more
+	return plain.Fit(s, limit)
 }

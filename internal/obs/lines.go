@@ -6,7 +6,8 @@ import (
 	"log/slog"
 	"strings"
 	"time"
-	"unicode/utf8"
+
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -111,12 +112,5 @@ func lineKey(level slog.Level, text string) string {
 
 // clip shortens s to at most n bytes of valid UTF-8.
 func clip(s string, n int) string {
-	s = strings.ToValidUTF8(s, "?")
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n] + "…"
+	return plain.Abbreviate(strings.ToValidUTF8(s, "?"), n)
 }

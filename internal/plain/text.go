@@ -55,3 +55,24 @@ func everyday(text string) string {
 	text = strings.ReplaceAll(text, context.DeadlineExceeded.Error(), "timed out")
 	return strings.ReplaceAll(text, context.Canceled.Error(), "cancelled")
 }
+
+// Clip returns at most the first limit bytes of s, without invalid UTF-8 or a split character.
+func Clip(s string, limit int) string { return strings.ToValidUTF8(s[:min(len(s), limit)], "") }
+
+const ellipsis = "…"
+
+// Abbreviate clips a text that is longer than limit bytes, and appends an ellipsis.
+func Abbreviate(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	return Clip(s, limit) + ellipsis
+}
+
+// Fit is like Abbreviate, but the ellipsis counts towards the limit, which must be at least 3.
+func Fit(s string, limit int) string {
+	if len(s) <= limit {
+		return s
+	}
+	return Abbreviate(s, limit-len(ellipsis))
+}

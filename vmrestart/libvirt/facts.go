@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // maxPolicyError is how many bytes are kept of what is wrong with a policy.
@@ -25,20 +25,9 @@ func Facts(definition []byte) (haven.VMFacts, error) {
 	f := haven.VMFacts{Version: haven.FactsVersion, Needs: p.Needs, Obstacles: p.Fixed}
 	if f.Policy, f.HasPolicy, err = Policy(definition); err != nil {
 		f.HasPolicy = true
-		f.PolicyError = clip(strings.TrimPrefix(err.Error(), "read policy: "), maxPolicyError)
+		f.PolicyError = plain.Abbreviate(strings.TrimPrefix(err.Error(), "read policy: "), maxPolicyError)
 	}
 	return f, nil
-}
-
-// clip cuts a text at a whole character.
-func clip(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	for limit > 0 && !utf8.RuneStart(s[limit]) {
-		limit--
-	}
-	return s[:limit] + "…"
 }
 
 // Facts is the function of that name, with the paths of disks that are volumes of this

@@ -12,7 +12,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
-	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
@@ -103,7 +102,7 @@ func (d *auditedWrite) act() ledger.Act {
 	c := d.call
 	act := ledger.Act{
 		By: c.Act.By, Reason: c.Act.Reason, Force: c.Act.Force, At: c.At,
-		What: notices.Clip(d.what(), maxReason), Role: string(c.Role), Via: string(c.Via), From: c.Remote, Agent: d.agent,
+		What: plain.Clip(d.what(), maxReason), Role: string(c.Role), Via: string(c.Via), From: c.Remote, Agent: d.agent,
 	}
 	if act.By == "" {
 		act.By = c.By
@@ -150,13 +149,13 @@ func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	act := d.act()
 	act.Outcome = ledger.OutcomeDone
 	if err != nil {
-		act.Outcome, act.Detail = ledger.OutcomeFailed, notices.Clip(plain.Error(err), maxReason)
+		act.Outcome, act.Detail = ledger.OutcomeFailed, plain.Clip(plain.Error(err), maxReason)
 		answer, _ := errors.AsType[*client.Error](err)
 		switch {
 		case answer != nil && answer.Status == http.StatusBadRequest:
 			return
 		case answer != nil && answer.Status == http.StatusConflict:
-			act.Outcome, act.Detail = ledger.OutcomeRefused, notices.Clip(cmp.Or(answer.Detail, answer.Title), maxReason)
+			act.Outcome, act.Detail = ledger.OutcomeRefused, plain.Clip(cmp.Or(answer.Detail, answer.Title), maxReason)
 		case errors.Is(err, haven.ErrNotFound):
 			act.Outcome = ledger.OutcomeRefused
 		}
@@ -209,9 +208,9 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 		return client.Done{}, haven.ErrNotMaster
 	}
 	act := ledger.Act{
-		Host: q.Host, By: notices.Clip(q.By, maxBy), Reason: notices.Clip(q.Reason, maxReason), Force: q.Force, At: q.At,
-		What: notices.Clip(q.What, maxReason),
-		Role: q.Role, Via: q.Via, From: q.From, Agent: from, Outcome: ledger.Outcome(q.Outcome), Detail: notices.Clip(q.Detail, maxReason),
+		Host: q.Host, By: plain.Clip(q.By, maxBy), Reason: plain.Clip(q.Reason, maxReason), Force: q.Force, At: q.At,
+		What: plain.Clip(q.What, maxReason),
+		Role: q.Role, Via: q.Via, From: q.From, Agent: from, Outcome: ledger.Outcome(q.Outcome), Detail: plain.Clip(q.Detail, maxReason),
 	}
 	if q.PowerOn {
 		act.Action = haven.ActionOn
@@ -221,7 +220,7 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 
 // endAct records the result of an action that continued after its audit entry was committed.
 func (au *Audit) endAct(ctx context.Context, end ledger.EndAct) {
-	end.Detail = notices.Clip(end.Detail, maxReason)
+	end.Detail = plain.Clip(end.Detail, maxReason)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), consensus.ApplyTimeout)
 	defer cancel()
 	if err := au.commitOne(ctx, end); err != nil {
@@ -289,7 +288,7 @@ func (au *Audit) refusal(ctx context.Context, cmds []ledger.Command, rejected er
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = plain.Names(s.VMName).In(ledger.Reason(rejected)) })
 	for _, c := range cmds {
 		if r, ok := c.(ledger.RecordAct); ok && r.Outcome == "" {
-			end := ledger.EndAct{By: r.By, At: r.At, Outcome: ledger.OutcomeRefused, Detail: notices.Clip(why, maxReason)}
+			end := ledger.EndAct{By: r.By, At: r.At, Outcome: ledger.OutcomeRefused, Detail: plain.Clip(why, maxReason)}
 			if _, err := au.d.Consensus.Commit(ctx, end); err != nil {
 				au.d.Log.Warn("cannot record the reason for a refusal in the audit log", "by", r.By, "why", why, "error", err)
 			}

@@ -8,13 +8,13 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
-	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
 	"github.com/haven-ha/haven/internal/agent/operator/views"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Without a quorum an operator can still read a host's power and switch it on, which is how a
@@ -74,7 +74,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 	d.entered = true
 	act := d.act()
 	record := func(outcome ledger.Outcome, detail string) {
-		act.Outcome, act.Detail = outcome, notices.Clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
+		act.Outcome, act.Detail = outcome, plain.Clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
 		if err := cm.audit.pendingActs.Put(act); err != nil { // A full disk may be what cost the quorum.
 			cm.d.Log.Warn("an audit entry is kept in memory only", "by", act.By, "what", act.What, "error", err)
 		}

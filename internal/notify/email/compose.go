@@ -13,6 +13,7 @@ import (
 	template "github.com/DataDog/datadog-agent/pkg/template/text"
 
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -110,7 +111,7 @@ func (s *Sender) compose(m notify.Message) ([]byte, error) {
 	header := func(name, value string) { fmt.Fprintf(&out, "%s: %s\r\n", name, line(value)) }
 	header("From", s.cfg.From)
 	fmt.Fprintf(&out, "To: %s\r\n", strings.Join(s.cfg.To, ",\r\n "))
-	header("Subject", mime.QEncoding.Encode("utf-8", cut(line(subject.String()), maxSubject)))
+	header("Subject", mime.QEncoding.Encode("utf-8", plain.Abbreviate(line(subject.String()), maxSubject)))
 	header("Date", m.Time.UTC().Format(time.RFC1123Z))
 	header("Message-ID", s.messageID(m))
 	header("In-Reply-To", thread)
@@ -123,7 +124,7 @@ func (s *Sender) compose(m notify.Message) ([]byte, error) {
 	header("X-Haven-Severity", m.Severity.String())
 	out.WriteString("\r\n")
 	w := quotedprintable.NewWriter(&out)
-	text := strings.ReplaceAll(cut(body.String(), maxBody), "\r\n", "\n")
+	text := strings.ReplaceAll(plain.Abbreviate(body.String(), maxBody), "\r\n", "\n")
 	if _, err := w.Write([]byte(strings.ReplaceAll(text, "\n", "\r\n"))); err != nil {
 		return nil, err
 	}
@@ -141,13 +142,6 @@ func line(s string) string {
 		}
 		return r
 	}, s)
-}
-
-func cut(s string, limit int) string {
-	if len(s) <= limit {
-		return s
-	}
-	return strings.ToValidUTF8(s[:limit], "") + "…"
 }
 
 // bareAddress says whether a is an address as SMTP's commands want it, in ASCII.

@@ -11,7 +11,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/gosnmp/gosnmp"
@@ -19,6 +18,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/redact"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Base is the OID of HAVEN-MIB: a placeholder under the experimental arc, until
@@ -213,7 +213,7 @@ func (s *Sender) variables(m notify.Message) []gosnmp.SnmpPDU {
 	add := func(kind gosnmp.Asn1BER, value any) {
 		vars = append(vars, gosnmp.SnmpPDU{Name: fmt.Sprintf("%s.1.%d.0", Base, len(vars)-1), Type: kind, Value: value})
 	}
-	text := func(value string, limit int) { add(gosnmp.OctetString, cut(value, limit)) }
+	text := func(value string, limit int) { add(gosnmp.OctetString, plain.Fit(value, limit)) }
 	text(m.ID, maxShort)
 	text(m.Kind, maxShort)
 	add(gosnmp.Integer, int(m.Severity))
@@ -228,14 +228,6 @@ func (s *Sender) variables(m notify.Message) []gosnmp.SnmpPDU {
 	add(gosnmp.Gauge32, uint32(m.Count))
 	add(gosnmp.Gauge32, uint32(m.Dropped))
 	return vars
-}
-
-func cut(s string, limit int) string {
-	const more = "…"
-	if len(s) <= limit {
-		return s
-	}
-	return strings.ToValidUTF8(s[:limit-len(more)], "") + more
 }
 
 // blotted takes secrets out of an error; the library's are not known to hold any.

@@ -20,6 +20,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/obs/redact"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -150,7 +151,7 @@ func Text(message string, secrets ...string) string {
 	words := strings.FieldsFunc(redact.Text(message, secrets...), func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) })
 	line := strings.Join(words, " ")
 	if len(line) > maxText {
-		line = strings.ToValidUTF8(line[:maxText], "") + "..."
+		line = plain.Clip(line, maxText) + "..."
 	}
 	return line
 }

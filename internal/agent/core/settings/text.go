@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // maxNamed bounds the hosts, keys or problems that one message names.
@@ -40,5 +41,5 @@ func problemText(p config.Problem) string {
 
 // clip shortens a text to one line of at most limit bytes.
 func clip(text string, limit int) string {
-	return strings.ToValidUTF8(strings.ReplaceAll(text[:min(len(text), limit)], "\n", " "), "")
+	return strings.ReplaceAll(plain.Clip(text, limit), "\n", " ")
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"log/slog"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -16,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/obs"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -190,6 +190,5 @@ func (c *Checker) ServeSave(ctx context.Context, from haven.HostID, results ledg
 
 // problem returns an error's text as the ledger will return it, so that equal results compare equal.
 func problem(err error) string {
-	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
+	return plain.Clip(err.Error(), maxProblemBytes)
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Contacts records the result of the latest exchange with each fence device, whether a test, a reading or
@@ -137,7 +137,7 @@ func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time)
 	w.Power = c.State
 	if c.err != nil && w.Failed == "" {
 		text := fencing.Explain(c.err)
-		w.Failed, w.Detail = string(fencing.FailureOf(c.err)), strings.ToValidUTF8(text[:min(len(text), MaxDetail)], "")
+		w.Failed, w.Detail = string(fencing.FailureOf(c.err)), plain.Clip(text, MaxDetail)
 		w.Tested, w.Since, w.Age, w.Took = c.At, c.At, client.MillisOf(now.Sub(c.At)), client.MillisOf(c.took)
 	}
 }

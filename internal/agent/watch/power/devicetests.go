@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
 	"github.com/haven-ha/haven/internal/obs/prom"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // deviceTests keeps the latest test of each fence device.
@@ -48,7 +49,7 @@ func (d *deviceTests) note(r fencing.TestResult, now time.Time) (is, was deviceT
 	is = deviceTest{host: r.Host, Reading: r.Reading, Failure: fencing.FailureOf(err), at: now, since: now}
 	if err != nil {
 		text := fencing.Explain(err)
-		is.detail = strings.ToValidUTF8(text[:min(len(text), MaxDetail)], "")
+		is.detail = plain.Clip(text, MaxDetail)
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

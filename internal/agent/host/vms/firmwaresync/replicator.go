@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -171,8 +171,7 @@ func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 
 // Problem returns an error's text, cut to the length that the ledger accepts.
 func Problem(err error) string {
-	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), ledger.MaxFirmwareProblem)], "")
+	return plain.Clip(err.Error(), ledger.MaxFirmwareProblem)
 }
 
 // Seal encrypts a state for the master.

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -150,6 +150,5 @@ func (s *Syncer) report(ctx context.Context, t *tracked, old ledger.HistoryCopy,
 }
 
 func problem(err error) string {
-	text := err.Error()
-	return strings.ToValidUTF8(text[:min(len(text), ledger.MaxHistoryProblem)], "")
+	return plain.Clip(err.Error(), ledger.MaxHistoryProblem)
 }
