@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
 // permissionAdvice says what to do when making a store at path was refused.
@@ -24,8 +25,8 @@ func permissionAdvice(path string) string {
 	} else if _, local, err := blockio.FileSystem(filepath.Dir(place)); err == nil && local {
 		return "Check the permissions and attributes of its parent directory"
 	}
-	mountinfo, _ := os.ReadFile("/proc/self/mountinfo") // Without it the advice is less exact.
-	server, exported := serverPath(string(mountinfo), place)
+	table, _ := os.ReadFile("/proc/self/mountinfo") // Without it the advice is less exact.
+	server, exported := serverPath(string(table), place)
 	// Never change the mode of a directory that exists, nor the owner of what is not a store.
 	command := "install -d -o 65534 -g 65534 -m 700 "
 	if _, err := os.Lstat(filepath.Join(path, identityName)); err == nil {
@@ -46,17 +47,10 @@ func permissionAdvice(path string) string {
 
 // serverPath returns the server of the mount that holds path, and the path's name there.
 // Either is empty if the mount table does not show it.
-func serverPath(mountinfo, path string) (server, exported string) {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
+func serverPath(table, path string) (server, exported string) {
 	longest := 0
-	for line := range strings.Lines(mountinfo) {
-		// ID PARENT MAJOR:MINOR ROOT POINT OPTIONS [TAGS…] - TYPE SOURCE SUPER
-		before, after, _ := strings.Cut(line, " - ")
-		left, right := strings.Fields(before), strings.Fields(after)
-		if len(left) < 5 || len(right) < 2 {
-			continue
-		}
-		point, source := unescape(left[4]), unescape(right[1])
+	for _, m := range mountinfo.Parse(table) {
+		point, source := m.Point, m.Source
 		rest, err := filepath.Rel(point, path)
 		if err != nil || !filepath.IsLocal(rest) || len(point) < longest {
 			continue
@@ -66,7 +60,7 @@ func serverPath(mountinfo, path string) (server, exported string) {
 			server, source = host, "/"+dir
 		}
 		if filepath.IsAbs(source) && !strings.HasPrefix(source, "/dev/") {
-			exported = filepath.Join(source, unescape(left[3]), rest)
+			exported = filepath.Join(source, m.Root, rest)
 		}
 	}
 	return server, exported

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
 // Drain returns when no write that this machine has queued can succeed after it is
@@ -69,25 +71,19 @@ func (d *Driver) mounts() ([]mount, error) {
 type mount struct{ point, version string }
 
 // parseMounts returns the NFS and FUSE mounts.
-func parseMounts(mountinfo string) []mount {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+func parseMounts(table string) []mount {
 	var all []mount
-	for line := range strings.Lines(mountinfo) {
-		before, after, _ := strings.Cut(line, " - ")
-		head, tail := strings.Fields(before), strings.Fields(after)
-		if len(head) < 5 || len(tail) < 3 {
-			continue
-		}
-		m := mount{point: unescape.Replace(head[4])}
+	for _, entry := range mountinfo.Parse(table) {
+		m := mount{point: entry.Point}
 		switch {
-		case tail[0] == "nfs" || tail[0] == "nfs4":
+		case entry.Type == "nfs" || entry.Type == "nfs4":
 			m.version = "unknown"
-			for option := range strings.SplitSeq(tail[2], ",") {
+			for _, option := range entry.Options {
 				if v, ok := strings.CutPrefix(option, "vers="); ok {
 					m.version = v
 				}
 			}
-		case !strings.HasPrefix(tail[0], "fuse."):
+		case !strings.HasPrefix(entry.Type, "fuse."):
 			continue
 		}
 		all = append(all, m)

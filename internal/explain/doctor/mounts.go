@@ -8,15 +8,16 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
 // MountOf finds the mount that a path is on, in the text of /proc/self/mountinfo. The
 // path is not looked at: what is mounted there may hang. Of two mounts on one point
 // the later one hides the earlier.
-func MountOf(mountinfo, file string) (Mount, bool) {
+func MountOf(table, file string) (Mount, bool) {
 	var found Mount
 	file = path.Clean(file)
-	for _, m := range parseMounts(mountinfo) {
+	for _, m := range parseMounts(table) {
 		if below(file, m.Point) && len(m.Point) >= len(found.Point) {
 			found = m
 		}
@@ -25,35 +26,21 @@ func MountOf(mountinfo, file string) (Mount, bool) {
 }
 
 // NFSMounts returns the NFS mounts in the text of /proc/self/mountinfo.
-func NFSMounts(mountinfo string) []Mount {
-	return slices.DeleteFunc(parseMounts(mountinfo), func(m Mount) bool { return !isNFS(m) })
+func NFSMounts(table string) []Mount {
+	return slices.DeleteFunc(parseMounts(table), func(m Mount) bool { return !isNFS(m) })
 }
 
-func parseMounts(mountinfo string) (all []Mount) {
-	for line := range strings.Lines(mountinfo) {
-		// ID PARENT MAJOR:MINOR ROOT POINT OPTIONS [TAGS…] - TYPE SOURCE SUPER
-		before, after, ok := strings.Cut(line, " - ")
-		left, right := strings.Fields(before), strings.Fields(after)
-		if !ok || len(left) < 6 || len(right) < 2 {
-			continue
-		}
-		m := Mount{Point: unescape(left[4]), Type: right[0], Options: strings.Split(left[5], ",")}
-		if len(right) > 2 {
-			m.Options = append(m.Options, strings.Split(right[2], ",")...)
-		}
-		all = append(all, m)
+func parseMounts(table string) (all []Mount) {
+	for _, m := range mountinfo.Parse(table) {
+		all = append(all, Mount{Point: m.Point, Type: m.Type, Options: m.Options})
 	}
 	return all
 }
 
 // UnlabelledNFS returns the NFS mount points whose files have no SELinux label of their own.
-func UnlabelledNFS(mountinfo string) (points []string) {
-	for line := range strings.Lines(mountinfo) {
-		fields := strings.Fields(line)
-		if len(fields) < 5 || !strings.Contains(line, " - nfs") {
-			continue
-		}
-		m, _ := MountOf(mountinfo, unescape(fields[4]))
+func UnlabelledNFS(table string) (points []string) {
+	for _, nfs := range NFSMounts(table) {
+		m, _ := MountOf(table, nfs.Point) // A later mount may hide it.
 		if _, labelled := option(m, "context", "seclabel"); isNFS(m) && !labelled {
 			points = append(points, m.Point)
 		}
@@ -69,7 +56,7 @@ func LeaseOf(mountstats, point string) (lease client.Millis) {
 		// device SOURCE mounted on POINT with fstype TYPE, then indented lines
 		switch f := strings.Fields(line); {
 		case len(f) > 4 && f[2] == "mounted" && f[3] == "on":
-			if inside = unescape(f[4]) == point; inside {
+			if inside = mountinfo.Unescape(f[4]) == point; inside {
 				lease = 0 // A later mount hides an earlier one.
 			}
 		case inside && len(f) > 1 && f[0] == "nfsv4:":
@@ -85,9 +72,4 @@ func LeaseOf(mountstats, point string) (lease client.Millis) {
 
 func below(file, point string) bool {
 	return file == point || point == "/" || strings.HasPrefix(file, point+"/")
-}
-
-// unescape reads the four characters that the kernel writes in octal.
-func unescape(s string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(s)
 }

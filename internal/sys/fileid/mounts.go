@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
 // Mounts is this process's mount table. Reading it touches no file system.
-type Mounts []mount
-
-type mount struct{ id, device, point, fs string }
+type Mounts []mountinfo.Mount
 
 // ReadMounts reads the mount table.
 func ReadMounts() (Mounts, error) {
@@ -27,16 +27,7 @@ func ReadMounts() (Mounts, error) {
 
 // ParseMounts parses a mount table in the format of /proc/self/mountinfo.
 func ParseMounts(text string) Mounts {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-	var all Mounts
-	for line := range strings.Lines(text) {
-		before, after, _ := strings.Cut(line, " - ")
-		fs, _, _ := strings.Cut(after, " ")
-		if f := strings.Split(before, " "); len(f) >= 5 {
-			all = append(all, mount{id: f[0], device: f[2], point: unescape.Replace(f[4]), fs: fs})
-		}
-	}
-	return all
+	return mountinfo.Parse(text)
 }
 
 // typeOf returns the type of a file's file system, or "". Kernels before 5.8 report no
@@ -44,8 +35,8 @@ func ParseMounts(text string) Mounts {
 func (ms Mounts) typeOf(st *unix.Statx_t) string {
 	id, device := strconv.FormatUint(st.Mnt_id, 10), fmt.Sprintf("%d:%d", st.Dev_major, st.Dev_minor)
 	for _, m := range ms {
-		if st.Mask&unix.STATX_MNT_ID != 0 && m.id == id || m.device == device {
-			return m.fs
+		if st.Mask&unix.STATX_MNT_ID != 0 && m.ID == id || m.Device == device {
+			return m.Type
 		}
 	}
 	return ""
@@ -64,9 +55,9 @@ func (ms Mounts) Remote(path string) bool {
 func (ms Mounts) Locate(path string) (resolved, point, id string) {
 	resolved, _ = ms.resolve(path)
 	for _, m := range ms { // The last mount hides the others.
-		rest, below := strings.CutPrefix(resolved, m.point)
-		if below && (rest == "" || rest[0] == '/' || m.point == "/") && len(m.point) >= len(point) {
-			point, id = m.point, m.id
+		rest, below := strings.CutPrefix(resolved, m.Point)
+		if below && (rest == "" || rest[0] == '/' || m.Point == "/") && len(m.Point) >= len(point) {
+			point, id = m.Point, m.ID
 		}
 	}
 	return resolved, point, id
@@ -96,8 +87,8 @@ func (ms Mounts) resolve(path string) (resolved string, remote bool) {
 
 func (ms Mounts) remoteAt(point string) bool {
 	for _, m := range slices.Backward(ms) { // The last mount hides the others.
-		if m.point == point {
-			return sharedType(m.fs) || m.fs == "autofs"
+		if m.Point == point {
+			return sharedType(m.Type) || m.Type == "autofs"
 		}
 	}
 	return false
