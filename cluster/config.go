@@ -2,8 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
 // Config identifies this agent and its peers.
@@ -214,8 +213,7 @@ type Key []byte
 
 // ID identifies the key without revealing it: the first 8 bytes of a SHA-256 in hex.
 func (k Key) ID() string {
-	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), k...))
-	return hex.EncodeToString(sum[:8])
+	return seal.KeyID(k)
 }
 
 // String names the key by its ID, and never shows it.

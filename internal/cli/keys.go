@@ -2,9 +2,7 @@ package cli
 
 import (
 	"crypto/rand"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/pki/seal"
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
@@ -45,7 +44,7 @@ different keys cannot gossip. An existing file is overwritten only with
 		if err := writeSecret(path, base64.StdEncoding.EncodeToString(key)+"\n", *replace); err != nil {
 			return err
 		}
-		info := keyInfo{Number: 1, Bits: len(key) * 8, Fingerprint: fingerprint(key), Encrypts: true}
+		info := keyInfo{Number: 1, Bits: len(key) * 8, Fingerprint: seal.KeyID(key), Encrypts: true}
 		if a.json() {
 			return a.printJSON(keyFile{path, []keyInfo{info}})
 		}
@@ -122,19 +121,12 @@ func (a *app) readKeys(path string) ([]keyInfo, error) {
 		if err != nil || len(key) != 16 && len(key) != 24 && len(key) != 32 {
 			return nil, fmt.Errorf("key %d in %s is not 16, 24 or 32 bytes in base64", i+1, path)
 		}
-		infos = append(infos, keyInfo{Number: i + 1, Bits: len(key) * 8, Fingerprint: fingerprint(key), Encrypts: i == 0})
+		infos = append(infos, keyInfo{Number: i + 1, Bits: len(key) * 8, Fingerprint: seal.KeyID(key), Encrypts: i == 0})
 	}
 	if len(infos) == 0 {
 		return nil, fmt.Errorf("%s contains no keys", path)
 	}
 	return infos, nil
-}
-
-// fingerprint names a key without giving it away, as the agents do (cluster.Key.ID): 64
-// bits of a hash of a key that has at least 128.
-func fingerprint(key []byte) string {
-	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), key...))
-	return hex.EncodeToString(sum[:8])
 }
 
 // writeSecret atomically writes a file of mode 0600.

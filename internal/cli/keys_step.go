@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
 // The steps of a rotation one by one, for keys that are made elsewhere and for what a
@@ -31,7 +32,7 @@ func (a *app) keysInstall() *cobra.Command {
 			return fmt.Errorf("the first key in %s is not 16, 24 or 32 bytes in base64", args[0])
 		}
 		return f.do(cmd.Context(), client.PathKeys+"/"+client.KeyStepAdd, client.Act{Key: key},
-			fmt.Sprintf("Key %s is installed on every host. Activate it with 'haven keys use %s'.", fingerprint(key), fingerprint(key)))
+			fmt.Sprintf("Key %s is installed on every host. Activate it with 'haven keys use %s'.", seal.KeyID(key), seal.KeyID(key)))
 	}
 	return cmd
 }

@@ -3,95 +3,48 @@ package config
 import (
 	"bytes"
 	"cmp"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
+
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-// A sealed secret is
-//
-//	format (1 byte), key ID (8), nonce (12), ciphertext, tag (16)
-//
-// under AES-256-GCM, with a key derived from a gossip key and the secret's name. The header is the
-// associated data. The plaintext is padded with zero bytes, which hides a password's length.
-const (
-	sealFormat     = 1
-	sealHeaderSize = 1 + 8
-	sealPadding    = 32
-)
+// A secret is padded with zero bytes to a multiple of sealPadding, which hides a password's length.
+const sealPadding = 32
 
-// ErrSealKey means that a secret is encrypted with a gossip key that this host does not have.
-var ErrSealKey = errors.New("encrypted with a gossip key that this host does not have")
-
-// sealKeyID is the fingerprint that 'haven keys list' shows for a gossip key.
-func sealKeyID(key []byte) []byte {
-	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), key...))
-	return sum[:sealHeaderSize-1]
-}
-
-func sealCipher(gossipKey []byte, name string) (cipher.AEAD, error) {
-	key, err := hkdf.Key(sha256.New, gossipKey, nil, "haven secret\x00"+name, 32)
-	if err != nil {
-		return nil, err
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
+func secretEnvelope(name string) seal.Envelope {
+	return seal.Envelope{Label: "haven secret\x00" + name}
 }
 
 // SealSecret encrypts a named secret under the first gossip key.
 func SealSecret(gossipKeys [][]byte, name string, value Secret) ([]byte, error) {
 	plain := []byte(value.Reveal())
-	switch {
-	case len(gossipKeys) == 0:
-		return nil, fmt.Errorf("seal secret %s: there is no gossip key", name)
-	case bytes.IndexByte(plain, 0) >= 0:
+	if bytes.IndexByte(plain, 0) >= 0 {
 		return nil, fmt.Errorf("%w: secret %s is not text", ErrSecret, name)
 	}
-	aead, err := sealCipher(gossipKeys[0], name)
+	plain = append(plain, make([]byte, sealPadding-len(plain)%sealPadding)...)
+	sealed, err := secretEnvelope(name).Seal(gossipKeys, plain)
 	if err != nil {
 		return nil, fmt.Errorf("seal secret %s: %w", name, err)
 	}
-	plain = append(plain, make([]byte, sealPadding-len(plain)%sealPadding)...)
-	header := append([]byte{sealFormat}, sealKeyID(gossipKeys[0])...)
-	return aead.Seal(slices.Clone(header), nil, plain, header), nil
+	return sealed, nil
 }
 
 // OpenSecret decrypts what SealSecret returned for the same name, with whichever key sealed it.
 func OpenSecret(gossipKeys [][]byte, name string, sealed []byte) (Secret, error) {
-	if len(sealed) < sealHeaderSize || sealed[0] != sealFormat {
-		return Secret{}, fmt.Errorf("secret %s is damaged, or in a format that this version of Haven cannot read", name)
-	}
-	header := sealed[:sealHeaderSize]
-	i := slices.IndexFunc(gossipKeys, func(key []byte) bool { return bytes.Equal(sealKeyID(key), header[1:]) })
-	if i < 0 {
-		return Secret{}, fmt.Errorf("secret %s is %w (%s): install that key, or set the secret again", name, ErrSealKey, SealedWith(sealed))
-	}
-	aead, err := sealCipher(gossipKeys[i], name)
-	if err != nil {
+	plain, err := secretEnvelope(name).Open(gossipKeys, sealed)
+	switch {
+	case errors.Is(err, seal.ErrFormat):
+		return Secret{}, fmt.Errorf("secret %s is damaged, or %w", name, err)
+	case errors.Is(err, seal.ErrUnknownKey):
+		return Secret{}, fmt.Errorf("secret %s is %w (%s): install that key, or set the secret again", name, err, seal.KeyIDOf(sealed))
+	case errors.Is(err, seal.ErrDamaged):
+		return Secret{}, fmt.Errorf("secret %s is %w: set it again", name, err)
+	case err != nil:
 		return Secret{}, fmt.Errorf("open secret %s: %w", name, err)
 	}
-	plain, err := aead.Open(nil, nil, sealed[sealHeaderSize:], header)
-	if err != nil {
-		return Secret{}, fmt.Errorf("secret %s is damaged: set it again", name)
-	}
 	return NewSecret(string(bytes.TrimRight(plain, "\x00"))), nil
-}
-
-// SealedWith returns the fingerprint of the gossip key that sealed a secret, or "" if it is damaged.
-func SealedWith(sealed []byte) string {
-	if len(sealed) < sealHeaderSize {
-		return ""
-	}
-	return hex.EncodeToString(sealed[1:sealHeaderSize])
 }
 
 // OpenSecrets decrypts all secrets that it can. The error tells of the first that it cannot.

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki/seal"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -84,7 +85,7 @@ func (st *Store) SealedUnder(keyID string) bool {
 	}
 	for _, d := range slices.DeleteFunc(docs, func(d *document) bool { return d == nil }) {
 		for name, sealed := range d.Secrets {
-			if config.SealedWith(sealed) != keyID {
+			if seal.KeyIDOf(sealed) != keyID {
 				continue
 			}
 			if _, err := config.OpenSecret(keys, name, sealed); err == nil {
@@ -132,11 +133,11 @@ func (st *Store) Reseal(ctx context.Context, keyID string) error {
 
 func resealed(keys [][]byte, sealed map[string][]byte, keyID string) (all []ledger.NewSecret, _ error) {
 	for _, name := range slices.Sorted(maps.Keys(sealed)) {
-		if config.SealedWith(sealed[name]) != keyID {
+		if seal.KeyIDOf(sealed[name]) != keyID {
 			continue
 		}
 		value, err := config.OpenSecret(keys, name, sealed[name])
-		if errors.Is(err, config.ErrSealKey) {
+		if errors.Is(err, seal.ErrUnknownKey) {
 			return nil, api.Refused("%s", err)
 		} else if err != nil {
 			continue // Keeping the old key would not make it readable.

@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/pki/seal"
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
@@ -47,13 +48,13 @@ func TestJoinOutlivesTheFirstHost(t *testing.T) {
 		}
 
 		// The signer must survive the removal of the gossip key that sealed it.
-		old := config.SealedWith(s.state(h1).Signer.Sealed)
+		old := seal.KeyIDOf(s.state(h1).Signer.Sealed)
 		s.until("all hosts vote", func() bool {
 			var raft json.RawMessage
 			return s.admin(h1, "/v1/raft", nil, &raft) == nil && bytes.Count(raft, []byte(`"voter":true`)) == 3
 		})
 		key := bytes.Repeat([]byte{9}, 32)
-		next := config.SealedWith(got(config.SealSecret([][]byte{key}, "x", config.NewSecret("x"))))
+		next := seal.KeyIDOf(got(config.SealSecret([][]byte{key}, "x", config.NewSecret("x"))))
 		s.must(s.admin(h1, "/v1/keys/install", client.Act{Key: key}, nil))
 		s.must(s.admin(h1, "/v1/keys/use", client.Act{Fingerprint: next}, nil))
 		s.must(s.admin(h1, "/v1/keys/remove", client.Act{Fingerprint: old}, nil))

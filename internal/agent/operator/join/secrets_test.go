@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
 func (s *site) reloadKeys(h *host, keys ...[]byte) error {
@@ -35,7 +36,7 @@ func TestRotationByFilesKeepsSecrets(t *testing.T) {
 		h1, h2, h3 := s.hosts[1], s.host(2, ""), s.host(3, clusterPassword)
 		s.join(h2, s.invite(h2, client.InviteAct{Witness: true}))
 		old, next := bytes.Repeat([]byte{7}, 32), bytes.Repeat([]byte{9}, 32)
-		sealer := func() string { return config.SealedWith(s.state(h1).Settings.Secrets["bmc"].Data) }
+		sealer := func() string { return seal.KeyIDOf(s.state(h1).Settings.Secrets["bmc"].Data) }
 		was := sealer()
 		s.must(errors.Join(s.reloadKeys(h1, old, next), s.reloadKeys(h1, next, old)))
 		time.Sleep(6 * time.Second)

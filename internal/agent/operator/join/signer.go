@@ -19,6 +19,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
 // signerSecret is the name under which the signer's key is sealed. No secret of the settings can have
@@ -44,7 +45,7 @@ func (sv *Server) signer() (*pki.Signer, error) {
 	}
 	key, err := config.OpenSecret(sv.gossipKeys(), signerSecret, stored.Sealed)
 	if err != nil {
-		return nil, api.Refused("the signer's key cannot be opened; add gossip key %s again, or install a new signer with 'haven pki signer install'", config.SealedWith(stored.Sealed))
+		return nil, api.Refused("the signer's key cannot be opened; add gossip key %s again, or install a new signer with 'haven pki signer install'", seal.KeyIDOf(stored.Sealed))
 	}
 	return pki.ParseSigner(sv.d.Config.Current().Cluster, pki.Pair{Cert: []byte(stored.Chain), Key: []byte(key.Reveal())})
 }
@@ -71,7 +72,7 @@ func (sv *Server) sealSigner(signer *pki.Signer, by string, at time.Time) (ledge
 // SealedUnder reports whether this host is the master, and needs a gossip key to open the signer.
 func (sv *Server) SealedUnder(keyID string) bool {
 	stored := sv.storedSigner()
-	if stored == nil || config.SealedWith(stored.Sealed) != keyID || !sv.d.Consensus.IsMaster() {
+	if stored == nil || seal.KeyIDOf(stored.Sealed) != keyID || !sv.d.Consensus.IsMaster() {
 		return false
 	}
 	_, err := sv.signer()
@@ -86,7 +87,7 @@ func (sv *Server) Reseal(ctx context.Context, keyID string) error {
 	}
 	defer unlock()
 	stored := sv.storedSigner()
-	if stored == nil || config.SealedWith(stored.Sealed) != keyID {
+	if stored == nil || seal.KeyIDOf(stored.Sealed) != keyID {
 		return nil
 	}
 	signer, err := sv.signer()

@@ -4,9 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"compress/flate"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
@@ -17,25 +14,16 @@ import (
 	"slices"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-// A sealed copy is
-//
-//	format (1 byte), key ID (8), nonce (12), ciphertext, tag (16)
-//
-// under AES-256-GCM, with a key derived for the VM. Format, key ID and VM ID are the
-// associated data. The plaintext is a DEFLATE stream of the parts as one line of JSON,
+// The plaintext of a sealed copy is a DEFLATE stream of the parts as one line of JSON,
 // followed by the content of each.
 const (
-	sealFormat = 1
-	headerSize = 1 + 8
-	maxIndex   = 32 << 10 // the line of JSON
+	maxIndex = 32 << 10 // the line of JSON
 	// MaxSealed is the largest size of a sealed copy.
 	MaxSealed = 300 << 10
 )
-
-// ErrUnknownKey means that a copy was sealed with a key that this host does not have.
-var ErrUnknownKey = errors.New("sealed with a gossip key that this host does not have")
 
 // Keys are the cluster's gossip keys. The first one seals, and each one opens.
 type Keys [][]byte
@@ -58,32 +46,7 @@ func (k Keys) PrimaryID() string {
 	if len(k) == 0 {
 		return ""
 	}
-	return hex.EncodeToString(keyID(k[0]))
-}
-
-// keyID is the ID that package cluster gives a gossip key.
-func keyID(key []byte) []byte {
-	sum := sha256.Sum256(append([]byte("haven gossip key\x00"), key...))
-	return sum[:headerSize-1]
-}
-
-func derive(key []byte, purpose string, vm haven.VMID) ([]byte, error) {
-	if len(key) < 16 {
-		return nil, errors.New("the gossip key is shorter than 16 bytes")
-	}
-	return hkdf.Key(sha256.New, key, nil, "haven firmware "+purpose+"\x00"+string(vm), 32)
-}
-
-func newCipher(key []byte, vm haven.VMID) (cipher.AEAD, error) {
-	key, err := derive(key, "seal", vm)
-	if err != nil {
-		return nil, err
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		return nil, err
-	}
-	return cipher.NewGCMWithRandomNonce(block)
+	return seal.KeyID(k[0])
 }
 
 // Digest returns a keyed digest of the state's paths and content. It changes with these
@@ -93,7 +56,7 @@ func (k Keys) Digest(vm haven.VMID, s State) string {
 	if len(k) == 0 {
 		return ""
 	}
-	key, err := derive(k[0], "digest", vm)
+	key, err := seal.Derive(k[0], "haven firmware digest\x00"+string(vm))
 	if err != nil {
 		return ""
 	}
@@ -125,7 +88,7 @@ func (k Keys) Seal(vm haven.VMID, s State) (Sealed, error) {
 	return Sealed{KeyID: k.PrimaryID(), Digest: k.Digest(vm, s), Data: data}, nil
 }
 
-// Open decrypts a sealed copy of this VM's state. It fails with ErrUnknownKey if none of
+// Open decrypts a sealed copy of this VM's state. It fails with seal.ErrUnknownKey if none of
 // the keys sealed it.
 func (k Keys) Open(vm haven.VMID, data []byte) (State, error) {
 	parts, err := k.open(vm, data)

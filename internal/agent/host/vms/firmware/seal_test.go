@@ -2,6 +2,7 @@ package firmware
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven/cluster"
+	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
 func testKeys(letters ...string) Keys {
@@ -37,7 +39,7 @@ func TestSealAndOpen(t *testing.T) {
 	if err != nil || testKeys("a").Digest(vm, opened) != sealed.Digest {
 		t.Errorf("after a key rotation: %v, or other content", err)
 	}
-	if _, err := testKeys("b").Open(vm, sealed.Data); !errors.Is(err, ErrUnknownKey) || !strings.Contains(err.Error(), sealed.KeyID) {
+	if _, err := testKeys("b").Open(vm, sealed.Data); !errors.Is(err, seal.ErrUnknownKey) || !strings.Contains(err.Error(), sealed.KeyID) {
 		t.Errorf("without the key: %v", err)
 	}
 	if _, err := testKeys("a").Open("other", sealed.Data); err == nil {
@@ -143,3 +145,15 @@ const formatOne = "0138f3254846c00de49a45b5d23932d8a56e18c6b5e36ca7475db0791655a
 	"9fc166d8d33a6b8d911d70afd3596a218d3a31908471701da06b22ab7f71874405d2df24dcb040882fe34bffbc3852b2f5d4c50c67e7a2" +
 	"6b5939039e3bd5dfeb3b349e0c9211d08fb10d17f9aac72927317c561a9c4de96b71ecc3f6c8761b7299392d525e952ae7b9f194f758ac" +
 	"08"
+
+func TestBlobAndDigestMatchEarlierVersion(t *testing.T) {
+	keys := Keys{[]byte("0123456789abcdef")}
+	data, err := hex.DecodeString("01c062cbf6439a263362ab6e3e942509b842267cd339bb2212f926101736542a91b02ecbf852d89bfc0b0acde0f0")
+	ok(t, err)
+	if got, err := keys.OpenBlob("history", "vm1", data); err != nil || string(got) != "snapshots" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if got := keys.Digest("vm1", State{}); got != "cc097718880490dad7b35521119ad534" {
+		t.Errorf("the digest changed to %s", got)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki/seal"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -217,7 +218,7 @@ func TestCrashIsReportedUntilTheNextCheckpoint(t *testing.T) {
 
 func TestCopyNeedsItsKeyAndVM(t *testing.T) {
 	data := replicated(t).vm().History.Data
-	if _, err := Open(firmware.Keys{make([]byte, 32)}, vmID, data); !errors.Is(err, firmware.ErrUnknownKey) {
+	if _, err := Open(firmware.Keys{make([]byte, 32)}, vmID, data); !errors.Is(err, seal.ErrUnknownKey) {
 		t.Errorf("with another key: %v", err)
 	}
 	if _, err := Open(testKeys(), "other", data); err == nil {
