@@ -117,7 +117,9 @@ func (t *target) waitFirmware(ctx context.Context, name string) (client.VMDetail
 	}
 }
 
-func hostIsAway(v client.VM) bool { return v.State == haven.VMUnknown || v.Reason == "host is off" }
+func hostIsAway(v client.VM) bool {
+	return v.State == haven.VMUnknown || v.Reason == client.ReasonHostOff
+}
 
 // showRestored says how to start a VM with its restored state.
 func (a *app) showRestored(v client.VM) error {

@@ -135,6 +135,9 @@ type HostWatchdog struct {
 	WhyText string `json:"why_text,omitempty"`
 }
 
+// ReasonHostOff is the Reason of a VM whose host is off. Clients compare it, so it must not change.
+const ReasonHostOff = "host is off"
+
 // VM is one VM as the ledger has it.
 type VM struct {
 	VM        haven.VMID        `json:"vm"`

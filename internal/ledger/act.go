@@ -1,10 +1,12 @@
 package ledger
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // How many acts are kept of each sort. Many of one sort push none of another out.
@@ -50,15 +52,26 @@ type Act struct {
 	At     time.Time         `json:"at"`
 	// What was asked for: method and path.
 	What string `json:"what,omitempty"`
-	// Role is what the operator was allowed, Via how he proved who he is, From the
-	// address that he asked from, if it was not the local socket, and Agent the host
-	// that he asked.
+	// Role is what the operator was allowed, Via the method of authentication, From the
+	// remote address, if any, and Agent the host that received the request.
 	Role    string       `json:"role,omitempty"`
 	Via     string       `json:"via,omitempty"`
 	From    string       `json:"from,omitempty"`
 	Agent   haven.HostID `json:"agent,omitempty"`
 	Outcome Outcome      `json:"outcome,omitempty"`
 	Detail  string       `json:"detail,omitempty"` // why it was refused, or what came of it
+	// Migration is set if a policy migrated a VM to Host.
+	Migration PolicyMigration `json:"migration,omitzero" level:"5"`
+}
+
+// policyMigrationLevel is the level from which audit entries have a PolicyMigration.
+const policyMigrationLevel = 5
+
+// PolicyMigration describes a migration that no operator's request explains.
+type PolicyMigration struct {
+	Policy string       `json:"policy"` // such as audit.Failback
+	VMName string       `json:"vm_name"`
+	From   haven.HostID `json:"from"`
 }
 
 // RecordAct records an operator's act, before it is carried out or together with the
@@ -138,6 +151,22 @@ func (s *State) addAudit(a Act) {
 	case known.Action == "":
 		known.Action, known.Host, known.Force = a.Action, a.Host, a.Force
 	}
+}
+
+// auditMigration adds the VM's migration, which a policy caused and which is ending, to the audit log.
+func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail string) {
+	m, by := vm.Moving(), policy
+	if policy == audit.NetworkLost {
+		by += " policy"
+	}
+	a := Act{
+		By: by + " of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
+		What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
+	}
+	if s.Level >= policyMigrationLevel {
+		a.Migration = PolicyMigration{Policy: policy, VMName: vm.Name, From: m.From}
+	}
+	s.addAudit(a)
 }
 
 // settle gives the audit entries of one log entry their outcome: what became of the commands

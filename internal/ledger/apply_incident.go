@@ -123,6 +123,9 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	if c.Response != "" {
 		in.Response = c.Response
 	}
+	if c.Released != (ReleasedClient{}) && !slices.Contains(in.Released, c.Released) {
+		in.Released = append(in.Released, c.Released)
+	}
 	s.note(in, c.Entry)
 	return nil
 }

@@ -197,6 +197,8 @@ type NoteIncident struct {
 	// Response is what is begun on the host itself; empty: stays.
 	Response string `json:"response,omitempty"`
 	Entry    Entry  `json:"entry"` // What empty: no line
+	// Released, if set, is added to Incident.Released.
+	Released ReleasedClient `json:"released,omitzero" level:"5"`
 }
 
 // BeginFence records a power command before it is sent.

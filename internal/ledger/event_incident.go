@@ -74,7 +74,8 @@ func (s *State) auditEvent(a Act) []Event {
 func (s *State) AuditSentence(a Act) string {
 	return audit.Sentence(audit.Entry{
 		By: a.By, What: a.What, Action: string(a.Action), Host: string(a.Host), Outcome: string(a.Outcome), Force: a.Force,
-		VMName: func(id string) string { return s.VMName(haven.VMID(strings.ToLower(id))) },
+		Migration: audit.Migration{Policy: a.Migration.Policy, VMName: a.Migration.VMName, From: string(a.Migration.From), To: string(a.Host)},
+		VMName:    func(id string) string { return s.VMName(haven.VMID(strings.ToLower(id))) },
 	})
 }
 

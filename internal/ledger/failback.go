@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // FailbackLevel is the level from which the ledger records the VMs that a failure displaced, and
@@ -38,10 +39,7 @@ func (s *State) restartedOn(vm *VM, host haven.HostID) {
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	s.auditNetworkMove(vm, outcome, detail)
 	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveFailback {
-		s.addAudit(Act{
-			By: "failback of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
-			What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
-		})
+		s.auditMigration(vm, audit.Failback, outcome, detail)
 	}
 }
 

@@ -41,3 +41,21 @@ func TestSecondFailureKeepsTheFirstHost(t *testing.T) {
 		t.Errorf("displaced is %+v, want %+v", vm.Displaced, want)
 	}
 }
+
+func TestAuditedMigrationReadsAlikeAtEachLevel(t *testing.T) {
+	for _, level := range []int{policyMigrationLevel - 1, policyMigrationLevel} {
+		s := New("c")
+		s.Level = level
+		s.auditFailback(&VM{Name: "web", Migration: &Migration{From: "a", To: "b", Errand: Errand{Cause: MoveNetwork}}}, OutcomeDone, "")
+		a := s.Acts[0]
+		if a.By != "network_lost policy of web" || (a.Migration != PolicyMigration{}) != (level == policyMigrationLevel) {
+			t.Errorf("level %d stores %+v", level, a)
+		}
+		if level == policyMigrationLevel {
+			a.By, a.What = "reworded", "reworded"
+		}
+		if got := s.AuditSentence(a); got != "Haven migrated web from a to b" {
+			t.Errorf("level %d: %s", level, got)
+		}
+	}
+}

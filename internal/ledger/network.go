@@ -1,6 +1,6 @@
 package ledger
 
-import "fmt"
+import "github.com/haven-ha/haven/internal/plain/audit"
 
 // NetworkLevel is the level from which the ledger has each VM's networks in full, the policy field
 // network_lost, and migrations with the cause MoveNetwork.
@@ -21,9 +21,6 @@ func (s *State) noteNetworkMove(vm *VM) {
 // auditNetworkMove adds the VM's migration, which is ending, to the audit log if a lost network caused it.
 func (s *State) auditNetworkMove(vm *VM, outcome Outcome, detail string) {
 	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveNetwork && s.Level >= NetworkLevel {
-		s.addAudit(Act{
-			By: "network_lost policy of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
-			What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
-		})
+		s.auditMigration(vm, audit.NetworkLost, outcome, detail)
 	}
 }

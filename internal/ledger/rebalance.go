@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
 // RebalanceLevel is the level from which VMs can be rebalanced.
@@ -160,10 +161,7 @@ func (s *State) endRebalanceMove(vm *VM, host haven.HostID, detail string, at ti
 			r.EndedAt = at
 		}
 	}
-	s.addAudit(Act{
-		By: "rebalance of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
-		What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
-	})
+	s.auditMigration(vm, audit.Rebalance, outcome, detail)
 }
 
 // cancelRebalanceOf stops the run if an operator cancels the migration that it is making.

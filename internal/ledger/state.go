@@ -363,6 +363,8 @@ type Incident struct {
 	VMs []haven.VMID `json:"vms,omitempty"` // that the proof freed
 	// Stopped are the protected VMs that were stopped on the host at the proof, and stay off.
 	Stopped []StoppedVM `json:"stopped,omitempty" level:"4"`
+	// Released are the NFS clients whose locks the built-in release has ended.
+	Released []ReleasedClient `json:"released,omitempty" level:"5"`
 	// Response is what was begun on the host itself because the configuration
 	// says so; empty while nothing was. A VM that ends there afterwards was not
 	// stopped by its user.
@@ -371,6 +373,12 @@ type Incident struct {
 	// Dropped counts the lines that were dropped from the middle of the time line.
 	Dropped int `json:"dropped,omitempty"`
 	Due     Due `json:"due,omitempty" level:"4"`
+}
+
+// ReleasedClient names a client identity on an NFS server.
+type ReleasedClient struct {
+	Server string `json:"server"`
+	Owner  string `json:"owner"`
 }
 
 // Open says whether the incident is not closed yet.

@@ -21,6 +21,8 @@ type Entry struct {
 	Action, Host string
 	Outcome      string
 	Force        bool
+	// Migration has a Policy if a policy migrated a VM.
+	Migration Migration
 	// VMName returns the name of a VM by its UUID, or an empty string. It may be nil.
 	VMName func(uuid string) string
 }
@@ -40,14 +42,12 @@ type action struct{ base, past, rest string }
 // Sentence says who did or tried what, as in `root created the API token "ci" (admin)`.
 func Sentence(e Entry) string {
 	by, a := cmp.Or(strings.TrimSuffix(e.By, " (local)"), "somebody"), actionOf(e)
-	if vm, ok := strings.CutPrefix(e.By, "failback of "); ok && strings.HasPrefix(e.What, "migrate from ") {
-		by, a = "Haven", action{"migrate", "migrated", vm + " back" + strings.TrimPrefix(e.What, "migrate")}
+	m := e.Migration
+	if m.Policy == "" {
+		m = migrationBelowLevel5(e)
 	}
-	if vm, ok := strings.CutPrefix(e.By, "rebalance of "); ok && strings.HasPrefix(e.What, "migrate from ") {
-		by, a = "Haven", action{"migrate", "migrated", vm + strings.TrimPrefix(e.What, "migrate") + " in a rebalance"}
-	}
-	if vm, ok := strings.CutPrefix(e.By, "network_lost policy of "); ok && strings.HasPrefix(e.What, "migrate from ") {
-		by, a = "Haven", action{"migrate", "migrated", vm + strings.TrimPrefix(e.What, "migrate")}
+	if m.Policy != "" {
+		by, a = "Haven", m.action()
 	}
 	verb := a.past
 	switch e.Outcome {

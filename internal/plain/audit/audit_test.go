@@ -35,6 +35,9 @@ func TestSentence(t *testing.T) {
 		{Entry{Action: "release", Host: "h2"}, "root allowed h2 to run VMs again"},
 		{Entry{Action: "on", Host: "h2"}, "root powered on h2"},
 		{Entry{Action: "cap-reset"}, "root reset the power-off limit"},
+		{Entry{Migration: Migration{Failback, "web", "h1", "h2"}}, "Haven migrated web back from h1 to h2"},
+		{Entry{By: "rebalance of copy of web", What: "migrate from h1 to h2"}, "Haven migrated copy of web from h1 to h2 in a rebalance"},
+		{Entry{By: "network_lost policy of web", What: "migrate from h1 to h2"}, "Haven migrated web from h1 to h2"},
 		{Entry{By: "failback of web", What: "migrate from h1 to h2", Outcome: "failed"}, "Haven tried to migrate web back from h1 to h2"},
 		{Entry{What: "POST /v1/of/a/newer/version"}, "root requested POST /v1/of/a/newer/version"},
 	} {

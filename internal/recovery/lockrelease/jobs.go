@@ -31,6 +31,14 @@ type Job struct {
 	Owner string
 }
 
+// client returns the NFS client of a built-in release, and the zero value for a configured step.
+func (j Job) client() ledger.ReleasedClient {
+	if j.Owner == "" {
+		return ledger.ReleasedClient{}
+	}
+	return ledger.ReleasedClient{Server: j.Step, Owner: j.Owner}
+}
+
 // coverage is a job and one path below which it releases locks.
 type coverage struct {
 	Job

@@ -145,3 +145,18 @@ func TestNewMasterDoesNotRepeatBuiltInRelease(t *testing.T) {
 	b.m = lockrelease.New(builtIn)
 	b.expect(b.step(0))
 }
+
+func TestReleaseIsRememberedWithoutItsLine(t *testing.T) {
+	b := newNFSBench(t)
+	b.s.Level = 5
+	b.prove(haven.ProofPowerOff)
+	b.expect(b.step(0), "start")
+	note := ledger.NoteIncident{ID: b.job.Incident, Released: b.step(0, b.result(nil)).Reports[0].Released}
+	b.apply(note)
+	b.apply(note)
+	if got := b.s.Incidents[note.ID].Released; len(got) != 1 {
+		t.Errorf("after a repeated command: %v", got)
+	}
+	b.m = lockrelease.New(builtIn)
+	b.expect(b.step(0))
+}

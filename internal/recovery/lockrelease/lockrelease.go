@@ -20,6 +20,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 const (
@@ -63,6 +64,8 @@ type Report struct {
 	// Alarm is non-empty if operators must be notified. It distinguishes the
 	// notifications of one job.
 	Alarm string
+	// Released is set if a built-in release succeeded.
+	Released ledger.ReleasedClient
 }
 
 // Output is what the caller must do after a Step.
@@ -135,14 +138,17 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 	return out
 }
 
-// succeeded begins the incident's line about a successful step.
-const succeeded = "lock release %s succeeded"
-
 // releasedBefore reports whether an incident records the success of a built-in release. A repeat could
 // only drop the locks of a later boot.
 func releasedBefore(in *ledger.Incident, job Job) bool {
-	return job.Owner != "" && slices.ContainsFunc(in.Timeline, func(e ledger.Entry) bool {
-		return strings.HasPrefix(e.What, fmt.Sprintf(succeeded, job.Step)) && strings.Contains(e.What, strconv.Quote(job.Owner))
+	return job.Owner != "" && (slices.Contains(in.Released, job.client()) || releasedBelowLevel5(in, job))
+}
+
+// releasedBelowLevel5 looks for the line that is the only record of a release below ledger level 5.
+// Masters must keep this wording while they support such a level.
+func releasedBelowLevel5(in *ledger.Incident, job Job) bool {
+	return slices.ContainsFunc(in.Timeline, func(e ledger.Entry) bool {
+		return strings.HasPrefix(e.What, "lock release "+job.Step+" succeeded") && strings.Contains(e.What, strconv.Quote(job.Owner))
 	})
 }
 
@@ -185,12 +191,10 @@ func (m *Machine) finish(now time.Time, r Result, out *Output) {
 	p.attempts++
 	p.next = now.Add(min(maxPause, time.Second<<(p.attempts-1)))
 	switch {
-	case r.Err == nil && r.Output == "":
-		p.finished = true
-		out.report(r.Job, "", succeeded, r.Step)
 	case r.Err == nil:
 		p.finished = true
-		out.report(r.Job, "", succeeded+": %s", r.Step, r.Output)
+		text := plain.Detailed("lock release "+r.Step+" succeeded", r.Output)
+		out.Reports = append(out.Reports, Report{Job: r.Job, Text: text, Released: r.client()})
 	case errors.Is(r.Err, ErrAlive):
 		p.finished = true
 		out.report(r.Job, "alive", "lock release %s was abandoned: %v", r.Step, r.Err)

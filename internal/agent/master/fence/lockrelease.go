@@ -238,7 +238,7 @@ func (r *lockReleaser) record(ctx context.Context, at time.Time, report lockrele
 			About: report.Step + "/" + report.Alarm, Text: plain.About(report.Host, report.Text),
 		})
 	}
-	note := ledger.NoteIncident{ID: report.Incident, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
+	note := ledger.NoteIncident{ID: report.Incident, Released: report.Released, Entry: ledger.Entry{At: at, Term: r.term.Term, By: fc.d.Host, What: report.Text}}
 	if err := fc.d.Consensus.Propose(ctx, note); err != nil && ctx.Err() == nil {
 		fc.d.Log.Warn("could not record a lock release in the incident", "incident", report.Incident, "error", err)
 	}

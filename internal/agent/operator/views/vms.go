@@ -28,7 +28,7 @@ func (vw *Views) VMs() []client.VM {
 			}
 			info := vw.InfoOf(vm)
 			if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
-				info = haven.VMInfo{State: haven.VMShutOff, Reason: "host is off"}
+				info = haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 			}
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
