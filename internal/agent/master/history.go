@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/agent/host/vms/historysync"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/pki/seal"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -68,7 +68,7 @@ func (ac *Actions) ResealHistories(ctx context.Context, keyID string) error {
 	var old []ledger.SaveHistory
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range s.VMs {
-			if firmware.BlobKeyID(vm.History.Data) == keyID {
+			if seal.KeyIDOf(vm.History.Data) == keyID {
 				old = append(old, ledger.SaveHistory{VM: vm.ID, Host: vm.LastHost, Copy: vm.History, At: time.Now()})
 			}
 		}

@@ -14,8 +14,6 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
 // Align is the alignment in octets of buffers, lengths and offsets. It covers
@@ -232,6 +230,3 @@ func (f *File) forget(off, n int64) {
 }
 
 func (f *File) control(fn func(fd int) error) error { return controlFile(f.f, fn) }
-
-// SyncDir calls atomicfile.SyncDir.
-func SyncDir(path string) error { return atomicfile.SyncDir(path) }

@@ -110,6 +110,3 @@ func needsOperator(reason string) bool {
 		haven.HoldContradiction, haven.HoldNeedsOperator, haven.HoldIdentity,
 	}, reason)
 }
-
-// Clip truncates s to at most n bytes of valid UTF-8.
-func Clip(s string, n int) string { return strings.ToValidUTF8(s[:min(len(s), n)], "") }

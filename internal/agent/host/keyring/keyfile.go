@@ -3,7 +3,6 @@ package keyring
 import (
 	"bytes"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -14,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
-	"github.com/haven-ha/haven/internal/sys/blockio"
+	"github.com/haven-ha/haven/internal/sys/atomicfile"
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
@@ -62,7 +61,7 @@ func (f keyFile) Load() ([]markedKey, error) {
 }
 
 // Save replaces the file atomically. The new file has mode 0600 and the same owner.
-func (f keyFile) Save(keys []markedKey) (err error) {
+func (f keyFile) Save(keys []markedKey) error {
 	var text bytes.Buffer
 	for _, k := range keys {
 		if k.Mark != "" {
@@ -74,27 +73,18 @@ func (f keyFile) Save(keys []markedKey) (err error) {
 	if err != nil {
 		return fmt.Errorf("save gossip keys: %w", err)
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(path), ".haven-*") // 0600
-	if err != nil {
+	keepOwner := func(next *os.File) error {
+		var old unix.Stat_t
+		if unix.Stat(path, &old) == nil {
+			return next.Chown(int(old.Uid), int(old.Gid))
+		}
+		return nil
+	}
+	opts := atomicfile.Options{TempPrefix: ".haven-", Prepare: keepOwner, Sync: atomicfile.SyncContent}
+	if err := atomicfile.WriteWith(path, text.Bytes(), opts); err != nil {
 		return fmt.Errorf("save gossip keys: %w", err)
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(fmt.Errorf("save gossip keys: %w", err), os.Remove(tmp.Name()))
-		}
-	}()
-	_, err = tmp.Write(text.Bytes())
-	var was unix.Stat_t
-	if serr := unix.Stat(path, &was); serr == nil {
-		err = errors.Join(err, tmp.Chown(int(was.Uid), int(was.Gid)))
-	}
-	if err = errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
-		return err
-	}
-	if err = os.Rename(tmp.Name(), path); err != nil {
-		return err
-	}
-	_ = blockio.SyncDir(filepath.Dir(path)) // Best effort: the new file is already in place.
+	_ = atomicfile.SyncDir(filepath.Dir(path)) // Best effort: the new file is already in place.
 	return nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 var errNeverOn = errors.New(`it reports "off", but has never reported "on" for this host, so its key or address may be wrong`)
@@ -84,10 +85,7 @@ func (r storageRun) verifyOff(ctx context.Context) error {
 	if err := r.reads(ctx, haven.PowerOff); err != nil || r.dev.Verifies {
 		return err
 	}
-	select {
-	case <-time.After(fencing.DefaultPolicy().Gap):
-	case <-ctx.Done():
-	}
+	sleep.For(ctx, fencing.DefaultPolicy().Gap)
 	return r.reads(ctx, haven.PowerOff)
 }
 

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery/takeover"
 	"github.com/haven-ha/haven/vmrestart"
 )
@@ -22,7 +22,7 @@ const (
 )
 
 func problem(cause client.Cause, level client.ProblemLevel, host haven.HostID, detail, fix string) client.ReadinessProblem {
-	p := client.ReadinessProblem{Cause: cause, Level: level, Detail: notices.Clip(detail, maxProblemText), Fix: fix}
+	p := client.ReadinessProblem{Cause: cause, Level: level, Detail: plain.Clip(detail, maxProblemText), Fix: fix}
 	if host != "" {
 		p.Hosts = []haven.HostID{host}
 	}

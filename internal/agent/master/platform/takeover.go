@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery/takeover"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -96,10 +97,7 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 	}
 	if err = errors.Join(append(rejections, err)...); err != nil {
 		// A rejected command changes the ledger's position too, which would start the next step at once.
-		select {
-		case <-ctx.Done():
-		case <-time.After(idle / 4):
-		}
+		sleep.For(ctx, idle/4)
 		return 0
 	}
 	return out.Wake

@@ -6,10 +6,10 @@ import (
 
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/agent/core/consensus/quorum"
-	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery/failover"
 )
 
@@ -73,7 +73,7 @@ func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
 	if disk == nil {
 		return
 	}
-	h.DataDisk, h.DataDiskWhy = failover.DiskLow, notices.Clip(disk.Detail, power.MaxDetail)
+	h.DataDisk, h.DataDiskWhy = failover.DiskLow, plain.Clip(disk.Detail, power.MaxDetail)
 	if disk.Full {
 		h.DataDisk = failover.DiskFull
 	}

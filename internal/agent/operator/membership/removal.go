@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // removalEvery is how often the master looks at a removal.
@@ -141,7 +142,7 @@ func (k *Keeper) nextStep() (next step) {
 // RunRemovals is the master's task that carries out removals.
 func (k *Keeper) RunRemovals(ctx context.Context) {
 	defer k.failure.Store(nil)
-	for sleep(ctx, removalEvery) {
+	for sleep.For(ctx, removalEvery) {
 		if err := k.take(ctx, k.nextStep()); err != nil {
 			k.failure.Store(&err)
 		} else {
@@ -193,15 +194,4 @@ func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason strin
 		By:            by, Reason: reason, Admin: true, DryRun: dryRun,
 	})
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // A host that the master does not answer may have an old host list: it may have been removed, or may
@@ -71,7 +72,7 @@ func (k *Keeper) ServeStandings(context.Context) {
 // host, it leaves the cluster and returns ErrRemoved.
 func (k *Keeper) WatchStanding(ctx context.Context) error {
 	last, quiet := k.d.Host, time.Now()
-	for sleep(ctx, askEvery) {
+	for sleep.For(ctx, askEvery) {
 		if k.d.Consensus.IsMaster() || time.Since(k.d.Evidence.LastAck().At) < askAfter {
 			quiet = time.Now()
 			continue
@@ -156,5 +157,5 @@ func (k *Keeper) leave(ctx context.Context, from haven.HostID, settings ledger.S
 		k.d.Log.Error("this host did not leave the cluster cleanly", "error", err)
 	}
 	k.removed.Store(true)
-	sleep(ctx, linger)
+	sleep.For(ctx, linger)
 }

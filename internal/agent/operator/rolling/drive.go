@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
@@ -177,7 +176,7 @@ func callAll(ctx context.Context, hosts []haven.HostID, call func(context.Contex
 	results := make([]string, len(hosts))
 	var wg sync.WaitGroup
 	for i, host := range hosts {
-		wg.Go(func() { results[i] = notices.Clip(call(ctx, host), maxFailure) })
+		wg.Go(func() { results[i] = plain.Clip(call(ctx, host), maxFailure) })
 	}
 	wg.Wait()
 	failed := map[string][]haven.HostID{}

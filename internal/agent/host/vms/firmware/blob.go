@@ -34,6 +34,3 @@ func (k Keys) OpenBlob(purpose string, vm haven.VMID, data []byte) ([]byte, erro
 func envelope(purpose string, vm haven.VMID) seal.Envelope {
 	return seal.Envelope{Label: "haven firmware seal\x00" + string(vm), Associated: string(vm) + purpose}
 }
-
-// BlobKeyID calls seal.KeyIDOf.
-func BlobKeyID(data []byte) string { return seal.KeyIDOf(data) }
