@@ -19,14 +19,7 @@ const (
 )
 
 // clip shortens a reason.
-func clip(s string) string { return clipTo(s, reasonLength) }
-
-func clipTo(s string, length int) string {
-	if len(s) <= length {
-		return s
-	}
-	return strings.ToValidUTF8(s[:length], "") + "…"
-}
+func clip(s string) string { return plain.Abbreviate(s, reasonLength) }
 
 // shortReason is reason for a list of all hosts. What several hosts lack is spelled out once.
 func (p *planner) shortReason(v, h, obstacle int) string {
@@ -39,7 +32,7 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 			return "same as " + string(p.hosts[g].ID)
 		}
 	}
-	return clipTo(why, remedyLength)
+	return plain.Abbreviate(why, remedyLength)
 }
 
 // unplaced says why there is no host for a VM.

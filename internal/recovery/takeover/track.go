@@ -234,5 +234,5 @@ func clip(s string) string {
 		}
 		return r
 	}, s)
-	return strings.ToValidUTF8(s[:min(len(s), maxText)], "")
+	return plain.Clip(s, maxText)
 }

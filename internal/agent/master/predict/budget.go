@@ -3,6 +3,8 @@ package predict
 import (
 	"context"
 	"time"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // Forecasts may take a burst of budgetBurst at once, and then one part in budgetShare of the time.
@@ -26,14 +28,7 @@ func (b *budget) wait(ctx context.Context) bool {
 	if time.Until(at) > budgetWait {
 		return false
 	}
-	timer := time.NewTimer(time.Until(at))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return sleep.For(ctx, time.Until(at))
 }
 
 // charge accounts for work that began at the given time and has just ended.

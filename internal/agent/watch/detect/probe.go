@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // probe runs all kinds of probe against a host in parallel. Each returns within limit; one that could
@@ -145,7 +145,7 @@ func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.Evide
 			if r.Kind == kind {
 				p.Result = r.Value
 				if kind == haven.EvidenceProbeHelper && r.Value == haven.Yes {
-					p.Detail = strings.ToValidUTF8(r.Detail[:min(len(r.Detail), maxProbeDetail)], "")
+					p.Detail = plain.Clip(r.Detail, maxProbeDetail)
 				}
 			}
 		}
