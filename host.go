@@ -11,7 +11,7 @@ import (
 // configuration file. It never changes while the host is in the cluster.
 type HostID string
 
-// ParseHostID checks that s is a lower-case DNS name of at most 63 octets.
+// ParseHostID checks that s is a lower-case DNS name of at most 63 bytes.
 func ParseHostID(s string) (HostID, error) {
 	if !isHostID(s) {
 		return "", fmt.Errorf("host name %q: want 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit", s)
@@ -19,7 +19,7 @@ func ParseHostID(s string) (HostID, error) {
 	return HostID(s), nil
 }
 
-// isHostID is asked about every beat that is read, and so does without a regular expression.
+// isHostID is called for every heartbeat that is read, and so does without a regular expression.
 func isHostID(s string) bool {
 	if len(s) == 0 || len(s) > 63 {
 		return false
@@ -39,7 +39,7 @@ func isHostID(s string) bool {
 type BootID string
 
 // StateID is drawn at random when an agent's data directory is created. An
-// agent that lost its directory comes back with another one and is a stranger.
+// agent that lost its directory comes back with another one and is an unknown member.
 type StateID string
 
 // Incarnation counts the starts of an agent process on one data directory.
@@ -110,7 +110,7 @@ type HostLoad struct {
 
 // Watchdog is what a host promises about its armed watchdog: when it has shown
 // no life for Bound, the watchdog has reset it. Life is a report that a verified
-// master acknowledged, counted from its sending, or a completed write of a beat to
+// master acknowledged, counted from its sending, or a completed write of a heartbeat to
 // one of Stores, counted from its start. The zero value promises nothing.
 type Watchdog struct {
 	// Bound spans everything from the last life to the reset, the watchdog's own
@@ -129,8 +129,8 @@ func (w Watchdog) Equal(o Watchdog) bool {
 }
 
 // Departures name the VMs that a migration took off a host last, or is taking, the latest
-// first. A host that is cut off tells them in its beats: they may run outside the cluster when
-// it dies (P1). There is little room in a beat, so each is a CRC-32 of its id; 0 is none.
+// first. A host that is cut off reports them in its heartbeats: they may run outside the cluster when
+// it dies (P1). There is little room in a heartbeat, so each is a CRC-32 of its id; 0 is none.
 type Departures [8]uint32
 
 func departureOf(id VMID) uint32 { return max(1, crc32.ChecksumIEEE([]byte(id))) }
@@ -173,7 +173,7 @@ func (d Departures) After(before, now Inventory) Departures {
 }
 
 // Misses says whether a VM of an inventory may be leaving and is not among them: there was no
-// room, or the VM manager does not tell how it stands.
+// room, or the VM manager does not report its state.
 func (d Departures) Misses(inv Inventory) bool {
 	return slices.ContainsFunc(inv.VMs, func(vm VMInfo) bool {
 		return (vm.leaves() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)

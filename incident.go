@@ -6,7 +6,7 @@ import "time"
 // is short enough to be typed.
 type IncidentID string
 
-// Step is where an incident stands. Each step is in the ledger before it is
+// Step is the progress of an incident. Each step is in the ledger before it is
 // acted on (P7).
 type Step string
 
@@ -40,11 +40,11 @@ const (
 	HoldGrace          = "start-up-grace"  // the cluster came up a moment ago
 	HoldObserver       = "observer"        // the master cannot trust its own paths
 	HoldMassFailure    = "mass-failure"    // too many hosts are bad at once
-	HoldStorageOutage  = "storage-outage"  // everybody's beats stopped at once
+	HoldStorageOutage  = "storage-outage"  // all hosts' heartbeats stopped at once
 	HoldCap            = "power-down-cap"  // too many power-downs in the window
 	HoldFenceBlocked   = "fence-blocked"   // no device gave a proof
 	HoldNoDevice       = "no-fence-device" // the host has no fence device
-	HoldContradiction  = "contradiction"   // a power-off reading and a moving beat
+	HoldContradiction  = "contradiction"   // a power-off reading and an advancing heartbeat
 	HoldActionNone     = "action-none"     // the configured action is to do nothing
 	HoldMigrating      = "migrating"       // the VM was last seen in migration
 	HoldHostShutDown   = "host-shut-down"  // the VM went down with a host that shut down cleanly

@@ -66,7 +66,7 @@ type OrderReport struct {
 	Superseded bool `json:"superseded,omitempty" level:"4"`
 }
 
-// MigrationState is how a live migration stands at its source.
+// MigrationState is the state of a live migration at its source.
 type MigrationState string
 
 // The states of a migration at its source.
@@ -74,7 +74,7 @@ const (
 	MigrationNone    MigrationState = ""        // nothing was heard of it
 	MigrationWaits   MigrationState = "waits"   // it has not begun yet
 	MigrationRunning MigrationState = "running" //
-	MigrationOver    MigrationState = "over"    // it is not at work, and never will be; the inventories tell who has the VM
+	MigrationOver    MigrationState = "over"    // it is not running, and never will be; the inventories show which host has the VM
 )
 
 // MigrationReport is what the agent at the source says about a migration.

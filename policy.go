@@ -394,7 +394,7 @@ const (
 // EffectivePolicy is what counts for a VM, and why.
 type EffectivePolicy struct {
 	Policy
-	// From tells for each field, by its name in JSON, where it comes from.
+	// From says for each field, by its name in JSON, where it comes from.
 	From map[string]PolicySource `json:"from"`
 }
 

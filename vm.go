@@ -18,7 +18,7 @@ func ParseVMID(s string) (VMID, error) {
 	return VMID(l), nil
 }
 
-// isVMID is asked about every VM in every beat that is read, and so does without a regular
+// isVMID is called for every VM in every heartbeat that is read, and so does without a regular
 // expression.
 func isVMID(s string) bool {
 	if len(s) != 36 {
@@ -43,7 +43,7 @@ func isVMID(s string) bool {
 // Epoch counts the changes of a VM's owner. Every start has a new epoch.
 type Epoch uint64
 
-// VMState is the state of a VM as its host's VM manager tells it.
+// VMState is the state of a VM as its host's VM manager reports it.
 type VMState string
 
 // The states of a VM.
@@ -54,7 +54,7 @@ const (
 	VMIncoming  VMState = "incoming"  // being migrated to this host
 	VMMigrating VMState = "migrating" // being migrated away from this host
 	VMStopping  VMState = "stopping"  // asked to shut down, still there
-	VMShutOff   VMState = "shutoff"   // not there; VMInfo.Reason tells how that came to be
+	VMShutOff   VMState = "shutoff"   // not active; VMInfo.Reason says why
 	VMCrashed   VMState = "crashed"   // not there, because it failed
 )
 
@@ -103,7 +103,7 @@ type Inventory struct {
 	// Complete says that both the VM manager and the process table were read
 	// whole. An incomplete inventory is never evidence that a VM is gone.
 	Complete bool `json:"complete"`
-	// Why tells what is missing when Complete is false.
+	// Why says what is missing when Complete is false.
 	Why string `json:"why,omitempty"`
 	// Dormant says of an incomplete inventory that the VM manager does not run at all, and
 	// that the host has neither a process nor a definition of any VM but those in Known.
@@ -125,14 +125,14 @@ func (inv Inventory) Find(id VMID) (VMInfo, bool) {
 	return VMInfo{}, false
 }
 
-// Equal says whether two inventories tell the same, in the same order.
+// Equal reports whether two inventories have the same content, in the same order.
 func (inv Inventory) Equal(o Inventory) bool {
 	return inv.Host == o.Host && inv.Boot == o.Boot && inv.Complete == o.Complete && inv.Why == o.Why && slices.Equal(inv.Writers, o.Writers) &&
 		slices.Equal(inv.BackingFiles, o.BackingFiles) &&
 		inv.Dormant == o.Dormant && slices.Equal(inv.Known, o.Known) && slices.Equal(inv.VMs, o.VMs) && slices.Equal(inv.Processes, o.Processes)
 }
 
-// Has tells whether the VM is present on the host: Yes when the VM manager or
+// Has reports whether the VM is present on the host: Yes when the VM manager or
 // the process table shows it, No only when both were read whole and neither
 // does, Unknown otherwise.
 func (inv Inventory) Has(id VMID) Tri {
@@ -151,8 +151,8 @@ func (inv Inventory) Has(id VMID) Tri {
 	return No
 }
 
-// VMStanding is how a protected VM stands with a host that has it defined. The
-// master tells each host.
+// VMStanding is the status of a protected VM on a host that has it defined. The
+// master sends it to each host.
 type VMStanding struct {
 	VM VMID `json:"vm"`
 	// Here says that the VM is this host's to run. It is false for a VM of another

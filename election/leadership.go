@@ -22,7 +22,7 @@ type Leadership struct {
 	Self    bool         `json:"self"` // it is this server
 }
 
-// Leader tells who leads. Followers may be wrong for a while; a leader that
+// Leader returns the current leader. Followers may be wrong for a while; a leader that
 // must be sure calls Verify.
 func (n *Node) Leader() Leadership {
 	for range 8 {

@@ -31,7 +31,7 @@ type JournalState struct {
 	Released map[haven.VMID]haven.BootID `json:"released,omitempty"`
 }
 
-// OrderRecord is one order and how it stands.
+// OrderRecord is one order and its status.
 type OrderRecord struct {
 	Order  haven.Order       `json:"order"`
 	Status haven.OrderStatus `json:"status"`

@@ -89,7 +89,7 @@ func (e *Executor) leave(id haven.OrderID) {
 	delete(e.starts, id)
 }
 
-// settle writes how an order stands, and says whether that is on disk. What is
+// settle saves an order's status, and reports whether that is on disk. What is
 // not on disk is not said: the order stays as it was, and the next reminder
 // finds out again.
 func (e *Executor) settle(r OrderRecord, status haven.OrderStatus, detail string) bool {

@@ -13,7 +13,7 @@ const (
 	// surviveCases is how many sets of failed hosts are tried when more than one
 	// fails at once. A single failure is tried for every host, however many.
 	surviveCases = 2000
-	// lossesKept is how many lost cases are told in full.
+	// lossesKept is how many lost cases are reported in full.
 	lossesKept = 8
 	// proofSteps bounds the search, for all lost cases together, for a plan that
 	// Plan did not find.

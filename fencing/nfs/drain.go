@@ -16,7 +16,7 @@ import (
 // Killing QEMU is not enough: the kernel keeps sending its writes. But the denial has
 // expired the client, and with NFSv4.1 and later the client must open its files again
 // before the server answers anything else. That fails while it is denied, and the
-// kernel then fails all I/O on those files for good. Older versions have no such
+// kernel then fails all I/O on those files permanently. Older versions have no such
 // point, so Drain refuses them.
 func (d *Driver) Drain(ctx context.Context) error {
 	mounts, err := d.mounts()

@@ -29,7 +29,7 @@ const (
 	// redirectsMax and busyMax bound how often one request is sent again.
 	redirectsMax = 3
 	busyMax      = 2
-	// retryAfterMax is the longest pause that a board may ask for within a call.
+	// retryAfterMax is the longest pause that a BMC may ask for within a call.
 	// One that asks for more is busy; the caller has its own pauses.
 	retryAfterMax  = 5 * time.Second
 	sessionsPath   = root + "/SessionService/Sessions"
@@ -38,7 +38,7 @@ const (
 	retryAfterName = "Retry-After"
 )
 
-// session is a session at the board, and its present connection. One goroutine
+// session is a session at the BMC, and its present connection. One goroutine
 // uses it at a time.
 type session struct {
 	d        *Driver
@@ -78,8 +78,8 @@ type answer struct {
 }
 
 // request sends a request and takes its answer. A request is sent again when the
-// board closed an idle connection, names another path on itself, or asks for a
-// short pause; the permit is asked anew each time.
+// BMC closed an idle connection, names another path on itself, or asks for a
+// short pause; the permit is requested again each time.
 func (s *session) request(ctx context.Context, q request) (*answer, error) {
 	s.status = 0
 	var body []byte
@@ -125,7 +125,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 }
 
 // redirect returns the path that a redirection leads to. It must be on the same
-// address and must keep the method: what was meant for this board, a password or
+// address and must keep the method: what was meant for this BMC, a password or
 // a power command, goes to no other.
 func (s *session) redirect(q request, res *answer) (string, error) {
 	keeps := res.status == http.StatusTemporaryRedirect || res.status == http.StatusPermanentRedirect || q.method == http.MethodGet && res.status != http.StatusNotModified
@@ -162,7 +162,7 @@ func (d *Driver) isAt(u *url.URL) bool {
 	return err == nil && a.Unmap() == d.addr.Addr().Unmap() || d.cfg.Name != "" && u.Hostname() == d.cfg.Name
 }
 
-// retryAfter reads how long the board wants to be left alone, if it is short. A
+// retryAfter reads how long the BMC wants to be left alone, if it is short. A
 // date is of no use: its clock may show anything.
 func retryAfter(h http.Header) (time.Duration, bool) {
 	n, err := strconv.Atoi(h.Get(retryAfterName))
@@ -180,11 +180,11 @@ func waitToRetry(ctx context.Context, d time.Duration) bool {
 	return sleep.For(ctx, d)
 }
 
-// errIdle is returned when the board closed a connection between two requests, as
+// errIdle is returned when the BMC closed a connection between two requests, as
 // it may at any time.
 var errIdle = fmt.Errorf("%w: it closed the connection", fencing.ErrUnreachable)
 
-// exchange sends the request once. After an error, and where the board says so,
+// exchange sends the request once. After an error, and where the BMC says so,
 // the connection is closed, and the next request makes a fresh one.
 func (s *session) exchange(ctx context.Context, q request, body []byte) (*answer, error) {
 	if err := s.connect(ctx); err != nil {
@@ -243,7 +243,7 @@ func (s *session) speak(q request, body []byte) (*answer, bool, error) {
 	case err != nil:
 		return nil, false, fmt.Errorf("%w: the response is truncated", fencing.ErrUnreachable)
 	}
-	// What stands behind the answer is no answer to anything.
+	// Data after the response belongs to no request.
 	keep := !res.Close && s.reader.Buffered() == 0
 	return &answer{status: res.StatusCode, header: res.Header, etag: res.Header.Get("ETag"), body: data}, keep, nil
 }
@@ -256,7 +256,7 @@ func (s *session) readHead(req *http.Request) (*http.Response, error) {
 			return nil, fmt.Errorf("%w: the response headers are larger than 64 KiB", fencing.ErrUnsupported)
 		}
 		if err != nil {
-			// The cause may quote what the board sent; it is not told.
+			// The cause may quote what the BMC sent; it is not reported.
 			return nil, fmt.Errorf("%w: the response is not HTTP, or is truncated", fencing.ErrUnreachable)
 		}
 		if res.StatusCode >= 200 {
@@ -273,7 +273,7 @@ func (s *session) scheme() string {
 	return "https"
 }
 
-// authority is the address without a zone, which is of no concern to the board.
+// authority is the address without a zone, which is of no concern to the BMC.
 func (d *Driver) authority() string {
 	return netip.AddrPortFrom(d.addr.Addr().Unmap().WithZone(""), d.addr.Port()).String()
 }

@@ -160,7 +160,7 @@ func (t *target) allHosts(ctx context.Context) ([]client.Host, error) {
 	return decode[[]client.Host](doc)
 }
 
-// leftLine says how a VM stands that is still on a host in maintenance, and whether
+// leftLine gives the state of a VM that is still on a host in maintenance, and whether
 // nothing more happens by itself.
 func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends bool) {
 	m := vm.Migration

@@ -164,7 +164,7 @@ func (p powerAnswer) good() bool {
 	return p.err == nil && p.Status != "failed" && (p.Action != haven.ActionTest || sound(p.Devices))
 }
 
-// askedAtOnce is how many hosts are asked at once: boards that are dead take
+// askedAtOnce is how many hosts are asked at once: BMCs that are dead take
 // seconds each, and all together have one time limit.
 const askedAtOnce = 16
 

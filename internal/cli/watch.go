@@ -109,7 +109,7 @@ func (v *watchView) wait(ctx context.Context, news <-chan client.Event) {
 	}
 }
 
-// show draws the screen anew. Where there is none it writes a line when something is
+// show redraws the screen. Where there is none it writes a line when something is
 // different, or every document for programs.
 func (v *watchView) show(doc json.RawMessage, failed error) error {
 	if v.a.json() {
@@ -161,7 +161,7 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	return nil
 }
 
-// terminal says whether the output is a screen on which something can be drawn anew.
+// terminal says whether the output is a screen on which something can be redrawn.
 func (a *app) terminal() bool {
 	f, ok := a.Stdout.(*os.File)
 	if !ok || a.Getenv("TERM") == "" || a.Getenv("TERM") == "dumb" {

@@ -81,7 +81,7 @@ type Host struct {
 	Load      haven.HostLoad    `json:"load"`
 	// GuestNetworks has the state of the networks that protected VMs use.
 	GuestNetworks []GuestNetwork `json:"guest_networks,omitempty"`
-	// Networks are those that VMs can use there; nil when the host did not tell.
+	// Networks are those that VMs can use there; nil when the host did not report them.
 	Networks    []string     `json:"networks,omitzero"`
 	Refuses     string       `json:"refuses,omitempty"`
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
@@ -93,7 +93,7 @@ type Host struct {
 	Quarantine string `json:"quarantine,omitempty"`
 	// Watchdog is what it promises about its watchdog; nil when that is nothing.
 	Watchdog *HostWatchdog `json:"watchdog,omitempty"`
-	// UUID is the system's own, as its firmware tells it; empty when it is not known.
+	// UUID is the system's own, as its firmware reports it; empty when it is not known.
 	UUID string `json:"uuid,omitempty"`
 	// StorageCut is set while it may be cut off from its storage, or may run stale copies of VMs.
 	StorageCut *haven.Hold `json:"storage_cut,omitempty"`
@@ -103,7 +103,7 @@ type Host struct {
 	Impostor string `json:"impostor,omitempty"`
 	// WrongDevice says why it is not fenced: a device seems to be another host's.
 	WrongDevice string `json:"wrong_device,omitempty"`
-	// CertificateEnds is when its agent's certificate does; zero when the agent did not tell.
+	// CertificateEnds is when its agent's certificate does; zero when the agent did not report it.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// ActionRequired is what waits for an operator because of this host.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
@@ -334,7 +334,7 @@ type SelfView struct {
 	Watchdog *WatchdogView `json:"watchdog,omitempty"`
 }
 
-// WatchdogView is how an agent's own watchdog stands.
+// WatchdogView is the state of an agent's own watchdog.
 type WatchdogView struct {
 	State    string         `json:"state"` // off, armed, silent, disarming, left-armed
 	Device   string         `json:"device,omitempty"`
@@ -393,5 +393,5 @@ type Act struct {
 }
 
 // LightMax is the longest that a light is made to blink, in seconds: IPMI's
-// Chassis Identify has one octet for it.
+// Chassis Identify has one byte for it.
 const LightMax = 255

@@ -47,7 +47,7 @@ func OpenSecret(gossipKeys [][]byte, name string, sealed []byte) (Secret, error)
 	return NewSecret(string(bytes.TrimRight(plain, "\x00"))), nil
 }
 
-// OpenSecrets decrypts all secrets that it can. The error tells of the first that it cannot.
+// OpenSecrets decrypts all secrets that it can. The error names the first that it cannot.
 func OpenSecrets(gossipKeys [][]byte, sealed map[string][]byte) (map[string]Secret, error) {
 	var first error
 	values := make(map[string]Secret, len(sealed))

@@ -12,7 +12,7 @@ import (
 const (
 	MaxDecisions        = 256 // the latest, of all hosts
 	MaxDecisionEvidence = 16  // of one decision
-	MaxDecisionWhy      = 400 // octets
+	MaxDecisionWhy      = 400 // bytes
 )
 
 // Decision is one change of a verdict, as the master concluded it (P9).

@@ -211,7 +211,7 @@ type VM struct {
 	Definition Definition `json:"definition"`
 	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
-	// Revision tells whether the definition is still the newest.
+	// Revision shows whether the definition is still the newest.
 	Revision VMRevision `json:"revision,omitzero" level:"4"`
 	// Passenger says that the VM is not protected: it is here for as long as planned work
 	// moves it or shuts it down, and nobody starts it.

@@ -43,13 +43,13 @@ func ParseSeverity(word string) (Severity, bool) {
 
 // Event is one thing that people should hear of.
 type Event struct {
-	// ID is stable: whoever tells of the same thing again, this agent or the next
-	// master, gives it the same id, so that receivers can tell repetitions.
+	// ID is stable: whoever reports the same thing again, this agent or the next
+	// master, gives it the same id, so that receivers can recognise repetitions.
 	ID       string           `json:"id"`
 	Kind     string           `json:"kind"` // a stable word; see Lookup
 	Severity Severity         `json:"-"`
 	Cluster  string           `json:"cluster"`
-	By       haven.HostID     `json:"by"` // whose agent tells
+	By       haven.HostID     `json:"by"` // the host whose agent sends it
 	Host     haven.HostID     `json:"host,omitempty"`
 	VM       haven.VMID       `json:"vm,omitempty"`
 	Incident haven.IncidentID `json:"incident,omitempty"`
@@ -63,7 +63,7 @@ type Event struct {
 	Hold string `json:"hold,omitempty"`
 	// Do is what to do about it, with the exact command; empty for nothing.
 	Do string `json:"do,omitempty"`
-	// Reminder says that it was told before, perhaps by another agent.
+	// Reminder says that it was sent before, perhaps by another agent.
 	Reminder bool     `json:"reminder,omitempty"`
 	Audience Audience `json:"-"`
 	// Resolves is the severity of the event that this one ends. Every target of that one gets it.
@@ -80,7 +80,7 @@ const (
 	OnlyBrief          // a message that stands for such steps
 )
 
-// NewID makes the id of an event. The parts are what tells it from all other
+// NewID makes the id of an event. The parts are what distinguishes it from all other
 // events of its kind: incident, host, VM, and whatever else; empty ones are left
 // out.
 func NewID(kind string, parts ...string) string {
@@ -93,7 +93,7 @@ func NewID(kind string, parts ...string) string {
 	return clean(strings.Join(id, "/"), maxID)
 }
 
-// Bounds of what a target is sent, in octets.
+// Bounds of what a target is sent, in bytes.
 const (
 	maxID   = 256
 	maxText = 4096

@@ -12,7 +12,7 @@ import (
 
 const (
 	maxLine = 400 // bytes of one foreign message that are kept
-	keyLine = 64  // bytes of one that tell it from others
+	keyLine = 64  // bytes of a line that identify it
 )
 
 // LineLogger turns text lines with a level in front, such as

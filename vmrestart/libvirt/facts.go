@@ -14,7 +14,7 @@ import (
 // maxPolicyError is how many bytes are kept of what is wrong with a policy.
 const maxPolicyError = 500
 
-// Facts reads what a persistent VM's definition tells. A haven element that is
+// Facts reads the facts in a persistent VM's definition. A haven element that is
 // wrong is a fact and not an error: the VM is protected all the same, as if there
 // were none.
 func Facts(definition []byte) (haven.VMFacts, error) {
@@ -31,7 +31,7 @@ func Facts(definition []byte) (haven.VMFacts, error) {
 }
 
 // Facts is the function of that name, with the paths of disks that are volumes of this
-// host's pools. When libvirt does not tell them, the facts count as an older reader's, and
+// host's pools. When libvirt does not list them, the facts count as an older reader's, and
 // are read again.
 func (h Hypervisor) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error) {
 	f, err := Facts(xml)

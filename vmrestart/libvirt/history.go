@@ -116,7 +116,7 @@ func readSnapshots(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, error)
 	return h, nil
 }
 
-// readCheckpoints marks none as current: libvirt neither tells that nor can be told.
+// readCheckpoints marks none as current: libvirt neither reports nor accepts that mark.
 func readCheckpoints(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, error) {
 	all, _, err := l.DomainListAllCheckpoints(d, 1, uint32(lv.DomainCheckpointListTopological))
 	if err != nil && !unsupported(err) {

@@ -30,7 +30,7 @@ const (
 type Applicant struct {
 	// Host is the name that the host goes by; empty means the token's.
 	Host haven.HostID
-	// Address is the host's management address; zero means the invitation's, or else LocalAddress.
+	// Address is the host's management address; zero means the invitation's, or else the one that reaches the cluster.
 	Address netip.Addr
 	// Key is the host's private key in PEM. It is never sent. A preview does not need it.
 	Key []byte
@@ -147,9 +147,6 @@ func (c *Client) do(ctx context.Context, verify func(tls.ConnectionState) error,
 
 // Close releases the client. It keeps no connection open between calls.
 func (*Client) Close() {}
-
-// LocalAddress returns this host's address on the route to the cluster.
-func (c *Client) LocalAddress() netip.Addr { return c.local }
 
 // Preview returns what the host would get, without using the token up.
 func (c *Client) Preview(ctx context.Context, a Applicant) (p Preview, err error) {

@@ -70,14 +70,14 @@ type Config struct {
 	// MaxHandshakes and MaxHandshakesPerIP bound how many are under way at
 	// once: 64 and 8. An address that has its 8 is given no more; a host opens
 	// fewer to another at the same moment. When there are 64, the oldest of the
-	// address that has the most makes room, so that a few strangers keep no host out.
+	// address that has the most makes room, so that a few unknown clients keep no host out.
 	MaxHandshakes      int
 	MaxHandshakesPerIP int
 	// MaxConns bounds all open connections: 1024, and hostConns for each of Hosts.
 	Hosts    int
 	MaxConns int
 	// MaxGuests and MaxGuestsPerIP bound the open connections of whoever is no host:
-	// 512 and 64. So operators, browsers and strangers never take the hosts' place.
+	// 512 and 64. So operators, browsers and unknown clients never take the hosts' place.
 	MaxGuests      int
 	MaxGuestsPerIP int
 	// Refusals notes who is turned away; nil: a record of its own.
@@ -182,7 +182,7 @@ func (m *Mux) Reports() *Stream { return &Stream{mux: m, proto: ProtoReport, que
 // Standings is the stream on which hosts ask whether they are members.
 func (m *Mux) Standings() *Stream { return &Stream{mux: m, proto: ProtoStanding, queue: m.asks} }
 
-// Run accepts connections until ctx ends or the listener fails for good. It
+// Run accepts connections until ctx ends or the listener fails permanently. It
 // returns when all its goroutines have ended; connections that were handed
 // over live on and belong to whom they were given to.
 func (m *Mux) Run(ctx context.Context) error {
@@ -392,7 +392,7 @@ func vanished(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, context.Canceled)
 }
 
-// countedConn tells once when it is closed.
+// countedConn reports once when it is closed.
 type countedConn struct {
 	net.Conn
 	guest bool         // set before anybody else has it
@@ -455,7 +455,7 @@ type Stream struct {
 	queue *queue
 }
 
-// Accept waits for the next connection and tells which host is at its other
+// Accept waits for the next connection and reports which host is at its other
 // end, by its certificate.
 func (s *Stream) Accept() (net.Conn, haven.HostID, error) {
 	for {

@@ -90,7 +90,7 @@ func parse(name, text, preset string) (*template.Template, error) {
 	return t, nil
 }
 
-// Bounds of a mail, in octets. A line of a header has 998 at most.
+// Bounds of a mail, in bytes. A line of a header has 998 at most.
 const (
 	maxSubject = 250
 	maxBody    = 64 << 10

@@ -106,7 +106,7 @@ func privacyProtocol(word string) (gosnmp.SnmpV3PrivProtocol, bool) {
 }
 
 // EngineID is that of a host's agent (RFC 3411): of no enterprise, in the form of
-// text the host's name, or octets of its hash when that is longer than 27.
+// text the host's name, or bytes of its hash when that is longer than 27.
 func EngineID(host haven.HostID) []byte {
 	if len(host) <= 27 {
 		return append([]byte{0x80, 0, 0, 0, 4}, host...)
@@ -195,7 +195,7 @@ func (s *Sender) version3(g *gosnmp.GoSNMP, read func(string, func() (string, er
 	return nil
 }
 
-// Bounds that keep a notification within one datagram, in octets.
+// Bounds that keep a notification within one datagram, in bytes.
 const (
 	maxShort = 128
 	maxDo    = 200

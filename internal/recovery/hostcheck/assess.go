@@ -266,7 +266,7 @@ func Restrict(o *recovery.Outlook, s *ledger.State, all map[haven.VMID]Assessmen
 	}
 }
 
-// notes tells how the VM would be changed on some hosts.
+// notes describes how the VM would be changed on some hosts.
 func (a Assessment) notes() (notes []string) {
 	for _, p := range a.Problems {
 		if p.Optional {

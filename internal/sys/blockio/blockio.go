@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Align is the alignment in octets of buffers, lengths and offsets. It covers
+// Align is the alignment in bytes of buffers, lengths and offsets. It covers
 // every sector size in use (512 and 4096).
 const Align = 4096
 
@@ -24,7 +24,7 @@ const Align = 4096
 // device: reading a FIFO or a terminal would wait for somebody else.
 var ErrNotPlain = errors.New("neither a regular file nor a block device")
 
-// Buffer returns n zero octets that start at a multiple of Align.
+// Buffer returns n zero bytes that start at a multiple of Align.
 func Buffer(n int) []byte {
 	b := make([]byte, n+Align)
 	off := int(uintptr(unsafe.Pointer(&b[0])) % Align)
@@ -91,7 +91,7 @@ func Open(path string, mode Mode) (*File, error) {
 // first transfer, when a file system accepts the flag and refuses its use.
 func (f *File) Direct() bool { return f.direct }
 
-// ReadAt fills p from off, and returns fewer octets than len(p), without an
+// ReadAt fills p from off, and returns fewer bytes than len(p), without an
 // error, only at the end of the file.
 func (f *File) ReadAt(p []byte, off int64) (int, error) {
 	if err := check(p, off); err != nil {
@@ -135,7 +135,7 @@ func (f *File) Reserve(size int64) error {
 	return unless(err, unix.EOPNOTSUPP, unix.ENOSYS, unix.EINVAL)
 }
 
-// Size returns the size of a regular file in octets; it is 0 for a device.
+// Size returns the size of a regular file in bytes; it is 0 for a device.
 func (f *File) Size() (int64, error) {
 	st, err := f.f.Stat()
 	if err != nil {

@@ -22,7 +22,7 @@ const DefaultAddress = "unix:path=/run/dbus/system_bus_socket"
 // Watcher listens to logind. Its fields are set before Run.
 type Watcher struct {
 	Address string // of the bus; empty means DefaultAddress
-	// Told is told that a shutdown begins (true), or that one was called off
+	// Told is called when a shutdown begins (true), or when one was called off
 	// (false), in order, one at a time. Its context ends after Limit. The
 	// shutdown waits until it returns, or until logind's own patience ends
 	// (InhibitDelayMaxSec, 5 s unless configured otherwise).
@@ -89,7 +89,7 @@ type session struct {
 	conn    *dbus.Conn
 	owner   string // logind's own name on the bus
 	lock    *os.File
-	coming  *bool // what was told last
+	coming  *bool // the last value reported
 	refused bool  // a lock was refused, and that was logged
 }
 

@@ -221,7 +221,7 @@ func (c *Cluster) Ceph(ctx context.Context, args ...string) (string, error) {
 	return c.run(ctx, append([]string{"ceph", "-c", c.Conf(), "--connect-timeout", "10"}, args...)...)
 }
 
-// State tells what the cluster says of itself, and the last lines of its daemons'
+// State returns the cluster's status, and the last lines of its daemons'
 // logs, for a test that failed.
 func (c *Cluster) State(ctx context.Context) string {
 	var all strings.Builder

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// isStep reports whether a notice only tells the progress of a failure. The two messages of package outage
+// isStep reports whether a notice only reports the progress of a failure. The two messages of package outage
 // and action-required cover it.
 func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
 	switch n.Kind {
