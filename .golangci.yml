@@ -131,7 +131,7 @@ linters:
       # loopback, have flags, and sleep in virtual time.
       - path: _test\.go$
         linters: [forbidigo]
-      - path: ^(test|cmd|packaging|internal/testkit/demo)/
+      - path: ^(test|cmd|packaging|internal/testkit/(demo|overlay))/
         linters: [forbidigo]
       # What both daemons' main functions have in common.
       - path: ^internal/daemon/service/
