@@ -2,6 +2,7 @@ package master
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -101,6 +102,12 @@ func (rn *Reconciler) endTerm() {
 	rn.current.Store(nil)
 	rn.d.Evidence.ForgetReports()
 	rn.Boots.forgetClaims()
+}
+
+// CollectsReports reports whether the term has just begun, and in still lacks the report of a live host.
+func (rn *Reconciler) CollectsReports(m *Term, in recovery.Input) bool {
+	unheard := func(id haven.HostID) bool { return !in.Hosts[id].Connected }
+	return in.Now.Sub(m.ReadyAt) < rn.d.Hosts.ConnectedFor() && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
 }
 
 // CurrentTerm returns the state of the current term if this agent is the master and ready, or nil.

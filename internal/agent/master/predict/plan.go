@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/recovery/failover"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
@@ -57,6 +58,9 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 // are missing, it first asks the other hosts about the needs of the VMs, unless the master is busy.
 func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
 	m := pl.readyTerm()
+	for m != nil && pl.d.Master.CollectsReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {
+		m = pl.readyTerm()
+	}
 	if m == nil {
 		return nil, errNoMaster()
 	}
