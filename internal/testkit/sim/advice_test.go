@@ -380,7 +380,7 @@ func TestAllAdviceHasACase(t *testing.T) {
 		check(client.Cause(row.Before.Cause), row.Before.Fix)
 	}
 	causes := regexp.MustCompile(`(\w+) +Cause = "(.*)"`).FindAllStringSubmatch(sourceOf(t, "client"), -1)
-	source := sourceOf(t, "failover", "agent/platform", "agent/consensus/quorum")
+	source := sourceOf(t, "recovery/failover", "agent/master/platform", "agent/core/consensus/quorum")
 	for _, cause := range causes {
 		// A statement goes on while its lines end with a comma or a plus.
 		advises := regexp.MustCompile(`client\.` + cause[1] + `\b(.*[,+]\n)*.*\bhaven [a-z]`).MatchString(source)
