@@ -25,8 +25,12 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	}
 	for _, disk := range vm.Facts.Needs.Writes {
 		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: vm.ID, Disk: disk}, Host: vm.LastHost}
-		clones := slices.DeleteFunc(reported.Conflicts(w), func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
-		if clones = append(clones, recorded.Conflicts(w)...); len(clones) > 0 {
+		users, silent := reported.Conflicts(w), recorded.Conflicts(w)
+		if disk.ID == diskid.Remote(disk.Name) { // Only its path is known.
+			users, silent = append(users, reported.AtPath(w)...), append(silent, recorded.AtPath(w)...)
+		}
+		clones := slices.DeleteFunc(users, func(o *diskid.Writer) bool { return wt.writes(s, o) == haven.No })
+		if clones = append(clones, silent...); len(clones) > 0 {
 			return fmt.Errorf("its disk %s is a backing file of %s, and writing to it would damage that VM. "+
 				"Give this VM a copy of the image, or first make the other one independent with 'virsh blockpull'", disk.Name, wt.describe(s, clones[0]))
 		}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
 func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
@@ -32,8 +33,11 @@ func TestTemplateOfAnActiveCloneIsRefused(t *testing.T) {
 			view.Inventory.BackingFiles = []haven.DiskWriter{{VM: w.web.ID, Disk: base}}
 		}
 		in.Hosts["a"] = view
-		if err := CheckClaim(w.state, in, w.cfg, w.claimOf("template", "c", base), false); !strings.Contains(fmt.Sprint(err), tt.want) {
-			t.Errorf("%s: %v, want %s", name, err, tt.want)
+		byPath := haven.WritableDisk{Name: base.Name, ID: diskid.Remote(base.Name)} // as on slow storage
+		for _, disk := range []haven.WritableDisk{base, byPath} {
+			if err := CheckClaim(w.state, in, w.cfg, w.claimOf("template", "c", disk), false); !strings.Contains(fmt.Sprint(err), tt.want) {
+				t.Errorf("%s, %s: %v, want %s", name, disk.ID, err, tt.want)
+			}
 		}
 	}
 }

@@ -22,6 +22,22 @@ import (
 // disks and the bases of transient disks are left out. It fails when libvirt or the storage does
 // not answer.
 func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
+	return writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) { return n.identifyImage(ctx, s) })
+}
+
+// WritableFilesByPath lists the image files to which a VM writes, for when the storage does not answer.
+// It does no I/O, and assumes that each path names the same file on every host.
+func WritableFilesByPath(xml []byte) ([]haven.WritableDisk, error) {
+	return writableDisks(xml, func(s *libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error) {
+		if s.File == nil || s.File.FDGroup != "" || s.Slices != nil {
+			return nil, nil
+		}
+		name := path.Clean(absolutePath(s.File.File))
+		return []haven.WritableDisk{{Name: name, ID: diskid.Remote(name)}}, nil
+	})
+}
+
+func writableDisks(xml []byte, identify func(*libvirtxml.DomainDiskSource) ([]haven.WritableDisk, error)) ([]haven.WritableDisk, error) {
 	var def libvirtxml.Domain
 	if err := def.Unmarshal(string(xml)); err != nil {
 		return nil, fmt.Errorf("parse definition: %w", err)
@@ -36,7 +52,7 @@ func (n Needs) WritableDisks(ctx context.Context, xml []byte) ([]haven.WritableD
 			images = append(images, data.Source)
 		}
 		for _, image := range images {
-			disks, err := n.identifyImage(ctx, image)
+			disks, err := identify(image)
 			if err != nil {
 				return nil, fmt.Errorf("identify disk %s: %w", layerName(image), err)
 			}

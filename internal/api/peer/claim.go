@@ -16,7 +16,7 @@ const (
 // ClaimRequest asks whether a VM may be started by hand on the calling host.
 type ClaimRequest struct {
 	Claim ledger.Claim `json:"claim"`
-	// Unidentified is set if the host could not identify the VM's disks in time.
+	// Unidentified is set if the host could not identify the VM's disks in time. The claim then has only their paths.
 	Unidentified bool `json:"unidentified,omitempty"`
 	// Departed is set if the VM last left the host by a migration.
 	Departed bool `json:"departed,omitempty"`

@@ -89,6 +89,7 @@ func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
 	writes, err := g.d.Orders.WritableDisksOf(ctx, s.XML)
 	if err != nil {
 		g.d.Log.Warn("cannot identify the disks of a VM that is starting; check its storage", "vm", s.Name, "error", err)
+		writes, _ = libvirt.WritableFilesByPath(s.XML) // A bad definition has just been logged.
 	}
 	inv, _, _, _ := g.d.Inventory.Get()
 	last, _ := inv.Find(s.VM)

@@ -140,3 +140,20 @@ func TestSecondOverrideKeepsFirmwareState(t *testing.T) {
 		}
 	}
 }
+
+type slowStorage struct{ orders }
+
+func (slowStorage) WritableDisksOf(context.Context, []byte) ([]haven.WritableDisk, error) {
+	return nil, context.DeadlineExceeded
+}
+
+func TestClaimHasThePathsOfDisksThatCannotBeIdentified(t *testing.T) {
+	g := newGuard(config.GuardEnforce)
+	g.d.Orders = slowStorage{}
+	q := g.request(t.Context(), hook.Start{VM: "template", XML: []byte(`<domain><devices>
+		<disk type='file'><source file='/srv//base.img'/></disk>
+		<disk type='file'><source file='/srv/tools.img'/><readonly/></disk></devices></domain>`)})
+	if w := q.Claim.Writes; !q.Unidentified || len(w) != 1 || w[0].Name != "/srv/base.img" {
+		t.Errorf("got %+v", q)
+	}
+}
