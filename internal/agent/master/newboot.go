@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -78,14 +79,7 @@ func (bc *BootCheck) admits(ctx context.Context, id peer.Identity) (ok bool, ref
 
 // Run is the task that checks the boots that show only in heartbeats.
 func (bc *BootCheck) Run(ctx context.Context, _ *Term) {
-	tick := time.NewTicker(scanEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep.For(ctx, scanEvery) {
 		for _, c := range bc.heartbeatClaims() {
 			bc.check(ctx, c)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/haven-ha/haven/cluster"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // resealEvery is how often the master looks for secrets under a key that no longer encrypts.
@@ -16,14 +17,7 @@ const resealEvery = 5 * time.Second
 // RunReseal is the master's task that moves the cluster's secrets to the primary key. An operator who
 // rotates the keys by editing files can then remove the old key.
 func (kr *Ring) RunReseal(ctx context.Context) {
-	tick := time.NewTicker(resealEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for sleep.For(ctx, resealEvery) {
 		if err := kr.reseal(ctx); err != nil && ctx.Err() == nil {
 			kr.d.Throttle.Warn(ctx, kr.d.Log, "reseal", "the cluster's secrets still need an old gossip key", "error", err)
 		}
