@@ -5,7 +5,7 @@ set -eu
 . test/common.sh
 
 # These run "go" or scripts. Go's test cache cannot see what those read.
-UNCACHED='./test/cli ./test/contract ./test/contract/compat ./internal/testkit/overlay ./internal/daemon/hook'
+UNCACHED='./test/contract ./test/contract/compat ./internal/testkit/overlay ./internal/daemon/hook'
 # These run agents or child processes against the real clock. With the race detector or at
 # full length, they run after the CPU-bound tests.
 REALTIME=${REALTIME-./test/cli ./internal/agent/... ./internal/testkit/demo ./storagebeat ./fencing/ipmi}
@@ -41,13 +41,15 @@ unit_packages() {
 
 case ${1:-} in
 test) # Many tests mostly wait, so more of them run at once than there are cores.
-	cached=$(except ./... "$UNCACHED $SEPARATE")
+	cached=$(except ./... "$UNCACHED $SEPARATE ./test/cli")
 	compile ./...
-	short_test -count=1 -parallel 12 $UNCACHED &
+	short_test -count=1 -p 1 $UNCACHED &
 	code=0
 	short_test -p 5 $cached || code=1
-	short_test -run '^TestPowerCut$' ./internal/testkit/minicluster || code=1
 	wait $! || code=1
+	# These come last, because their clusters hold elections when the machine stalls for a second.
+	short_test -run '^TestPowerCut$' ./internal/testkit/minicluster || code=1
+	short_test -count=1 -parallel 4 ./test/cli || code=1
 	exit $code
 	;;
 compiler) # Checks that the race detector can be used.
@@ -58,8 +60,8 @@ race) # The packages that start goroutines, with the race detector.
 	unit=$(unit_packages)
 	unit=$(except "$unit" "$PURE")
 	realtime=$(except "$REALTIME" "./test/cli ./internal/testkit/demo")
-	race_test -p 4 $unit
-	race_test -p 3 $realtime
+	race_test $unit
+	race_test $realtime
 	race_test -run '^TestPowerCut$' ./internal/testkit/minicluster
 	;;
 long) # The tests of "make test" at full length, with many more random cases.
