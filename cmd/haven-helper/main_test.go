@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/netip"
 	"os"
@@ -109,14 +108,23 @@ func (s *site) write(name, text string) string {
 	return path
 }
 
+// freePort reserves a port on all addresses until the test ends. The socket does not listen, so the
+// helper can bind the port too, but the kernel assigns it to no other test.
 func freePort(t *testing.T) int {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
+	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
+	check(err)
+	t.Cleanup(func() { _ = syscall.Close(fd) })
+	check(syscall.Bind(fd, &syscall.SockaddrInet4{}))
+	check(syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1))
+	address, err := syscall.Getsockname(fd)
+	check(err)
+	return address.(*syscall.SockaddrInet4).Port
 }
 
 // store prepares the store and returns a reader of it.
