@@ -231,7 +231,7 @@ func (h *Host) design(p Plan) (c *newCluster, err error) {
 	}
 	c.cluster, c.gossip, c.helperPassword = p.Cluster, []byte(base64.StdEncoding.EncodeToString(gossip)+"\n"), []byte(rand.Text()+"\n")
 	c.cache = config.Cache{Version: 1, Seed: true}
-	if c.cache.Settings, err = p.settings(c.id); err != nil {
+	if c.cache.Settings, err = p.Settings(c.id); err != nil {
 		return nil, err
 	}
 	local, err := config.ParseLocal(h.Config, h.localConfig(h.layout(), c.material), h.ConfigOptions...)
@@ -278,8 +278,8 @@ func (p Plan) seal(c *newCluster, gossip []byte) (map[string][]byte, error) {
 	return sealed, nil
 }
 
-// settings returns the first version of a new cluster's settings.
-func (p Plan) settings(id haven.HostID) (config.Settings, error) {
+// Settings returns the first version of a new cluster's settings.
+func (p Plan) Settings(id haven.HostID) (config.Settings, error) {
 	pairs := [][2]string{
 		{"cluster", p.Cluster},
 		{"helper.username", "haven"},

@@ -25,6 +25,12 @@ func (c *Cluster) found() {
 	}
 	seed, err := c.config.Settings().Unset("bootstrap_expect")
 	c.must(err)
+	if c.s.Init != nil {
+		seed = c.initSettings(seed)
+		c.config, err = c.config.WithSettings(seed, 1)
+		c.must(err)
+		c.s.Dogs = c.config.Fencing.Watchdog.Device != ""
+	}
 	for _, h := range c.hosts[c.s.Founders:] {
 		h.spare.Store(true)
 		seed, err = seed.Unset(config.HostKey(h.ID, ""))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
@@ -18,6 +19,9 @@ type Scenario struct {
 	// Founders, if set, makes only the first hosts members, with settings in the ledger. The others
 	// can join.
 	Founders int
+	// Init, if set, gives the cluster the settings that 'haven init' writes for this plan, and default
+	// timers. It implies Guard, Founders and, if the plan arms them, Dogs.
+	Init *setup.Plan
 	// VMs are started by their user before the scenario begins, spread over the
 	// hosts: the first on the first host, and so on.
 	VMs int

@@ -115,6 +115,9 @@ func Play(t *testing.T, s Scenario) (r *Result) {
 	if s.Hosts == 0 {
 		s.Hosts = 3
 	}
+	if s.Init != nil {
+		s.Guard, s.Founders = true, cmp.Or(s.Founders, s.Hosts+s.Witnesses)
+	}
 	if s.BootTakes == 0 {
 		s.BootTakes = 4 * time.Second
 	}

@@ -51,7 +51,8 @@ type store struct {
 	c    *Cluster
 	name string
 
-	mixed atomic.Bool // somebody has had the second one at the path
+	mixed atomic.Bool  // somebody has had the second one at the path
+	delay atomic.Int64 // see DelayStores
 
 	mu      sync.Mutex
 	first   *shelf
@@ -91,6 +92,14 @@ func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
 	none := newStore(l.h.c, len(l.h.c.stores))
 	none.faults[l.h.ID] = StoreUnmounted
 	return device{none, l}, nil
+}
+
+// DelayStores adds a time to each request that any host sends to a store.
+func (c *Cluster) DelayStores(each time.Duration) {
+	c.tell(each > 0, nil, fmt.Sprintf("each storage request takes %s longer", each))
+	for _, s := range c.stores {
+		s.delay.Store(int64(each))
+	}
 }
 
 // set changes a machine's way to the store; no fault mends it.
@@ -186,7 +195,7 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 }
 
 func (d device) slow(ctx context.Context, takes time.Duration, then error) error {
-	err := d.l.pass(ctx, takes)
+	err := d.l.pass(ctx, takes+time.Duration(d.s.delay.Load()))
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: %w", storagebeat.ErrTimeout, err)
 	}
