@@ -50,7 +50,8 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringVar(&in.passwordFile, "bmc-password-file", "", "`file` with that user's password")
 	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: off (default), reboot, blink or none")
 	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
-	f.BoolVar(&p.Watchdog, "watchdog", false, "arm each host's watchdog, which can reset a running host")
+	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 minutes instead of 25 s")
+	watchdog.NoOptDefVal = "true"
 	f.StringArrayVar(&p.Set, "set", nil, "another setting, as `KEY=VALUE`; may be repeated")
 	f.BoolVar(&in.noInput, "no-input", false, "ask nothing, even on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"errors"
-	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven/internal/config"
@@ -49,10 +48,4 @@ func (q *questions) password(question, missing string) config.Secret {
 		}
 	}
 	return config.NewSecret(text)
-}
-
-func (q *questions) offerWatchdog(benefit, cost string) (bool, error) {
-	writeWrapped(q.a.Stderr, "", "If a host loses power together with its BMC, its VMs wait for an operator. "+benefit+". Cost: "+cost+".", lineWidth)
-	answer, err := q.a.Terminal.Line(q.ctx, "Arm the watchdog on every host? [y/N] ")
-	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))), err
 }

@@ -36,10 +36,12 @@ type Plan struct {
 	// Action is the fence action; empty for the default, off.
 	Action   string
 	Watchdog bool
+	// PatientWatchdog, with Watchdog, selects the patient timing instead of the fast one.
+	PatientWatchdog bool
 	// Set holds more settings, as KEY=VALUE.
 	Set []string
-	// OfferWatchdog, if set, is asked whether to arm a watchdog that is usable.
-	OfferWatchdog func(benefit, cost string) (bool, error)
+	// OfferWatchdog, if set, is asked whether to arm a watchdog that is usable. It returns "" for no.
+	OfferWatchdog func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error)
 }
 
 // Installed reports whether this host has a configuration that Init would keep.
@@ -207,11 +209,11 @@ func (h *Host) offerWatchdog(p Plan, c *newCluster, facts *doctor.Facts) (*newCl
 	if w.Configured = "auto"; watchdogProblem(w) != "" {
 		return c, nil
 	}
-	benefit, cost, _ := doctor.WatchdogProof()
-	var err error
-	if p.Watchdog, err = p.OfferWatchdog(benefit, cost); err != nil || !p.Watchdog {
+	timing, err := p.OfferWatchdog(doctor.AdvisedTiming(*facts))
+	if err != nil || timing == "" {
 		return c, err
 	}
+	p.Watchdog, p.PatientWatchdog = true, timing == doctor.PatientWatchdog
 	facts.Watchdog = w
 	return h.design(p)
 }
@@ -317,8 +319,11 @@ func (p Plan) apply(s config.Settings, id haven.HostID) (config.Settings, error)
 		pairs = append(pairs, [2]string{config.HostKey(id, "address"), p.Address.String()})
 	}
 	if p.Watchdog {
-		_, _, setting := doctor.WatchdogProof()
-		pairs = append(pairs, [2]string{"fencing", setting})
+		timing := doctor.FastWatchdog
+		if p.PatientWatchdog {
+			timing = doctor.PatientWatchdog
+		}
+		pairs = append(pairs, [2]string{"fencing", "{" + timing.Setting() + "}"})
 	}
 	for _, text := range p.Set {
 		key, value, ok := strings.Cut(text, "=")

@@ -205,10 +205,16 @@ func TestInitOffersTheWatchdog(t *testing.T) {
 		if !c.usable {
 			m.found = func(s *doctor.Seen) { s.Facts[0].Watchdog.Users = []string{"sbd"} }
 		}
-		p.OfferWatchdog = func(_, cost string) (bool, error) { return c.accept && strings.Contains(cost, "is reset"), nil }
+		p.OfferWatchdog = func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error) {
+			if !c.accept {
+				return "", nil
+			}
+			return advised, nil
+		}
 		r, err := m.Init(t.Context(), p)
 		check(t, err)
-		if armed := m.load().Fencing.Watchdog.Device == "auto"; armed != (c.usable && c.accept) || armed != (r.PowerLoss == "") {
+		w := m.load().Fencing.Watchdog
+		if armed := w.Device == "auto" && w.Silence.Minutes() > 7; armed != (c.usable && c.accept) || armed != (r.PowerLoss == "") {
 			t.Errorf("%+v: armed %v, proposal %q", c, armed, r.PowerLoss)
 		}
 	}

@@ -194,6 +194,8 @@ type Watchdog struct {
 	View *client.WatchdogView `json:"view,omitempty"`
 	// Users are other programs that have one open.
 	Users []string `json:"users,omitempty"`
+	// SeparateLinks is set if a store is known to be reached through other physical ports than the other hosts.
+	SeparateLinks bool `json:"separate_links,omitempty"`
 }
 
 // Devices are the fence devices of one host, as the one who asks finds them.

@@ -64,8 +64,11 @@ type proof struct {
 	program          string // what the hosts must allow to run
 }
 
-// advice says how to turn the proof on: by a command if the settings are in the ledger, else in the file.
-func (p proof) advice(managed bool) string {
+// advice is offer with the page to read.
+func (p proof) advice(managed bool) string { return p.offer(managed) + " See docs/" + p.page + "." }
+
+// offer says how to turn the proof on: by a command if the settings are in the ledger, else in the file.
+func (p proof) offer(managed bool) string {
 	how := "Merge into haven.yaml on every host: fencing: {" + p.setting + "}"
 	if p.perHost != "" {
 		how += ", and into each host's entry, with a different number N and the LUNs that hold these disks: fencing: {" + p.perHost + "}"
@@ -73,7 +76,7 @@ func (p proof) advice(managed bool) string {
 	if managed {
 		how = p.command()
 	}
-	return fmt.Sprintf("%s. %s. Cost: %s. See docs/%s.", p.name, how, p.cost, p.page)
+	return fmt.Sprintf("%s. %s. Cost: %s.", p.name, how, p.cost)
 }
 
 func (p proof) command() string {
@@ -91,13 +94,6 @@ func (p proof) command() string {
 // managed reports whether the cluster's settings are in the ledger.
 func (s *Seen) managed() bool {
 	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.Managed })
-}
-
-// WatchdogProof returns what the recommended watchdog gains and costs, and the section
-// fencing that arms it, as YAML.
-func WatchdogProof() (benefit, cost, setting string) {
-	p := watchdogProof()
-	return p.name, p.cost, "{" + p.setting + "}"
 }
 
 // ProposePowerLossProof returns the strongest proof that a host of a new cluster could have for
@@ -124,15 +120,6 @@ func ProposePowerLossProof(f Facts) string {
 		ways = append(ways, watchdogAdvice(s, []haven.HostID{f.Host}))
 	}
 	return strings.Join(ways, " Otherwise: ")
-}
-
-func watchdogProof() proof {
-	return proof{
-		name:    "Arm the watchdog, which restarts any VM after about 25 s",
-		setting: "watchdog: {device: auto, keep_open: true, timeout: 8s, silence: 3s}",
-		cost:    "a running host is reset if it stalls for 8 s, or loses the master and every store for 11 s",
-		page:    "watchdog.md",
-	}
 }
 
 func storageProof(kind StorageKind, names []string) proof {
@@ -246,33 +233,4 @@ func adviseWaiting(b *book, s *Seen, kind StorageKind, e exposure) {
 	}
 	b.note(Warn, e.hosts, "VMs on "+plain.JoinSome(e.names, 3)+" would wait for an operator if their host lost power together with its BMC",
 		"A failed power supply, a tripped breaker or a pulled plug also takes the BMC, so nothing can confirm that the host is off.", do)
-}
-
-// watchdogAdvice recommends the watchdog, and says what these hosts lack for it.
-func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
-	var noDevice, inUse []haven.HostID
-	hasStore := false
-	for i := range s.Facts {
-		f := &s.Facts[i]
-		hasStore = hasStore || len(f.Stores) > 0
-		switch w := f.Watchdog; {
-		case !slices.Contains(hosts, f.Host):
-		case len(w.Present) == 0 || w.Unusable != "":
-			noDevice = append(noDevice, f.Host)
-		case len(w.Users) > 0:
-			inUse = append(inUse, f.Host)
-		}
-	}
-	p := watchdogProof()
-	if len(noDevice) > 0 {
-		p.name += ". First load the driver of a hardware watchdog on " + plain.JoinSome(noDevice, 5)
-	}
-	if len(inUse) > 0 {
-		p.name += ". First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5)
-	}
-	advice := p.advice(s.managed())
-	if !hasStore {
-		advice += " It also needs a store ('haven store add')."
-	}
-	return advice
 }

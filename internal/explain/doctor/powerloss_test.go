@@ -75,7 +75,7 @@ heartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}
 hosts:
 `
 	for _, p := range []proof{
-		watchdogProof(), storageProof(StorageRBD, []string{"vms", "true"}),
+		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms", "true"}),
 		storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a", "/dev/b"}),
 	} {
 		var hosts strings.Builder
@@ -128,7 +128,7 @@ allowed_programs: [/usr/sbin/fence_scsi, "/usr/bin/ssh -F /etc/haven/ssh_config 
 		t.Fatal(err)
 	}
 	for _, p := range []proof{
-		watchdogProof(), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a"}),
+		watchdogProof(FastWatchdog), watchdogProof(PatientWatchdog), storageProof(StorageRBD, []string{"vms"}), storageProof(StorageNFS, []string{"/srv/my vms, #1"}), storageProof(StorageDevice, []string{"/dev/a"}),
 	} {
 		advice := p.advice(true)
 		settings, err := config.ParseSettings("s", []byte("cluster: c\nhelper: {plain: true}\nheartbeat: {stores: [{name: s, type: dir, path: /srv/.haven}]}\nhosts: {h1: {address: 10.0.0.1}}"))
@@ -155,5 +155,18 @@ func TestProposalForANewCluster(t *testing.T) {
 	}
 	if !strings.Contains(nfs, `paths: ["/mnt/nfs1"]`) || !strings.Contains(watchdog, "First load the driver") || strings.Contains(nfs+watchdog, "Merge") {
 		t.Errorf("%s Otherwise: %s", nfs, watchdog)
+	}
+}
+
+func TestFastTimingIsAdvisedOnlyWithSeparateLinks(t *testing.T) {
+	shared, witness := Facts{VMs: &VMManager{}}, Facts{}
+	separate := Facts{VMs: &VMManager{}, Watchdog: Watchdog{SeparateLinks: true}}
+	for want, hosts := range map[string][]Facts{
+		"silence: 3s.*Cost:.*fast timing is advised.*silence: 450s.*Cost:":    {separate, separate, witness},
+		"silence: 450s.*Cost:.*patient timing is advised.*silence: 3s.*Cost:": {separate, shared},
+	} {
+		if got := watchdogAdvice(&Seen{Facts: hosts}, nil); !regexp.MustCompile(want).MatchString(got) {
+			t.Errorf("%s does not match %s", got, want)
+		}
 	}
 }

@@ -1,0 +1,30 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven/internal/explain/doctor"
+)
+
+func TestWatchdogFlagTakesBooleansAndTimings(t *testing.T) {
+	for suffix, want := range map[string]string{"": "true", "=true": "true", "=fast": "true", "=false": "false", "=patient": "patient", "=slow": "use patient, fast"} {
+		flags := (&app{Env: Env{Getenv: func(string) string { return "" }}}).initCluster().Flags()
+		err := flags.Parse([]string{"--watchdog" + suffix})
+		got := flags.Lookup("watchdog").Value.String()
+		if got != want && (err == nil || !strings.HasPrefix(want, "use") || !strings.Contains(err.Error(), want)) {
+			t.Errorf("--watchdog%s: %s, %v", suffix, got, err)
+		}
+	}
+}
+
+func TestInitOffersBothTimings(t *testing.T) {
+	for answers, want := range map[string]doctor.WatchdogTiming{"": "", "y": doctor.PatientWatchdog, "slow,Fast": doctor.FastWatchdog} {
+		var out strings.Builder
+		a := &app{Env: Env{Terminal: &typist{answers: strings.Split(answers, ",")}, Stderr: &out}}
+		got, err := (&questions{ctx: t.Context(), a: a}).offerWatchdog(doctor.PatientWatchdog)
+		if err != nil || got != want || strings.Count(out.String(), "Cost:") != 2 {
+			t.Errorf("%q: %q, %v after\n%s", answers, got, err, &out)
+		}
+	}
+}
