@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -282,6 +283,11 @@ func (n *Node) failure() error {
 // leader a follower and may elect it again at once; what is really on the disk
 // is not known. A follower just has no success to report, and is shown.
 func (n *Node) diskFailed(err error) {
+	if errors.Is(err, errTermUnsaved) {
+		// A panic would leave the watchdog armed. Raft must not go on either, so its goroutine ends here.
+		n.fail(err)
+		runtime.Goexit()
+	}
 	if n.raft.State() == raft.Leader {
 		n.fail(fmt.Errorf("this leader cannot write its log: %w", err))
 		return

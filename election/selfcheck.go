@@ -1,7 +1,9 @@
 package election
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -103,8 +105,17 @@ func (s watchedStable) Set(key, value []byte) error {
 }
 
 func (s watchedStable) SetUint64(key []byte, value uint64) error {
-	return s.w.do(OpWriteState, func() error { return s.StableStore.SetUint64(key, value) })
+	return s.w.do(OpWriteState, func() error {
+		err := s.StableStore.SetUint64(key, value)
+		if err != nil && bytes.Equal(key, keyCurrentTerm) && value > 1 { // Term 1 is a bootstrap's, which handles errors.
+			return fmt.Errorf("%w: %w", errTermUnsaved, err)
+		}
+		return err
+	})
 }
+
+// errTermUnsaved marks the failed write that Raft answers with a panic.
+var errTermUnsaved = errors.New("cannot save the new term")
 
 // selfCheck makes the leader prove, at every other CheckEvery, that it can still
 // commit. Heartbeats do not prove it: they are sent beside the log, and a

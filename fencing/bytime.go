@@ -41,6 +41,8 @@ type TimeCount struct {
 	Boot haven.BootID
 	// Bound is the watchdog's reset deadline, or zero if it is not armed.
 	Bound time.Duration
+	// Withdrawn is set if a heartbeat has taken back the deadline that the ledger still has.
+	Withdrawn bool
 }
 
 // BeatSight is an agent's heartbeat on one store, as one reader saw it.
@@ -124,6 +126,9 @@ func (b *ByTime) Step(in TimeInput) TimeCount {
 	c := TimeCount{Boot: in.Boot, Bound: bound}
 	if why := contradicts(in); why != "" {
 		c.State, c.Why = TimeUnarmed, why
+		c.Withdrawn = slices.ContainsFunc(in.Sights, func(s BeatSight) bool {
+			return s.Vouched && s.Boot == in.Boot && s.Watchdog <= 0 && slices.Contains(in.Promised.Stores, s.Store)
+		})
 		return c
 	}
 	b.count(in, &c)

@@ -509,6 +509,26 @@ func TestDisarm(t *testing.T) {
 	}
 }
 
+// What announced an earlier, cancelled stop does not count for the next one (P2).
+func TestEachStopIsAnnouncedAnew(t *testing.T) {
+	b := armedBench(t)
+	first := b.now
+	b.step(Input{Disarm: true, Wrote: []Wrote{{Store: "A", Start: first}}})
+	b.now += time.Second
+	b.step(Input{})
+	b.step(Input{Wrote: []Wrote{{Store: "A", Start: b.now, Said: b.out.Beat}}})
+	if !b.step(Input{Saved: b.out.Version}).Declare.Armed() {
+		t.Fatal("the deadline is not declared again")
+	}
+	b.now += time.Second
+	for _, late := range []Input{{}, {Wrote: []Wrote{{Store: "A", Start: first}}}, {Heard: []Heard{{Sent: first}}}} {
+		late.Disarm = true
+		if b.step(late).Do == Stop {
+			t.Fatalf("stopped after %+v", late)
+		}
+	}
+}
+
 // A new process takes the armed device over only while there is life, and only when
 // the one before it can pet no more (P1).
 func TestTakeOver(t *testing.T) {

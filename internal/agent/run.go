@@ -9,9 +9,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
-	"github.com/haven-ha/haven/internal/agent/core/paths"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
-	"github.com/haven-ha/haven/internal/agent/operator/membership"
 	"github.com/haven-ha/haven/internal/config"
 )
 
@@ -29,7 +27,9 @@ func (a *Agent) Run(ctx context.Context) error {
 		})
 	}
 	part("gossip", a.consensus.Gossip.Run)
-	part("election", a.consensus.Election.Run)
+	voting, resign := context.WithCancel(ctx)
+	defer resign()
+	part("election", func(context.Context) error { return a.consensus.Election.Run(voting) })
 	part("API port", a.mux.Run)
 	part("API", a.serve)
 	part("report server", a.master.Server.RunReportLines)
@@ -66,14 +66,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("gossip meta", infallible(a.consensus.RunGossipUpdates))
 
 	endWatchdog := a.selffence.RunWatchdog(ctx)
-	var err error
-	select {
-	case <-ctx.Done():
-	case err = <-a.fatal:
-		if !errors.Is(err, membership.ErrRemoved) && !errors.Is(err, paths.ErrNewAddress) {
-			a.log.Error("the agent is stopping after a fatal error", "error", err)
-		}
-	}
+	err := a.awaitEnd(ctx, resign)
 	stop()
 	if !within(endLimit, func() { parts.Wait(); a.owned.Wait() }) {
 		err = errors.Join(err, ErrStuck)

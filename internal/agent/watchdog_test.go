@@ -209,25 +209,44 @@ func startAgent(t *testing.T, d Deps) (a *Agent, end func(leave bool)) {
 
 var benchTerms = watchdog.Terms{Device: "/dev/watchdog", Timeout: 2 * time.Second, Silence: 10 * time.Second}
 
-// The watchdog is armed, declared in the ledger and told in beats; an agent that
-// ends without a word leaves it to the next one, which takes it over; a clean stop
-// disarms it.
-func TestWatchdogFollowsTheAgent(t *testing.T) {
+// The only host of a cluster never opens its watchdog, and no metric calls that a fault.
+func TestSingleHostKeepsWatchdogOnStandby(t *testing.T) {
 	d := partsWith(t, 61, 1)
-	dog, store := &benchDog{timeout: 30 * time.Second}, newMemoryStore()
-	equip(&d, dog, store, watchdog.Record{}, &benchTerms)
+	dog := &benchDog{timeout: 30 * time.Second}
+	equip(&d, dog, newMemoryStore(), watchdog.Record{}, &benchTerms)
 	a, end := startAgent(t, d)
+	comes(t, "the master answers", func() bool { v := a.selffence.ViewWatchdog(); return v.Agreed && v.Standby != "" })
+	w := httptest.NewRecorder()
+	d.Metrics.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/metrics", nil))
+	if strings.Contains(w.Body.String(), "\nhaven_watchdog_armed ") {
+		t.Error("haven_watchdog_armed has a value")
+	}
+	end(true)
+	if doings, _, _ := dog.saw(); len(doings) > 0 || inLedger(a).Armed() {
+		t.Errorf("done: %q, and the ledger has %+v", doings, inLedger(a))
+	}
+}
+
+// An agent that ends without leaving hands its watchdog to the next one. A clean stop disarms it.
+func TestWatchdogFollowsTheAgent(t *testing.T) {
+	d := parts(t, 61) // there is no master
+	dog, store := &benchDog{timeout: 2 * time.Second}, newMemoryStore()
 	want := haven.Watchdog{Bound: 16 * time.Second, Stores: []string{store.id.ID.String()}}
-	comes(t, "the ledger holds the promise", func() bool { return inLedger(a).Equal(want) })
+	equip(&d, dog, store, watchdog.Record{
+		Boot: d.Boot, PID: 1, Armed: true, Device: "/dev/watchdog", Silence: 10 * time.Second, Timeout: 2 * time.Second, Asked: 2 * time.Second,
+		Life: d.Boottime() - time.Minute, Declared: want, Standing: []haven.Watchdog{want},
+	}, &benchTerms)
+	a, end := startAgent(t, d)
+	comes(t, "a heartbeat lets it take over", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
 	comes(t, "beats say so", func() bool { return store.said(t) == want.Bound })
 	_, pets, _ := dog.saw()
 	comes(t, "it is petted", func() bool { _, now, _ := dog.saw(); return now > pets })
-	if doings, _, r := dog.saw(); !slices.Equal(doings, []string{"open", "timeout 2s"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
+	if doings, _, r := dog.saw(); !slices.Equal(doings, []string{"take over"}) || !r.Armed || !slices.ContainsFunc(r.Standing, want.Equal) {
 		t.Errorf("done: %q, record %+v", doings, r)
 	}
 	end(false)
 	doings, _, left := dog.saw()
-	if !slices.Equal(doings, []string{"open", "timeout 2s", "close"}) || !left.Armed || left.Life == 0 {
+	if !slices.Equal(doings, []string{"take over", "close"}) || !left.Armed || left.Life == 0 {
 		t.Fatalf("after the end: %q, record %+v", doings, left)
 	}
 
@@ -235,11 +254,10 @@ func TestWatchdogFollowsTheAgent(t *testing.T) {
 	d.Incarnation++
 	d.Metrics = prom.NewMetrics()
 	a, end = startAgent(t, d)
-	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return slices.Contains(doings, "take over") })
+	comes(t, "it is taken over", func() bool { doings, _, _ := dog.saw(); return doings[len(doings)-1] == "take over" })
 	comes(t, "it is in order again", func() bool { return a.selffence.Watchdog.Out.Load().State == watchdog.Armed })
-	comes(t, "the ledger answers", func() bool { return a.report.Registered() })
-	if got := inLedger(a); !got.Equal(want) {
-		t.Errorf("the ledger holds %+v", got)
+	if got := a.selffence.Watchdog.Declared(); !got.Equal(want) {
+		t.Errorf("it declares %+v", got)
 	}
 	end(true)
 	if doings, _, r := dog.saw(); doings[len(doings)-1] != "stop" || r.Armed {

@@ -67,7 +67,8 @@ func (a *app) disarm() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "disarm", Short: "Disable fencing and restarts until 'haven arm'", Args: cobra.NoArgs,
 		Long: `Disable recovery in the whole cluster. Detection continues, but nothing is
-fenced or started until 'haven arm'.
+fenced or started until 'haven arm'. The hosts stop their watchdogs: disarm
+waits up to 10 s for that, and names each one that can still reset its host.
 
 An incident that has already reached a power-off or a proof continues until its
 VMs run, and 'haven status' shows it as pending. --now stops that too, before
@@ -81,6 +82,7 @@ its next step.`,
 			return err
 		}
 		a.showPending(cmd.Context(), f.target)
+		a.awaitWatchdogs(cmd.Context(), f.target)
 		return nil
 	}
 	return cmd

@@ -73,6 +73,9 @@ func watchdogCell(w *client.HostWatchdog) string {
 }
 
 func hostWatchdogText(w client.HostWatchdog) string {
+	if w.Stopped {
+		return "stopped"
+	}
 	text := fmt.Sprintf("armed: resets the host %s after its last heartbeat on the network or on %s", age(w.Bound), strings.Join(w.Stores, ", "))
 	if w.Why != "" {
 		text += "; " + w.Why
@@ -215,6 +218,8 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	a.field("Power", pathText(h.Power))
 	if h.Watchdog != nil {
 		a.field("Watchdog", hostWatchdogText(*h.Watchdog))
+	} else if h.WatchdogStandby != "" {
+		a.field("Watchdog", "on standby, because "+h.WatchdogStandby)
 	}
 	if len(h.Missing) > 0 {
 		a.field("Missing", plain.Capital(strings.Join(h.Missing, "; ")))

@@ -211,6 +211,9 @@ func watchdogText(host haven.HostID, w client.WatchdogView) string {
 	if w.Device != "" {
 		text = fmt.Sprintf("%s (%s) on %s", w.State, w.Device, host)
 	}
+	if w.Standby != "" && w.State == "off" && w.Why == "" {
+		return text + ", on standby because " + w.Standby
+	}
 	if w.Declared.Armed() {
 		text += fmt.Sprintf(", resets the host within %s of its last heartbeat", plain.Duration(w.Declared.Bound))
 	}

@@ -93,6 +93,10 @@ type Host struct {
 	Quarantine string `json:"quarantine,omitempty"`
 	// Watchdog is what it promises about its watchdog; nil when that is nothing.
 	Watchdog *HostWatchdog `json:"watchdog,omitempty"`
+	// WatchdogMayRun is set if its agent reports that the device runs, with or without a promise.
+	WatchdogMayRun bool `json:"watchdog_may_run,omitempty"`
+	// WatchdogStandby says why it was told to stop its watchdog for now.
+	WatchdogStandby string `json:"watchdog_standby,omitempty"`
 	// UUID is the system's own, as its firmware reports it; empty when it is not known.
 	UUID string `json:"uuid,omitempty"`
 	// StorageCut is set while it may be cut off from its storage, or may run stale copies of VMs.
@@ -129,6 +133,8 @@ type HostWatchdog struct {
 	// proved, as Why explains.
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
+	// Stopped is set if the ledger is out of date: the host is off, or its last heartbeat withdrew the promise.
+	Stopped bool `json:"stopped,omitempty"`
 	// Left is how long it takes at least until it is proved, while it is waiting.
 	Left Millis `json:"left_ms,omitempty"`
 	// WhyText repeats Why.
@@ -345,6 +351,8 @@ type WatchdogView struct {
 	// ResetsIn is set while no life keeps the host from being reset.
 	ResetsIn Millis `json:"resets_in_ms,omitempty"`
 	Why      string `json:"why,omitempty"` // what is wrong
+	// Standby says why it is stopped for now: a reset could help nobody.
+	Standby string `json:"standby,omitempty"`
 }
 
 // Act is an operator's word: who, what and why.

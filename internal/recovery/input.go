@@ -92,6 +92,10 @@ type HostView struct {
 	Fired    *haven.Proof
 	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
 	WatchdogStuck bool
+	// WatchdogWithdrawn is set if its agent has stopped the watchdog, and could announce that only in a heartbeat.
+	WatchdogWithdrawn bool
+	// WatchdogStandby is why its agent has stopped the watchdog for now; see WatchdogRule.
+	WatchdogStandby string
 	// Dump is what its crash kernel has reported.
 	Dump Dump
 	// DevicesAnswer is set if the fence devices of one level have answered since the host was

@@ -39,7 +39,7 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		iv.Reason, iv.Down, iv.Why = haven.HoldDisarmed, true, fmt.Sprintf("%s has failed, and %s disarmed recovery.", h.ID, s.Disarm.By)
 		iv.Advice = plain.HoldAdvice(iv.Reason, h.ID, "")
 		return iv, true
-	case h.Watchdog.Armed() && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
+	case view.WatchdogArmed(h) && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
 		// Its watchdog will give the proof.
 	case al.cutSuffices(s, h) && (h.Cut.InForce(h.Boot) || in.Hold.Reason == ""):
 		// Its storage cut will.

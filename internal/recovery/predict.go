@@ -20,6 +20,8 @@ type Obstacle struct {
 	Device Device // with FaultDevice
 	// Pending means that a check has no result yet.
 	Pending bool
+	// WatchdogStandby is that of the Prediction, on an obstacle that an armed watchdog would overcome.
+	WatchdogStandby string
 }
 
 // Fault is a reason for a predicted hold other than its usual one.
@@ -106,6 +108,8 @@ type Prediction struct {
 	Obstacles, Spare Obstacles
 	// NeedsBMC is set if no proof is set up that would release all VMs without the BMC.
 	NeedsBMC bool
+	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
+	WatchdogStandby string
 	// OpenTarget has the fault of a survivor that might take a VM for which the planner finds no host.
 	OpenTarget Obstacles
 
@@ -196,7 +200,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	f.detect()
 	fence, spare := f.byFence()
 	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog())
-	out := Prediction{Off: best(fence, routes...)}
+	out := Prediction{Off: best(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
 	out.First = out.Off
 	all := out.Off // the route that releases all VMs
 	if len(p.m.cfg.Storage[host]) > 0 {

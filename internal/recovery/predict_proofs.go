@@ -44,10 +44,15 @@ func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Inci
 	return f.doubted(all)
 }
 
+// noProof returns the obstacle of a device that is missing or gives no proof.
+func (f *failure) noProof(reason string) Obstacle {
+	return Obstacle{Host: f.h.ID, Hold: haven.Hold{Reason: reason}, WatchdogStandby: f.m.in.Hosts[f.h.ID].WatchdogStandby}
+}
+
 // faulty lists the devices that would give no proof.
 func (f *failure) faulty(devices ...Device) (all Obstacles) {
 	for _, d := range devices {
-		o := obstacle(f.h.ID, haven.HoldFenceBlocked, "")
+		o := f.noProof(haven.HoldFenceBlocked)
 		switch {
 		case f.unpowered(d):
 		case d.Failure != fencing.FailureNone || !d.Tested || !d.Trusted:
@@ -83,7 +88,7 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 		}
 	}
 	if len(levels) == 0 { // A poison pill proves nothing.
-		levels = []Route{{Obstacles: Obstacles{obstacle(f.h.ID, haven.HoldNoDevice, "")}}}
+		levels = []Route{{Obstacles: Obstacles{f.noProof(haven.HoldNoDevice)}}}
 	}
 	level := best(levels[0], levels...)
 	return Route{
@@ -117,7 +122,7 @@ func (f *failure) byReading() (all []Route) {
 
 // byWatchdog has the route by the host's watchdog, if that is armed.
 func (f *failure) byWatchdog() []Route {
-	if !f.h.Watchdog.Armed() {
+	if !f.m.in.Hosts[f.h.ID].WatchdogArmed(f.h) {
 		return nil
 	}
 	r := Route{Proof: haven.ProofWatchdog, After: max(f.confirmedAfter, f.election+fencing.WatchdogWait(f.h.Watchdog.Bound)), Obstacles: slices.Clone(f.unconfirmed)}

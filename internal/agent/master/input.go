@@ -18,6 +18,9 @@ import (
 // proof only for the boot that the detector evaluated.
 func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now time.Time, c fencing.TimeCount) {
 	v.Watchdog, v.WatchdogStuck = c.Why, c.State != fencing.TimeWaiting && c.State != fencing.TimeProved
+	if c.Withdrawn {
+		v.WatchdogWithdrawn, v.WatchdogStandby = true, cmp.Or(v.WatchdogStandby, "its agent has ended")
+	}
 	if c.State == fencing.TimeProved && c.Boot == v.Boot {
 		v.Fired = &haven.Proof{
 			Kind: haven.ProofWatchdog, Host: host, Boot: c.Boot, By: string(rn.d.Host), At: now, Detail: c.Why, Evidence: v.Evidence,
@@ -89,7 +92,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 	if rep != nil {
 		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
-		v.Usage, v.DiskFaults = rep.Usage, rep.DiskFaults
+		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
 		for _, store := range rep.Observer.Stores {
 			if store.Hung || store.OwnBack == haven.Unknown { // An agent that was just started does not know yet (P1).
 				v.Hung = store.Store

@@ -81,13 +81,15 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if err := sv.declareWatchdog(ctx, m, r); err != nil {
 		return peer.Ack{}, err
 	}
+	rule := sv.watchdogRule(m)
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		to := recovery.Instruct(s, r.Host, rep.LastInventory, sv.d.Evidence.InventoryOf)
 		ack.Protected, ack.SetAside = to.Protected, to.SetAside
 		if h := s.Hosts[r.Host]; h != nil {
 			ack.Slot, ack.Drained, ack.PowersOff = h.Slot, s.Drained(h), s.Shutdown.PowersOff(h)
 			if h.Boot == r.Boot {
-				ack.Watchdog = h.Watchdog
+				rule.State = s
+				ack.Watchdog, ack.WatchdogStandby = h.Watchdog, rule.Standby(h)
 			}
 		}
 		ack.LeaveRunning = vms.LeaveRunning(s, r.Host)
@@ -154,6 +156,15 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 
 // ErrOutdated is returned for a report that arrives after a newer one.
 var ErrOutdated = fmt.Errorf("a newer report came before this one: %w", haven.ErrUnavailable)
+
+// watchdogRule returns the rule for stopping watchdogs with all its facts but the ledger's state.
+func (sv *Server) watchdogRule(m *consensus.Leadership) recovery.WatchdogRule {
+	rule := recovery.WatchdogRule{MasterSince: m.ReadyAt, Voters: sv.d.Consensus.Voters(), StoreVotes: sv.d.Consensus.Election.Store().ID != ""}
+	if term := sv.reconciler.CurrentTerm(); term != nil && term.LastInput() != nil {
+		rule.Input = *term.LastInput()
+	}
+	return rule
+}
 
 // declareWatchdog commits the watchdog state of a report to the ledger. After it returns nil, no older
 // state can be committed, so the host may rely on what the ledger then has (P2).

@@ -73,6 +73,10 @@ type Report struct {
 	// WatchdogSince is the number of the first report that requested this deadline, or 0 if no other
 	// was ever requested. An older report must not be applied after it.
 	WatchdogSince uint64 `json:"watchdog_since,omitempty"`
+	// WatchdogRuns is set while the device runs, also before and after its deadline is declared.
+	WatchdogRuns bool `json:"watchdog_runs,omitempty"`
+	// WatchdogStandby repeats that of the last Ack, if the host has a watchdog.
+	WatchdogStandby string `json:"watchdog_standby,omitempty"`
 	// Observer is the health of the agent's own paths. Beats are all hosts' heartbeats as it reads
 	// them from the stores.
 	Observer ObserverView `json:"observer"`
@@ -220,6 +224,9 @@ type Ack struct {
 	Slot uint16 `json:"slot,omitempty"`
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
+	// WatchdogStandby is the reason why the agent is to stop its watchdog: a reset could help nobody.
+	// If empty, it arms it. An older agent stays armed, and the ledger goes on showing that.
+	WatchdogStandby string `json:"watchdog_standby,omitempty"`
 	// Verified is the time since the master began its latest successful leadership check with a
 	// majority. It is negative if there was none, or if the field is absent.
 	Verified client.Millis `json:"verified_ms"`

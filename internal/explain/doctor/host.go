@@ -217,6 +217,8 @@ func checkWatchdog(b *book, f *Facts) {
 	case w.View == nil:
 	case w.View.Why != "":
 		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "docs/watchdog.md says what to do.")
+	case w.View.Standby != "":
+		b.ok(f.Host, "the watchdog is on standby, because "+w.View.Standby)
 	case w.View.State != "armed":
 		b.warn(f.Host, "the watchdog is "+w.View.State, why, "It is armed once there is a master and storage heartbeats work. If this lasts, run 'journalctl -u havend'.")
 	default:

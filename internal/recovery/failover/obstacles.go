@@ -46,6 +46,9 @@ func describe(o recovery.Obstacle) finding {
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))
 	}
+	if o.WatchdogStandby != "" && (x.cause == client.CausePowerLoss || x.cause == client.CauseNoFenceDevice) {
+		x.fix = "The watchdog is on standby because " + o.WatchdogStandby + ", and is armed again when that changes"
+	}
 	if o.Pending {
 		x.level = client.LevelPending
 	}
@@ -110,7 +113,7 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		warnings = append(warnings, x.at(client.LevelWarning))
 	}
 	if h.Mains.NeedsBMC {
-		x := holdFinding(h.ID, haven.Hold{Reason: haven.HoldFenceBlocked})
+		x := describe(recovery.Obstacle{Host: h.ID, Hold: haven.Hold{Reason: haven.HoldFenceBlocked}, WatchdogStandby: h.Mains.WatchdogStandby})
 		mains, warnings = append(mains, x), append(warnings, x.at(client.LevelWarning))
 	}
 	return hang, mains, warnings

@@ -234,7 +234,7 @@ func (o openDog) Close() error {
 
 // declared says whether the ledger holds the armed watchdogs of all machines.
 func (c *Cluster) declared() bool {
-	if !c.s.Dogs || c.s.NoBeats { // Without a store no watchdog is armed.
+	if !c.s.Dogs || c.s.NoBeats || len(c.memberHypervisors()) < 2 { // Without a store or a second host, no watchdog is armed.
 		return true
 	}
 	n := 0
@@ -256,4 +256,11 @@ func (c *Cluster) Silence(h *Host, on bool) {
 		fault = StoreHangs
 	}
 	c.Store(h, fault)
+}
+
+// WatchdogRuns reports whether the machine's watchdog device is counting.
+func (h *Host) WatchdogRuns() bool {
+	h.dog.mu.Lock()
+	defer h.dog.mu.Unlock()
+	return h.dog.armed
 }

@@ -273,6 +273,9 @@ func (h *Host) HangDisk(hung bool) {
 	}
 }
 
+// FillDisk fills the system disk, or frees it. While it is full, all writes fail and no agent starts.
+func (h *Host) FillDisk(full bool) { h.full.Store(full) }
+
 // KillAgent ends the agent as SIGKILL does; the machine and its VMs live on.
 // The agent stays down until StartAgent.
 func (h *Host) KillAgent() {
@@ -315,6 +318,11 @@ func (h *Host) runAgent(boot haven.BootID) {
 	h.mu.Lock()
 	if h.boot != boot || h.agent != nil || h.stopped {
 		h.mu.Unlock()
+		return
+	}
+	if h.full.Load() { // An agent saves its new incarnation before anything else.
+		h.mu.Unlock()
+		h.again(boot)
 		return
 	}
 	if h.disk.state == "" {
@@ -445,6 +453,8 @@ func (h *Host) diskWaits(l *life, op election.Op) error {
 			runtime.Goexit()
 		case l.dead():
 			return errGone
+		case ch == nil && (op == election.OpWriteLog || op == election.OpWriteState || op == election.OpWriteSnapshot):
+			return h.room()
 		case ch == nil:
 			return nil
 		}

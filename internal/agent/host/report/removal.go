@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 )
 
 // Drained reports whether the master's last answer said that this host is about to be removed.
@@ -25,5 +26,5 @@ func (rp *Reporter) LeaveForGood(ctx context.Context) error {
 	rp.leaveReason = haven.LeaveUninstall
 	rp.mu.Unlock()
 	rp.d.SelfFence.Watchdog.Disarm(true)
-	return errors.Join(rp.d.SelfFence.Watchdog.WaitDisarmed(ctx), rp.d.Consensus.Gossip.Leave(ctx, haven.LeaveUninstall))
+	return errors.Join(rp.d.SelfFence.Watchdog.WaitDisarmed(ctx, selffence.DisarmLimit), rp.d.Consensus.Gossip.Leave(ctx, haven.LeaveUninstall))
 }

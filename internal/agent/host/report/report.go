@@ -45,7 +45,8 @@ func (rp *Reporter) Run(ctx context.Context) {
 					rp.d.Log.Info("reporting to the master again", "master", master)
 				}
 				failing = ""
-				if rp.ApplyAck(ack) {
+				// The watchdog also needs an answer whose term could not be saved, as on a full disk.
+				if rp.ApplyAck(ack) || ack.Registered && !ack.Term.Older(rp.d.Executor.Highest()) {
 					rp.d.SelfFence.Watchdog.Heard(r.began, r.asked, ack)
 				}
 				every = max(every, ack.Every.Duration())
@@ -188,6 +189,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()
+	rep.WatchdogStandby, rep.WatchdogRuns = rp.d.SelfFence.Watchdog.Standby(), rp.d.SelfFence.Watchdog.Running()
 	rep.Startup, _ = rp.d.Evidence.Startup.State(time.Now())
 	rep.Pace = rp.d.Transition.Pace()
 	rep.Ledger = rp.d.Consensus.LatestChecksum()

@@ -104,7 +104,7 @@ func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceWord) drill.De
 // addTimes fills in the durations of a fence, a start, the watchdog and the watch on disks.
 func (pl *Planner) addTimes(s *drill.Scene) {
 	pl.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
-		if h := st.Hosts[s.Host]; h != nil && h.Watchdog.Armed() {
+		if h := st.Hosts[s.Host]; h != nil && s.View.Hosts[s.Host].WatchdogArmed(h) {
 			s.WatchdogDeadline = s.Election + fencing.WatchdogWait(h.Watchdog.Bound)
 		}
 		s.Start, _ = recovery.StartTook(st)

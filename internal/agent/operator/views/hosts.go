@@ -95,6 +95,9 @@ func (r *reading) host(id haven.HostID) client.Host {
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
 			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
 			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
+			if rep.Boot == h.Boot && !h.Over() {
+				v.WatchdogMayRun, v.WatchdogStandby = rep.WatchdogRuns && v.Connected, rep.WatchdogStandby
+			}
 		}
 	}
 	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
@@ -231,6 +234,10 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	}
 	if known && counted && jh.Suspected && c.Boot == h.Boot {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
+	}
+	v.Stopped = h.Over() && !h.ProvedDead() || c.Withdrawn && jh.Verdict != haven.VerdictHealthy
+	if v.Stopped {
+		v.State = string(fencing.TimeUnarmed)
 	}
 	return v
 }

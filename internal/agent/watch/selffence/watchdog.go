@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -57,7 +56,7 @@ type WatchdogHolder interface {
 }
 
 // Keeper runs the watchdog. One goroutine pets the device and does nothing else that can block. Another
-// saves the record and sends notifications. Heard, Declared, InHeartbeat, Disarm and Disarmed accept a nil
+// saves the record and sends notifications. The exported methods other than Wrote accept a nil
 // Keeper, which means that the host has no watchdog.
 type Keeper struct {
 	d        Watchdog
@@ -81,6 +80,8 @@ type Keeper struct {
 
 	mu      sync.Mutex
 	in      watchdog.Input
+	standby string        // why the master wants the device stopped, or empty
+	ending  bool          // the agent is ending by itself
 	changed chan struct{} // closed at each new output
 }
 
@@ -192,6 +193,7 @@ func (k *Keeper) take() watchdog.Input {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	in := k.in
+	in.Disarm = in.Disarm || k.standby != "" || k.ending
 	k.in.Heard, k.in.Wrote = nil, nil
 	return in
 }
@@ -313,12 +315,14 @@ func (k *Keeper) Wrote(start time.Duration, b storagebeat.Beat) {
 	})
 }
 
-// Heard records a master's answer to a report. Sent is a time before the report was built.
+// Heard records a master's answer to a report, which also says whether the device is to run.
+// Sent is a time before the report was built.
 func (k *Keeper) Heard(sent time.Duration, asked haven.Watchdog, ack peer.Ack) {
 	if k == nil {
 		return
 	}
 	k.update(func(in *watchdog.Input) {
+		k.standby = ack.WatchdogStandby
 		in.Heard = append(in.Heard, watchdog.Heard{Sent: sent, Asked: asked, Verified: ack.Verified.Duration(), Holds: ack.Watchdog})
 	})
 }
@@ -337,47 +341,4 @@ func (k *Keeper) InHeartbeat() time.Duration {
 		return 0
 	}
 	return k.Out.Load().Beat
-}
-
-// Disarm requests that the device be disarmed, or cancels the request. It does not block.
-func (k *Keeper) Disarm(wanted bool) {
-	if k != nil {
-		k.update(func(in *watchdog.Input) { in.Disarm = wanted })
-	}
-}
-
-// Disarmed reports whether the device is off.
-func (k *Keeper) Disarmed() bool { return k == nil || k.Out.Load().State == watchdog.Off }
-
-// disarmLimit is how long a shutdown waits for the disarm, which first needs a report and its ledger
-// entry, or a heartbeat.
-const disarmLimit = 3 * time.Second
-
-// WaitDisarmed waits until the device is disarmed. On timeout the error gives the time until the host is
-// reset.
-func (k *Keeper) WaitDisarmed(ctx context.Context) error {
-	if k == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, disarmLimit)
-	defer cancel()
-	for {
-		k.mu.Lock()
-		changed := k.changed
-		k.mu.Unlock()
-		out := k.Out.Load()
-		if out.State == watchdog.Off {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			left := out.Record.Timeout // this process pets for the last time when it exits
-			if out.State == watchdog.Silent || out.State == watchdog.Orphan {
-				left = max(0, out.Resets-k.boottime())
-			}
-			return fmt.Errorf("watchdog still armed: could not record the disarm in the ledger or on a store; this host will be RESET in %s unless the agent is started again: %w",
-				left.Round(time.Second), ctx.Err())
-		}
-	}
 }

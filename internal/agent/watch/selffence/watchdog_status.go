@@ -60,7 +60,7 @@ func stuckText(since time.Duration) string {
 // announceWatchdog logs changes of state and notifies operators of problems.
 func (gd *Guard) announceWatchdog(last *watchdog.Output, out watchdog.Output) {
 	if out.State != last.State {
-		gd.d.Log.Info("watchdog", "state", out.State,
+		gd.d.Log.Info("watchdog", "state", out.State, "standby", gd.Watchdog.Standby(),
 			"device", out.Record.Device, "timeout", out.Record.Timeout, "silence", out.Record.Silence, "kept_open", out.Record.Held)
 	}
 	silent := func(s watchdog.State) bool { return s == watchdog.Silent || s == watchdog.Orphan }
@@ -102,6 +102,7 @@ func (gd *Guard) ViewWatchdog() *client.WatchdogView {
 	}
 	now := gd.d.Boottime()
 	v := &client.WatchdogView{State: string(out.State), Device: out.Record.Device, Declared: out.Record.Declared, Agreed: out.Agreed, Why: out.Trouble}
+	v.Standby = gd.Watchdog.Standby()
 	if since := gd.Watchdog.stuck(); since > 0 {
 		v.Why = stuckText(since)
 	}
@@ -119,10 +120,11 @@ func (gd *Guard) measureWatchdog(m *prom.Metrics) {
 	if gd.Watchdog == nil {
 		return
 	}
-	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not.",
+	m.GaugesFunc("watchdog_armed", "1 while this host's watchdog is armed and fed, 0 while it is configured but not. Absent while it is on standby.",
 		nil, func(emit func(float64, ...string)) {
 			s := gd.Watchdog.Out.Load().State
-			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || gd.Watchdog.terms.Load() != nil {
+			wanted := gd.Watchdog.terms.Load() != nil && gd.Watchdog.Standby() == ""
+			if armed := gd.Watchdog.stuck() == 0 && (s == watchdog.Armed || s == watchdog.Disarming); armed || wanted {
 				emit(prom.Bool(armed))
 			}
 		})

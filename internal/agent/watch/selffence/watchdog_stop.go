@@ -1,0 +1,81 @@
+package selffence
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/haven-ha/haven/fencing/watchdog"
+)
+
+// Disarm requests that the device be disarmed, or cancels the request. It does not block.
+func (k *Keeper) Disarm(wanted bool) {
+	if k != nil {
+		k.update(func(in *watchdog.Input) { in.Disarm = wanted })
+	}
+}
+
+// DisarmForGood is a Disarm that nothing cancels.
+func (k *Keeper) DisarmForGood() {
+	if k != nil {
+		k.update(func(*watchdog.Input) { k.ending = true })
+	}
+}
+
+// Standby returns why the master wants a configured watchdog stopped, or "".
+func (k *Keeper) Standby() string {
+	if k == nil || k.terms.Load() == nil {
+		return ""
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.standby
+}
+
+// Running reports whether the device runs, or is being opened.
+func (k *Keeper) Running() bool { return k != nil && k.Out.Load().Record.Armed }
+
+// LongestSilence returns how long the host survives without a master and a store.
+func (k *Keeper) LongestSilence() time.Duration {
+	if k == nil {
+		return 0
+	}
+	r := k.Out.Load().Record
+	return r.Silence + r.Timeout
+}
+
+// Disarmed reports whether the device is off.
+func (k *Keeper) Disarmed() bool { return k == nil || k.Out.Load().State == watchdog.Off }
+
+// DisarmLimit is how long a shutdown waits for the disarm, which first needs a report and its ledger
+// entry, or a heartbeat.
+const DisarmLimit = 3 * time.Second
+
+// WaitDisarmed waits until the device is disarmed. On timeout the error gives the time until the host is
+// reset.
+func (k *Keeper) WaitDisarmed(ctx context.Context, limit time.Duration) error {
+	if k == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		k.mu.Lock()
+		changed := k.changed
+		k.mu.Unlock()
+		out := k.Out.Load()
+		if !out.Record.Armed {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			left := out.Record.Timeout // this process pets for the last time when it exits
+			if out.State == watchdog.Silent || out.State == watchdog.Orphan {
+				left = max(0, out.Resets-k.boottime())
+			}
+			return fmt.Errorf("watchdog still armed: could not record the disarm in the ledger or on a store; this host will be RESET in %s unless the agent is started again: %w",
+				left.Round(time.Second), ctx.Err())
+		}
+	}
+}

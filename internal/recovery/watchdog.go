@@ -1,0 +1,98 @@
+package recovery
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// absentAfter is how long a host must miss its reports before other hosts stop their watchdogs. An
+// election or the restart of an agent is shorter.
+const absentAfter = 10 * time.Second
+
+// WatchdogRule decides which hosts stop their watchdogs, because a reset could help nobody (P12). It
+// is no part of a proof: a host withdraws its deadline before it stops the device, whatever the reason.
+type WatchdogRule struct {
+	State *ledger.State
+	// Input is zero until the master has evaluated the hosts.
+	Input       Input
+	MasterSince time.Time
+	Voters      []haven.HostID
+	StoreVotes  bool
+}
+
+// Standby returns why a host's watchdog is to be stopped, or "" if it is to be armed.
+//
+// An empty host stays armed outside maintenance. It can be given a VM at any moment, and until it is
+// confirmed off, its failure counts against the safety limits of other hosts' recoveries.
+func (r *WatchdogRule) Standby(h *ledger.Host) string {
+	switch s := r.State; {
+	case s.Disarm != nil:
+		return "recovery is disarmed"
+	case s.Shutdown != nil && s.Shutdown.Phase == ledger.ShutdownStopping:
+		return "the cluster is shutting down"
+	case h.Maintenance != nil && !drainedByRoll(s, h): // Its VMs would wait for an operator.
+		return "the host is in maintenance"
+	case !r.hasSuccessor(h):
+		return "no other host could take over"
+	case !r.leavesQuorum(h):
+		return "the other hosts would have no quorum"
+	}
+	return ""
+}
+
+// drainedByRoll reports whether a host's maintenance is one that its failure would end.
+func drainedByRoll(s *ledger.State, h *ledger.Host) bool {
+	return s.Rollout.Holds(h) && s.Rollout.Host == h.ID && s.Rollout.Step == ledger.RollDrain
+}
+
+// hasSuccessor reports whether another host could be given the VMs of h.
+func (r *WatchdogRule) hasSuccessor(h *ledger.Host) bool {
+	for _, other := range r.State.Hosts {
+		// A roll ends its own maintenance when the host is needed.
+		inService := other.Fenced == nil && (other.Maintenance == nil || r.State.Rollout.Holds(other))
+		if other.Role != haven.RoleWitness && inService && r.outlives(other, h) {
+			return true
+		}
+	}
+	return len(h.Guests) > 0 // A cloud manager may have hosts outside this cluster.
+}
+
+// leavesQuorum reports whether there could be a master without h.
+func (r *WatchdogRule) leavesQuorum(h *ledger.Host) bool {
+	votes, left := len(r.Voters), 0
+	if r.StoreVotes {
+		votes, left = votes+1, 1
+	}
+	for _, id := range r.Voters {
+		if r.outlives(r.State.Hosts[id], h) {
+			left++
+		}
+	}
+	return 2*left > votes
+}
+
+// outlives reports whether the agent of other, which may be nil, would be there after a failure of h.
+// While that is open, as for a new master, the answer leaves the watchdog of h as it is.
+func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
+	if other == nil || other.ID == h.ID || other.Over() {
+		return false
+	}
+	view, now := r.Input.Hosts[other.ID], r.Input.Now
+	switch {
+	case view.Leave == haven.LeaveShutdown:
+		return false
+	case view.Connected, view.Verdict == haven.VerdictHealthy: // Perhaps only this master misses it.
+		return true
+	case r.StoreVotes && (view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated):
+		return true // It can lead with the store's vote.
+	}
+	return h.Watchdog.Armed() && min(now.Sub(view.Reported), now.Sub(r.MasterSince)) < absentAfter
+}
+
+// WatchdogArmed reports whether the watchdog of this view's host would give a proof. While its agent
+// reports, the ledger is newer than the last reading of its heartbeat.
+func (v HostView) WatchdogArmed(h *ledger.Host) bool {
+	return h.Watchdog.Armed() && (v.Connected || !v.WatchdogWithdrawn)
+}
