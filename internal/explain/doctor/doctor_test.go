@@ -47,7 +47,7 @@ func healthy() *Seen {
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
 			f.Boot = Boot{Gate: haven.Yes, Guests: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
-			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceWord{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "previous"}}})
+			s.Devices = append(s.Devices, Devices{Host: h.Host, Devices: []client.DeviceWord{{Device: "bmc", Level: 1, Tested: now, Trusted: true, Restore: "on"}}})
 		}
 		if h.Host != s.By {
 			s.Clocks = append(s.Clocks, Offset{Host: h.Host, Ahead: 3 * time.Millisecond, Margin: time.Millisecond})
@@ -177,6 +177,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"device fails", device(func(d *client.DeviceWord) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
 		{"device not tested", device(func(d *client.DeviceWord) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
 		{"device not trusted", device(func(d *client.DeviceWord) { d.Trusted, d.Why = false, "it lied" }), "warn fencing [kvm-02] it lied"},
+		{"stays off after a shutdown", device(func(d *client.DeviceWord) { d.Restore = "previous" }), "warn fencing [kvm-02] only if it was on before"},
 		{"stays off", device(func(d *client.DeviceWord) { d.Restore = "stay-off" }), "warn fencing [kvm-02] set to stay off"},
 		{"watchdog in trouble", func(s *Seen) { one(s).Watchdog.View = &client.WatchdogView{State: "off", Why: "no way out"} }, "fail watchdog [kvm-02] no way out"},
 		{"watchdog not armed", func(s *Seen) { one(s).Watchdog.View = &client.WatchdogView{State: "off"} }, "warn watchdog [kvm-02] is off"},

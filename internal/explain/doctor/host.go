@@ -182,12 +182,15 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	default:
 		b.ok(host, fmt.Sprintf("%s answers and is trusted to confirm a power-off", name))
 	}
+	const alwaysOn = "Set the BMC's power restore policy to always on: 'ipmitool chassis policy always-on'."
 	switch d.Restore {
 	case "stay-off":
 		b.warn(host, "its BMC is set to stay off after a power loss",
-			"After a site-wide power cut, the host and its VMs stay off until somebody powers it on.",
-			"Set the BMC's power restore policy to the previous state: 'ipmitool chassis policy previous'.")
-	case "previous", "on":
+			"After a site-wide power cut, the host and its VMs stay off until somebody powers it on.", alwaysOn)
+	case "previous":
+		b.warn(host, "its BMC powers it on after a power loss only if it was on before",
+			"After 'haven cluster shutdown', the host and its VMs stay off when power returns.", alwaysOn)
+	case "on":
 		b.ok(host, "its BMC powers it on again after a power loss")
 	}
 }
