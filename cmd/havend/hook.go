@@ -13,7 +13,6 @@ import (
 	"golang.org/x/term"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/hook"
 )
 
@@ -29,10 +28,7 @@ func runHook(operation, path string, stdin io.Reader, stderr io.Writer) int {
 	if err != nil {
 		return exitCode(err, stderr)
 	}
-	dir, err := config.DataDir(path)
-	if err != nil {
-		return exitCode(err, stderr)
-	}
+	dir := hook.FindDataDir(path)
 	if err := hook.System(dir).Run(context.Background(), operation, xml); err != nil {
 		fmt.Fprintln(stderr, err)
 		return hook.ExitRefused
@@ -56,10 +52,7 @@ func allowStart(path, uuid, reason string, stdout io.Writer) error {
 	if len(reason) > maxReason {
 		return fmt.Errorf("--reason is longer than %d bytes", maxReason)
 	}
-	dir, err := config.DataDir(path)
-	if err != nil {
-		return err
-	}
+	dir := hook.FindDataDir(path)
 	by := cmp.Or(os.Getenv("SUDO_USER"), os.Getenv("USER"), "root")
 	if err := hook.DirIn(dir).Allow(hook.Record{VM: id, By: by, Reason: reason, At: time.Now()}); err != nil {
 		return err

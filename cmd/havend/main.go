@@ -252,6 +252,9 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		return err
 	}
 	defer closeParts()
+	if err := config.SaveDataDir(path, cfg.DataDir); err != nil {
+		log.Warn("cannot record the data directory; a mistake in data_dir would turn the start guard off", "error", err)
+	}
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
 	signals := make(chan os.Signal, 1)

@@ -48,6 +48,17 @@ type Dir string
 // DirIn returns that directory within an agent's data directory.
 func DirIn(dataDir string) Dir { return Dir(filepath.Join(dataDir, "start-guard")) }
 
+// FindDataDir returns the data directory that has the guard's state. The configuration file may be
+// missing, unreadable or wrong: other hosts rely on the guard of a host whose agent cannot start (P1).
+func FindDataDir(configFile string) string {
+	if dir, err := config.DataDir(configFile); err == nil && filepath.IsAbs(dir) {
+		if _, err := os.Stat(DirIn(dir).path(savedName)); err == nil {
+			return dir
+		}
+	}
+	return config.LastDataDir(configFile)
+}
+
 // Names and prefixes of its files.
 const (
 	savedName      = "state.json"

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/hook"
+)
+
+// P1: other hosts rely on the guard of a host whose agent cannot start.
+func TestHookRefusesWithBrokenConfig(t *testing.T) {
+	const db = "11111111-2222-4333-8444-555555555555"
+	const xml = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
+	data := t.TempDir()
+	write := func(text string) func(string) error {
+		return func(path string) error { return os.WriteFile(path, []byte(text), 0o600) }
+	}
+	for name, breakFile := range map[string]func(path string) error{
+		"no YAML":      write("a: [\ndata_dir: " + data + " # here\n"),
+		"misspelt key": write("data_dri: " + data),
+		"wrong value":  write("data_dir: " + data + "x"),
+		"empty":        write(""),
+		"missing":      os.Remove,
+		"unreadable":   func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
+	} {
+		path := filepath.Join(t.TempDir(), "haven.yaml")
+		saved := hook.Saved{Socket: filepath.Join(data, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{db}}
+		if err := errors.Join(write("data_dir: "+data)(path), config.SaveDataDir(path, data), hook.DirIn(data).Save(saved), breakFile(path)); err != nil {
+			t.Fatal(err)
+		}
+		if code := runHook("prepare", path, strings.NewReader(xml), io.Discard); code != hook.ExitRefused {
+			t.Errorf("%s: the hook exits with %d", name, code)
+		}
+		if err := allowStart(path, db, "test", io.Discard); err != nil || runHook("prepare", path, strings.NewReader(xml), io.Discard) != exitOK {
+			t.Errorf("%s: the override does not work: %v", name, err)
+		}
+	}
+}
+
+func TestBootGateUnitNeedsNoConfig(t *testing.T) {
+	unit, err := os.ReadFile("../../packaging/haven-gate.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dependency := range []string{"/etc/haven", "havend.service", "haven-helper.service", "haven-unfence.service"} {
+		if strings.Contains(string(unit), dependency) {
+			t.Errorf("the unit names %s", dependency)
+		}
+	}
+}

@@ -1,0 +1,34 @@
+package config
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+)
+
+// LastDataDirPath returns the file, beside a configuration file, that names the data directory with
+// which the agent last started. It leads the start guard there while the configuration is broken.
+func LastDataDirPath(configFile string) string {
+	return filepath.Join(filepath.Dir(configFile), "last-data-dir")
+}
+
+// LastDataDir returns the directory that SaveDataDir recorded, or the default.
+func LastDataDir(configFile string) string {
+	data, err := readFile(LastDataDirPath(configFile))
+	if err != nil {
+		return Default(ProfileNormal).DataDir
+	}
+	return strings.TrimSuffix(string(data), "\n")
+}
+
+// SaveDataDir records the data directory. A host that has always used the default gets no file.
+func SaveDataDir(configFile, dataDir string) error {
+	if LastDataDir(configFile) == dataDir {
+		return nil
+	}
+	path := LastDataDirPath(configFile)
+	if err := replaceFile(path, []byte(dataDir+"\n")); err != nil {
+		return fmt.Errorf("cannot write %s: %w", path, err)
+	}
+	return nil
+}
