@@ -125,6 +125,8 @@ type Deps struct {
 	// ReadFile reads the configuration file again, without the cache, and ReadLocal only its local
 	// keys.
 	ReadFile, ReadLocal func() (*config.Config, error) `dep:"optional"`
+	// CheckFile returns why an agent would not start with that file as it is now.
+	CheckFile func() error `dep:"optional"`
 	// GossipKeyFile is where rotated gossip keys are saved. If empty, they cannot be rotated.
 	GossipKeyFile string
 	// SignerFile is where 'haven init' leaves the signer for the first master.

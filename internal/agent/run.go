@@ -50,6 +50,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	part("disk activity", infallible(a.detect.DiskProbe.RunReads))
 	part("data disk", infallible(a.datadisk.Run))
 	part("settings", infallible(a.settings.Run))
+	part("configuration file", infallible(a.settings.WatchFile))
 	part("bootstrap", a.consensus.RunBootstrap)
 	part("pending audit entries", infallible(a.operator.Audit.RecordPending))
 	part("other masters", a.consensus.WatchMasters)

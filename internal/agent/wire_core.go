@@ -51,7 +51,7 @@ func (a *Agent) newConsensus() *consensus.Node {
 
 func (a *Agent) newSettings() *settings.Store {
 	return settings.New(settings.Deps{
-		Cache: a.d.Settings, Config: a.cfg, Host: a.d.Host, Log: a.log, ReadFile: a.d.ReadFile, ReadLocal: a.d.ReadLocal,
+		Cache: a.d.Settings, Config: a.cfg, Host: a.d.Host, Log: a.log, ReadFile: a.d.ReadFile, ReadLocal: a.d.ReadLocal, CheckFile: a.d.CheckFile,
 		Save: a.d.SaveSettings, Secrets: cmp.Or(a.d.Secrets, config.NewSecrets(a.log)),
 		Evidence: a.ev, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
 		Consensus: a.consensus, Hosts: a.members,

@@ -98,6 +98,7 @@ const (
 	CauseHostSilent         Cause = "host-silent"
 	CauseLibvirtDown        Cause = "libvirt-down"
 	CauseStartGuard         Cause = "start-guard-inactive"
+	CauseConfigBroken       Cause = "config-broken"
 	CauseCertificateExpired Cause = "certificate-expired"
 	CauseDataDiskFull       Cause = "data-disk-full"
 	CausePathLost           Cause = "path-lost"

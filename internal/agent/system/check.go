@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -78,6 +79,26 @@ func (r Real) Check() error {
 		err = errors.New(strings.ReplaceAll(err.Error(), scratch, cfg.DataDir))
 	}
 	return errors.Join(err, checkSocket(cfg.API.Socket, cfg.Hosts[r.Host].Role))
+}
+
+// checkConfigFile repeats the part of a start that reads the configuration file, and the certificates
+// and keys that it names. Unlike Check, it is cheap and writes nothing.
+func (r Real) checkConfigFile() error {
+	cfg, err := config.Load(r.Config.File(), r.ConfigOptions...)
+	switch {
+	case errors.Is(err, config.ErrNoSettings):
+		return nil // A start fetches them from the other hosts.
+	case err != nil:
+		return err
+	}
+	if _, err := cfg.FindHost(string(r.Host)); err != nil {
+		return err
+	}
+	if err := cfg.NeedsCredentials(); err != nil {
+		return err
+	}
+	r.Config, r.Log = cfg, slog.New(slog.DiscardHandler)
+	return r.loadKeys(&agent.Deps{})
 }
 
 // copyState copies the files that a start reads. The Raft log of an agent that runs is left

@@ -110,6 +110,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if err = r.loadKeys(&d); err != nil {
 		return d, nil, err
 	}
+	d.CheckFile = r.checkConfigFile
 	d.Fences = r.BuildFences
 	// This also names the devices' secrets, which are read below.
 	fences, storage, err := d.Fences.All(cfg, d.Secrets)

@@ -29,17 +29,23 @@ type Health struct {
 	HelperDown bool
 	// Unguarded is why its start guard does not work, if it should be enforced.
 	Unguarded string
+	// BadFile is why its agent would not start with its configuration file.
+	BadFile string
 }
 
 // healthFindings lists faults that do not decide what a host's failure would lead to. A VM that
 // cannot write fails the check, although a failover might even cure it.
 func healthFindings(f Facts) (all []finding) {
 	for _, h := range f.Hosts {
-		if h.Witness || !h.InService || h.Down {
-			continue
-		}
 		warn := func(cause client.Cause, detail, fix string) {
 			all = append(all, blocking(cause, h.ID, detail, fix).at(client.LevelWarning))
+		}
+		if why := h.Health.BadFile; why != "" {
+			warn(client.CauseConfigBroken, "the agent would not start again with its haven.yaml: "+why,
+				"Correct that before the next boot. For details, on {host}: havend --check")
+		}
+		if h.Witness || !h.InService || h.Down {
+			continue
 		}
 		for _, c := range sortedFaults(h.Health.OwnStorage) {
 			all = append(all, blocking(client.CauseVMStorage, h.ID, c.Problem+", which affects "+sortedNames(h.Health.OwnStorage[c]), "On {host}, "+c.Remedy))

@@ -102,6 +102,7 @@ func (f *Facts) newFault(host haven.HostID, accepted []string) string {
 	own := []client.Cause{
 		client.CauseNoStore, client.CauseStoreUnusable, client.CauseStorageUnusable, client.CauseHelperDown, client.CauseStartGuard,
 		client.CauseLibvirtDown, client.CauseDataDiskFull, client.CauseConfigDiffers, client.CauseFenceDevice, client.CauseNetworkDown,
+		client.CauseConfigBroken,
 	}
 	for _, p := range f.Problems {
 		if slices.Contains(own, p.Cause) && slices.Contains(p.Hosts, host) && !slices.Contains(accepted, string(p.Cause)) {

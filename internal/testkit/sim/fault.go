@@ -216,6 +216,7 @@ func (c *Cluster) HealAll() {
 		h.Machine.Lack()
 		h.Machine.Refuse(nil)
 		h.Machine.Memory(hostMiB)
+		h.BreakConfig(false)
 		h.PowerOn()
 		h.StartAgent()
 	}

@@ -37,7 +37,7 @@ func (c *Cluster) helperYAML() string {
 // startHelper starts the helper if it does not run.
 func (h *Host) startHelper(boot haven.BootID) {
 	h.mu.Lock()
-	if h.Witness || h.boot != boot || h.helper != nil {
+	if h.Witness || h.boot != boot || h.helper != nil || h.badConfig.Load() {
 		h.mu.Unlock()
 		return
 	}

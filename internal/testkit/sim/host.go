@@ -56,6 +56,7 @@ type Host struct {
 	spare     atomic.Bool // it is no member; see Scenario.Founders
 	full      atomic.Bool // its data directory is
 	broken    atomic.Bool // see Fail
+	badConfig atomic.Bool // see BreakConfig
 	noRelease atomic.Bool // see BreakLockRelease
 	uplink    guestUplink
 	records   atomic.Uint64 // read from stores
@@ -316,7 +317,7 @@ func (h *Host) startAgent(boot haven.BootID) {
 
 func (h *Host) runAgent(boot haven.BootID) {
 	h.mu.Lock()
-	if h.boot != boot || h.agent != nil || h.stopped {
+	if h.boot != boot || h.agent != nil || h.stopped || h.badConfig.Load() {
 		h.mu.Unlock()
 		return
 	}

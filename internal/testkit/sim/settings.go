@@ -18,6 +18,7 @@ import (
 // openSettings starts an agent from the cache on its machine's disk, if there is one.
 func (h *Host) openSettings(l *life, d *agent.Deps) {
 	d.Secrets = config.NewSecrets(d.Log)
+	d.CheckFile = h.checkConfig
 	d.SaveSettings = func(c config.Cache) error {
 		if delay := time.Duration(h.saveDelay.Load()); delay > 0 {
 			<-time.After(delay)

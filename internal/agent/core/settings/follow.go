@@ -26,7 +26,10 @@ const maxProblem = 500
 func (st *Store) State() peer.SettingsState {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return peer.SettingsState{Runs: st.running.Load().identity(), Problem: cmp.Or(st.refusal, st.flaw), Restart: st.d.Config.Current().WaitsForRestart()}
+	return peer.SettingsState{
+		Runs: st.running.Load().identity(), Problem: cmp.Or(st.refusal, st.flaw), Restart: st.d.Config.Current().WaitsForRestart(),
+		BadFile: st.badFile,
+	}
 }
 
 // Saved reports whether a restarted agent would begin with the version that is in force.

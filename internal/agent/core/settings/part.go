@@ -33,6 +33,8 @@ type Deps struct {
 	ReadFile func() (*config.Config, error)
 	// ReadLocal reads its local keys again. Optional.
 	ReadLocal func() (*config.Config, error)
+	// CheckFile returns why an agent would not start with that file. Optional.
+	CheckFile func() error
 	// Save replaces the cache. If nil, settings are kept in memory only.
 	Save    func(config.Cache) error
 	Secrets *config.Secrets
@@ -92,6 +94,7 @@ type Store struct {
 	newer   named  // the newest version that a host runs and the ledger lacks
 	refusal string // why the latest version is not in force
 	flaw    string // what is wrong with the version in force: it is not saved, or a secret is unreadable
+	badFile string // why the agent would not start again; see WatchFile
 	takenAt time.Time
 	behind  map[haven.HostID]time.Time // since when each host has reported another version than the ledger's
 }

@@ -22,6 +22,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 		h.Health.Unguarded = pl.unguarded(h.ID)
 		if rep := pl.d.Evidence.ReportOf(h.ID); rep != nil {
 			h.Health.Stores = rep.Observer.Stores
+			h.Health.BadFile = rep.Settings.BadFile
 		}
 	}
 	for _, a := range m.Assessed() {
