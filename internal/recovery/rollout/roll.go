@@ -30,12 +30,15 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 		return Decision{}
 	}
 	r := roll{s.Rollout, s, f, s.Hosts[s.Rollout.Host]}
+	needed, waiting := recovery.NeededFromRoll(s, f.Input, f.Config)
 	switch {
 	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.incident(f.Now) != "":
 		// A step back ends the maintenance, so that the host can be fenced or take a failed host's VMs.
 		p := r.next(ledger.RollPaused)
 		p.Step, p.Why = ledger.RollPrepare, r.incident(f.Now)
 		return r.commit(p)
+	case needed != "":
+		return r.release(needed, waiting)
 	case r.State == ledger.RollPaused:
 		return Decision{}
 	case r.h == nil:
@@ -61,6 +64,22 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 		return r.giveBack()
 	}
 	return r.pause(fmt.Sprintf("this master does not know the step %q", r.Step))
+}
+
+// release pauses the roll, and then ends the maintenance of a host that a VM needs. The roll keeps
+// its step, so a resumed one drains the host again and repeats no program.
+func (r roll) release(host haven.HostID, vm *ledger.VM) Decision {
+	why := fmt.Sprintf("%s is down and needs %s", vm.Name, host)
+	if r.State == ledger.RollRunning {
+		return r.pause(why)
+	}
+	return Decision{
+		Command: ledger.SetMaintenance{Host: host, By: "Haven", Reason: why, At: r.f.Now},
+		Notice: &recovery.Notice{
+			Kind: notify.KindRollPaused, Alarm: true, Host: host, About: fmt.Sprint(r.ID, "/", r.Revision, "/", host),
+			Text: fmt.Sprintf("the roll is paused, and has ended the maintenance of %s early: %s", host, why),
+		},
+	}
 }
 
 // interruption returns what has happened in the cluster that a roll must not ignore, or "".

@@ -95,6 +95,7 @@ func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all mast
 	}
 	pl.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		o, all = recovery.Look(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, at, in.Hosts)
+		recovery.OfferRollHosts(s, *in, o.Hosts)
 		hostcheck.Restrict(&o, s, all)
 	})
 	return o, all, true

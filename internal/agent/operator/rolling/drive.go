@@ -38,7 +38,7 @@ func positionOf(s *ledger.State) string {
 	switch r := s.Rollout; {
 	case s.Shutdown.Active():
 		return fmt.Sprint(s.Shutdown.At.UnixNano(), "/", s.Shutdown.Phase)
-	case r.Active() && (r.State == ledger.RollRunning || r.Step == ledger.RollDrain):
+	case r.Active(): // A paused roll may have to end its maintenance.
 		return fmt.Sprint(r.ID, "/", r.Revision)
 	}
 	return ""
@@ -100,6 +100,9 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 // problemsFor returns the readiness problems, for the steps that wait for them. A host that is back is
 // tested again first, because the last results may be from before its update.
 func (dr *Driver) problemsFor(ctx context.Context, at ledger.RollProgress, first bool) []client.ReadinessProblem {
+	if at.State != ledger.RollRunning {
+		return nil
+	}
 	switch at.Step {
 	case ledger.RollPrepare, ledger.RollReturn:
 		return dr.d.Planner.Readiness().Problems

@@ -1,0 +1,76 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// A roll ends a host's maintenance when VMs have nowhere else to run (P12); see package rollout.
+
+// OfferRollHosts makes the working hosts that a roll has in maintenance the last choice for VMs.
+func OfferRollHosts(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
+	if !s.Rollout.Active() || s.Shutdown.Active() {
+		return
+	}
+	for i, c := range hosts {
+		h, view := *s.Hosts[c.ID], in.Hosts[c.ID]
+		if s.Rollout.Holds(&h) && h.Removal == nil {
+			h.Maintenance, view.Quarantine = nil, ""
+			hosts[i].Refuses, hosts[i].LastResort = refuses(s, &h, view), true
+		}
+	}
+}
+
+// NeededFromRoll returns a host that the active roll has in maintenance, and a VM that stays down
+// only because of that. It returns "" and nil if there is none.
+func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledger.VM) {
+	waiting := slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return !strandedByRoll(s, s.VMs[id]) })
+	if len(waiting) == 0 || s.Disarm != nil {
+		return "", nil
+	}
+	placement := dryRun(s, in, cfg).placement
+	var vms []vmrestart.PlanVM
+	for _, id := range waiting[:min(len(waiting), planAtOnce)] {
+		want := Wanted(s, s.VMs[id], cfg)
+		want.Lacks = placement.lacks(s, s.VMs[id])
+		if s.Kept(s.VMs[id]) {
+			want.Allowed = []haven.HostID{want.Last}
+		}
+		vms = append(vms, want)
+	}
+	hosts := Candidates(s, in, cfg)
+	OfferRollHosts(s, in, hosts)
+	for _, p := range vmrestart.Plan(vms, hosts, cfg.Limits) {
+		if s.Rollout.Holds(s.Hosts[p.Host]) {
+			return p.Host, s.VMs[p.VM]
+		}
+	}
+	return "", nil
+}
+
+// strandedByRoll reports whether a VM has found no host during the roll, or was stopped for a roll
+// that a power failure has interrupted.
+func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
+	switch r := s.Rollout; {
+	case vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || vm.Passenger:
+		return false
+	case s.Kept(vm):
+		return r.State == ledger.RollPaused && rebootedWithOthers(s, s.Hosts[vm.Freed.Host])
+	default:
+		return (vm.Hold.Reason == haven.HoldNoHost || vm.Hold.Reason == haven.HoldCapacity) && !vm.Hold.Since.Before(r.At)
+	}
+}
+
+// rebootedWithOthers reports whether a host and at least one other have rebooted since its
+// maintenance began. A roll reboots only one.
+func rebootedWithOthers(s *ledger.State, h *ledger.Host) bool {
+	for _, other := range s.Hosts {
+		if other != h && other.RebootedAt.After(h.Maintenance.At) {
+			return h.RebootedAt.After(h.Maintenance.At)
+		}
+	}
+	return false
+}
