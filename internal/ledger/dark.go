@@ -11,11 +11,18 @@ import (
 // dark host.
 const DarkLevel = 3
 
-// DarkHost is a host that shows no activity, and that the master did not wait for. The master
+// SilentLevel is the level from which a VM may start on its last host without an answer from a host
+// that is alive.
+const SilentLevel = 5
+
+// DarkHost is a host that does not report, and that the master did not wait for. The master
 // checks the silence and the host's last VM lists. The ledger checks [State.MustAnswer].
 type DarkHost struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
+	// Alive is set if the machine may be running without its agent. The ledger then also checks
+	// [State.MayPassSilent].
+	Alive bool `json:"alive,omitempty" level:"5"`
 }
 
 // MustAnswer returns why a host must confirm that it does not have a VM, even if it is dark (P1).
@@ -38,6 +45,12 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 	return ""
 }
 
+// MayPassSilent reports whether a VM may start on target although h is alive and does not report.
+// The start guard keeps h from starting the VM, but lets a migration in (P1).
+func (s *State) MayPassSilent(vm *VM, target haven.HostID, h *Host) bool {
+	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.OnTheMove()
+}
+
 // MigratesByHand reports whether a VM was last seen in a migration whose target the ledger does
 // not know. Any host may have received it.
 func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.Moving() == nil }
@@ -55,6 +68,9 @@ func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark [
 		}
 		if why := s.MustAnswer(vm, s.Hosts[d.Host]); why != "" {
 			return nil, reject("host %s must confirm that it does not have the VM: %s", d.Host, why)
+		}
+		if d.Alive && !s.MayPassSilent(vm, target, s.Hosts[d.Host]) {
+			return nil, reject("host %s is alive, and must confirm that it does not have the VM before it starts on %s", d.Host, target)
 		}
 		all = append(all, Absence{Host: d.Host, Boot: d.Boot})
 	}

@@ -18,7 +18,7 @@ func TestOrderWithDarkHost(t *testing.T) {
 		return FreeVM{VM: vm1, Epoch: epoch, Host: host, Boot: boot, At: stamp}
 	}
 	without := func(c CommitOrder, host haven.HostID, boot haven.BootID) CommitOrder {
-		c.Dark = []DarkHost{{host, boot}}
+		c.Dark = []DarkHost{{Host: host, Boot: boot}}
 		return c
 	}
 	aDies := []Command{opened("i1", "a", "a1"), note("i1", haven.StepConfirmed), proved("i1", "a", "a1")}
@@ -113,6 +113,24 @@ func (d darkTwin) mayLeaveOut(o haven.Order, p place) bool {
 	return p.host != o.Target && d.given[o.VM] != p && !slices.Contains(d.ends[o.VM], p.host) && !byHand
 }
 
+// checkAlive tries an order whose dark host is alive: with and without that host's start guard, and
+// with the target or another host as the VM's last.
+func (d darkTwin) checkAlive(rt *rapid.T, before *State, c CommitOrder, at Position) {
+	o, p := c.Order, place{c.Dark[0].Host, c.Dark[0].Boot}
+	c.Dark = []DarkHost{{Host: p.host, Boot: p.boot, Alive: true}}
+	enforced := Guard{Boot: p.boot, Enforced: true}
+	for _, guard := range []Guard{enforced, {Boot: p.boot}, {Boot: "earlier", Enforced: true}} {
+		for _, last := range []haven.HostID{o.Target, "other"} {
+			trial := copyOf(before)
+			trial.Level, trial.Hosts[p.host].Guard, trial.VMs[o.VM].LastHost = SilentLevel, guard, last
+			want := d.mayLeaveOut(o, p) && guard == enforced && last == o.Target && d.ends[o.VM] == nil
+			if err := trial.Apply(c, at); (err == nil) != want {
+				rt.Fatalf("order %s may pass %v with %+v after a run on %s: %t; the ledger says: %v", o.ID, p, guard, last, want, err)
+			}
+		}
+	}
+}
+
 // TestDarkTwin guards P1. It takes each order that the ledger accepts in a random history, and
 // tries it with each host in turn listed as dark.
 func TestDarkTwin(t *testing.T) {
@@ -129,12 +147,13 @@ func TestDarkTwin(t *testing.T) {
 					trial, p, o := copyOf(before), place{id, before.Hosts[id].Boot}, c
 					trial.Level = DarkLevel
 					o.Absent = slices.DeleteFunc(slices.Clone(c.Absent), func(a Absence) bool { return a.Host == id })
-					o.Dark = []DarkHost{{id, p.boot}}
+					o.Dark = []DarkHost{{Host: id, Boot: p.boot}}
 					want := twin.mayLeaveOut(c.Order, p)
 					if err := trial.Apply(o, h.at); (err == nil) != want {
 						rt.Fatalf("order %s may leave out %v: %t; the ledger says: %v", c.Order.ID, p, want, err)
 					}
 					outcomes[want]++
+					twin.checkAlive(rt, before, o, h.at)
 				}
 			}
 			twin.take(h.c)

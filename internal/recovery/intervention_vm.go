@@ -3,6 +3,7 @@ package recovery
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -73,13 +74,27 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 				Host: silent, Why: fmt.Sprintf("%s shut down and has not come back.", silent), Advice: plain.HoldAdvice(haven.HoldHostShutDown, silent, ""),
 			}, lasts
 		}
-		return inspect(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent)), lasts
+		iv := inspect(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent))
+		if al.shouldStayOn(al.in.Hosts[silent]) {
+			iv.Advice = holds.RepairRunningHost().For(silent, "")
+		}
+		return iv, lasts
 	case haven.HoldContradiction:
 		return inspect(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
 	case haven.HoldCapacity, haven.HoldNoHost:
 		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s.Hosts[from])
 	}
 	return Intervention{}, false
+}
+
+// shouldStayOn reports whether a host in trouble is up, so that a power-off would stop its VMs.
+func (al *alerter) shouldStayOn(view HostView) bool {
+	answers := slices.ContainsFunc(view.Evidence, func(e haven.Evidence) bool {
+		return e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age <= al.cfg.DarkAfter
+	})
+	return answers || slices.Contains([]haven.Verdict{
+		haven.VerdictAgentDown, haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStorageLost, haven.VerdictUnreachable,
+	}, view.Verdict)
 }
 
 // placementIntervention is for a VM that no running host can take.

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -55,8 +56,17 @@ func IsDark(s *ledger.State, cfg Config, h *ledger.Host, view HostView) bool {
 // examineDark returns what is known of a dark host, or nil. If only something other than a sign of
 // life keeps the host from counting as dark, why names it.
 func examineDark(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (d *darkHost, why string) {
+	if !isSilent(h.ID, view, cfg.DarkAfter) {
+		return nil, ""
+	}
+	return examineLists(s, cfg, h, view)
+}
+
+// examineLists checks the conditions for a dark host other than its silence. It returns what the
+// host's last lists show, or nil and the reason.
+func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (d *darkHost, why string) {
 	switch {
-	case cfg.DarkAfter <= 0 || view.Boot != h.Boot || !isSilent(h.ID, view, cfg.DarkAfter):
+	case cfg.DarkAfter <= 0 || view.Boot != h.Boot:
 		return nil, ""
 	case cfg.WaitForDark:
 		return nil, waitStrict
@@ -166,6 +176,8 @@ func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 type darkResult struct {
 	host *darkHost
 	why  string
+	// alive is set instead of host if only the agent is silent; see examineSilent.
+	alive *darkHost
 }
 
 // dark examines a host, once per step.
@@ -176,8 +188,12 @@ func (ic *inventoryCache) dark(s *ledger.State, id haven.HostID) darkResult {
 	}
 	view := ic.in.Hosts[id]
 	r.host, r.why = examineDark(s, &ic.cfg, s.Hosts[id], &view)
-	if a := ic.replies[id]; r.host != nil && a.inv.Boot == view.Boot && !a.queriedAt.Before(view.Reported) {
-		r.host.addInventory(a.inv)
+	if r.host == nil {
+		r.alive = ic.examineSilent(s, s.Hosts[id], &view)
+	}
+	lists := cmp.Or(r.host, r.alive)
+	if a := ic.replies[id]; lists != nil && a.inv.Boot == view.Boot && !a.queriedAt.Before(view.Reported) {
+		lists.addInventory(a.inv)
 	}
 	ic.darkHosts[id] = r
 	return r

@@ -105,6 +105,8 @@ type presence struct {
 	dark []ledger.DarkHost
 	// pending hosts may still answer. silent hosts do not answer, or do not know.
 	pending, silent []haven.HostID
+	// passable are those of them that are alive, and otherwise like dark hosts; see passSilent.
+	passable []haven.HostID
 	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
 	vmSpecific bool
 }
@@ -146,6 +148,11 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 			if d.mayHave(s, vm, s.Hosts[host]) == "" {
 				said.dark = append(said.dark, ledger.DarkHost{Host: host, Boot: boot})
 				continue
+			}
+			said.vmSpecific = true
+		} else if lists := ic.dark(s, host).alive; lists != nil {
+			if lists.mayHave(s, vm, s.Hosts[host]) == "" {
+				said.passable = append(said.passable, host)
 			}
 			said.vmSpecific = true
 		}

@@ -230,7 +230,8 @@ func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	if said := vl.inventories.presenceOf(s, vm); said.complete() && slices.Equal(said.present, at) {
+	said := vl.inventories.passSilent(s, vm, vl.inventories.presenceOf(s, vm), at[0])
+	if said.complete() && slices.Equal(said.present, at) {
 		vl.adopt(s, vm, said, "already")
 	}
 }

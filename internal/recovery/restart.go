@@ -118,6 +118,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 	for i, q := range queue {
 		vms[i], byID[q.vm.ID] = rs.wanted(s, q.vm), q
 		vms[i].Priority = q.turn.Priority
+		keepOnLastHost(&vms[i], q.vm, q.said)
 	}
 	left := rs.startsLeft(s)
 	hosts := asMoved(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands)
@@ -245,6 +246,9 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 		return presence{}, false
 	}
 	said := rs.inventories.presenceOfFreed(s, vm)
+	if len(said.passable) > 0 && (len(said.present) > 0 || rs.lastHostAccepts(s, vm)) {
+		said = rs.inventories.passSilent(s, vm, said, vm.LastHost)
+	}
 	if rs.migrations.checkTarget(s, vm) {
 		return presence{}, false
 	}

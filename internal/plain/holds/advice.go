@@ -90,6 +90,11 @@ func ReleaseHost() Advice {
 // RepairHost is for a host that holds VMs up, and may be running.
 func RepairHost() Advice { return Advice{"Repair {host} or power it off. " + details, showHost} }
 
+// RepairRunningHost is for a host that holds VMs up, and is known to be running.
+func RepairRunningHost() Advice {
+	return Advice{"Repair {host}, so that its agent reports its VMs again. " + details, showHost}
+}
+
 // StopWriter is for a second VM on {host} that writes to a disk.
 func StopWriter() Advice {
 	return Advice{"Stop the wrong VM now. Then undefine it, keeping the disk, and check the file systems. To stop the second one, run on {host}", destroyCopy}

@@ -16,6 +16,9 @@ type darkRule struct {
 	given  map[haven.VMID]holder // last, even if that boot has reported the VM gone since
 	moving map[haven.VMID]ledger.Migration
 	ran    map[placed]span
+	// last is where a VM is last known to have run, and guarded the boots that said that they enforce the guard.
+	last    map[haven.VMID]haven.HostID
+	guarded map[holder]bool
 }
 
 // placed is a VM in one boot of one host.
@@ -28,7 +31,10 @@ type placed struct {
 type span struct{ from, to time.Duration }
 
 func newDarkRule() *darkRule {
-	return &darkRule{given: map[haven.VMID]holder{}, moving: map[haven.VMID]ledger.Migration{}, ran: map[placed]span{}}
+	return &darkRule{
+		given: map[haven.VMID]holder{}, moving: map[haven.VMID]ledger.Migration{}, ran: map[placed]span{},
+		last: map[haven.VMID]haven.HostID{}, guarded: map[holder]bool{},
+	}
 }
 
 // followDark records an event, and checks it if it is an order.
@@ -52,11 +58,20 @@ func (k *checker) followDark(e Event) {
 	case ledger.Found: // A restored ledger has another history.
 		clear(d.given)
 		clear(d.moving)
+		clear(d.last)
+	case ledger.ReportGuard:
+		d.guarded[holder{c.Host, c.Guard.Boot}] = c.Guard.Enforced
+	case ledger.ReportOrder:
+		if c.Report.Status == haven.OrderStarted {
+			d.last[c.Report.VM] = c.Host
+		}
 	case ledger.ProtectVM:
+		d.last[c.VM] = c.Host
 		d.given[c.VM] = holder{c.Host, c.Boot}
 	case ledger.ObserveVM:
 		d.given[c.VM] = holder{c.Host, c.Boot}
 	case ledger.MoveVM:
+		d.last[c.VM] = c.Host
 		d.given[c.VM] = holder{c.Host, c.Boot}
 		delete(d.moving, c.VM)
 	case ledger.BeginMigration:
@@ -98,7 +113,9 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 		}
 		l := k.link(master, h.host)
 		if l.sees && decided-l.alive >= seenFor {
-			return "the master could see it on the network"
+			if why := k.mustAwaitAlive(c.Order, h); why != "" {
+				return "the master could see it on the network, and " + why
+			}
 		}
 		if since, ok := k.beating[h.host]; ok && decided-since >= seenFor && k.storeWorks(master) {
 			return "its heartbeats were landing"
@@ -107,6 +124,17 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 		if ok && l.met && l.near <= decided && l.near-max(ran.from, k.terms[term]) >= seenFor && (ran.to == 0 || ran.to >= l.near) {
 			return "the VM ran there when it last reported"
 		}
+	}
+	return ""
+}
+
+// mustAwaitAlive returns why an order had to wait for a host that is alive, or "".
+func (k *checker) mustAwaitAlive(o haven.Order, h holder) string {
+	switch last, known := k.dark.last[o.VM]; {
+	case !k.dark.guarded[h]:
+		return "it did not enforce the start guard"
+	case known && last != o.Target:
+		return "the VM ran last on " + string(last)
 	}
 	return ""
 }

@@ -1,0 +1,74 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// A host can be alive and silent, as after a boot with a broken haven.yaml. If it enforced the start
+// guard, other VMs may start on their own last hosts, as they would without Haven (P12). Every other
+// start waits for it (P1).
+
+// examineSilent returns the last lists of a host that would be dark if its machine showed no life,
+// or nil. During the start-up grace, its agent may be about to report.
+func (ic *inventoryCache) examineSilent(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
+	inGrace := slices.ContainsFunc(ic.in.Brakes, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
+	if inGrace || !agentIsSilent(h.ID, view, ic.cfg.DarkAfter) {
+		return nil
+	}
+	lists, _ := examineLists(s, &ic.cfg, h, view)
+	return lists
+}
+
+// agentIsSilent is isSilent without the signs of life that say nothing about which VMs a host has.
+func agentIsSilent(host haven.HostID, view *HostView, within time.Duration) bool {
+	agent := *view
+	if view.Verdict == haven.VerdictAgentDown || view.Verdict == haven.VerdictUnreachable {
+		agent.Verdict = haven.VerdictSuspect
+	}
+	agent.Evidence = slices.Clone(view.Evidence)
+	for i, e := range agent.Evidence {
+		if e.Kind == haven.EvidenceProbeTCP || e.Kind == haven.EvidenceProbeHelper || e.Kind == haven.EvidenceDisk {
+			agent.Evidence[i].Value = haven.No
+		}
+	}
+	return isSilent(host, &agent, within)
+}
+
+// passSilent returns the answers for a VM that starts or runs on target. The silent hosts that it need
+// not wait for there count as dark.
+func (ic *inventoryCache) passSilent(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
+	if len(said.passable) == 0 || slices.ContainsFunc(said.present, func(id haven.HostID) bool { return id != target }) {
+		return said
+	}
+	for _, id := range said.passable {
+		if !s.MayPassSilent(vm, target, s.Hosts[id]) {
+			continue
+		}
+		passed := func(other haven.HostID) bool { return other == id }
+		said.silent = slices.DeleteFunc(slices.Clone(said.silent), passed)
+		said.pending = slices.DeleteFunc(slices.Clone(said.pending), passed)
+		said.dark = append(slices.Clip(said.dark), ledger.DarkHost{Host: id, Boot: s.Hosts[id].Boot, Alive: true})
+	}
+	return ic.settleDark(vm, said)
+}
+
+// lastHostAccepts reports whether a VM may be ordered to its last host now.
+func (rs *restarter) lastHostAccepts(s *ledger.State, vm *ledger.VM) bool {
+	h, view := s.Hosts[vm.LastHost], rs.in.Hosts[vm.LastHost]
+	view.Quarantine = "" // It only ranks the host last.
+	allowed := Wanted(s, vm, rs.cfg).Allowed
+	return h != nil && refuses(s, h, view) == "" && (len(allowed) == 0 || slices.Contains(allowed, h.ID))
+}
+
+// keepOnLastHost allows a VM no other host if its start passes a host that is alive.
+func keepOnLastHost(want *vmrestart.PlanVM, vm *ledger.VM, said presence) {
+	if i := slices.IndexFunc(said.dark, func(d ledger.DarkHost) bool { return d.Alive }); i >= 0 {
+		want.Allowed = []haven.HostID{vm.LastHost}
+		want.AllowedWhy = "the VM can start only on its last host until " + string(said.dark[i].Host) + " reports its VMs"
+	}
+}

@@ -1,0 +1,35 @@
+package mutants
+
+// silentMutants are the mistakes of a start beside a host that is alive and silent.
+func silentMutants() []mutant {
+	return []mutant{
+		{
+			name: "a VM passes a silent host on its way to any host", promise: "P1", file: "internal/ledger/dark.go",
+			old: ` && target == vm.LastHost`, new: "", tests: "internal/ledger", only: "TestDarkTwin",
+		},
+		{
+			name: "a VM passes a silent host that has no start guard", promise: "P1", file: "internal/ledger/dark.go",
+			old: ` && h.Guarded()`, new: "", tests: "internal/ledger", only: "TestDarkTwin",
+		},
+		{
+			name: "the ledger takes a silent host for a dark one", promise: "P1", file: "internal/ledger/dark.go",
+			old: `if d.Alive && `, new: "if false && ", tests: "internal/ledger", only: "TestDarkTwin",
+		},
+		{
+			name: "a VM passes a silent host whose heartbeat lists it", promise: "P1", file: "internal/recovery/inventory_presence.go",
+			old: `if lists.mayHave(s, vm, s.Hosts[host]) == "" {`, new: "if true {", tests: "internal/recovery", only: "TestSilentHost",
+		},
+		{
+			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_silent.go",
+			old: `inGrace || `, new: "inGrace && false || ", tests: "internal/testkit/sim", only: "TestStartByHandBesideSilentHost",
+		},
+		{
+			name: "a VM beside a silent host is planned for another host", promise: "P1", file: "internal/recovery/restart.go",
+			old: `keepOnLastHost(&vms[i], q.vm, q.said)`, new: "", tests: "internal/recovery", only: "TestSilentHost",
+		},
+		{
+			name: "a broken configuration turns the hook off", promise: "P1", file: "internal/daemon/hook/files.go",
+			old: `return config.LastDataDir(configFile)`, new: "return configFile", tests: "cmd/havend", only: "TestHookRefusesWithBrokenConfig",
+		},
+	}
+}
