@@ -46,6 +46,7 @@ func everyCommand() []Command {
 		}},
 		AdvanceRoll{"r", RollProgress{1, RollPaused, "a", RollRun, "a1", 1, stamp, "why", true, true, true}},
 		BeginShutdown{By: "op", Reason: "why", At: stamp, GuestTimeout: 1, StartWait: 2},
+		JoinShutdown{Begun: stamp, Host: "a", Boot: "a2"},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
 		LearnPower{Host: "a", GUID: "g", Distrust: "why", By: "op", Clears: 1},
 		DeclareWatchdog{Host: "a", Boot: "a1", State: "sa", Incarnation: 1, Number: 7, Watchdog: haven.Watchdog{Bound: 30 * time.Second, Stores: []string{"s1"}}},

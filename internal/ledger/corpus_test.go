@@ -180,6 +180,8 @@ func scriptedHistory() (all []happened) {
 		BeginRoll{RollSpec{ID: "r", By: "op", At: stamp, Hosts: []haven.HostID{"b"}}},
 		AdvanceRoll{"r", RollProgress{Revision: 1, State: RollRunning, Host: "b", Step: RollDrain, Since: stamp}},
 		BeginShutdown{By: "op", At: stamp},
+		RaiseLevel{Level: JoinShutdownLevel, At: stamp},
+		JoinShutdown{Begun: stamp, Host: "b", Boot: "b1"},
 		AdvanceRoll{"r", RollProgress{Revision: 3, State: RollCancelled, Host: "b", Step: RollDrain, Since: stamp}},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
 	)...) {

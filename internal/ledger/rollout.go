@@ -137,6 +137,8 @@ func decodeAboutRoll(e envelope) (Command, error) {
 		return body[BeginShutdown](e)
 	case AdvanceShutdown{}.kind():
 		return body[AdvanceShutdown](e)
+	case JoinShutdown{}.kind():
+		return body[JoinShutdown](e)
 	}
 	return decodeAboutCut(e)
 }

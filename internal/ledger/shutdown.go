@@ -36,7 +36,8 @@ type BeginShutdown struct {
 // Shutdown is the record of the latest 'haven cluster shutdown'.
 type Shutdown struct {
 	BeginShutdown
-	// Boots are those to be powered off. No later boot is, and no witness: it may be at another site.
+	// Boots are those to be powered off: the ones at the request, and those of JoinShutdown. No witness
+	// is among them, because it may be at another site.
 	Boots map[haven.HostID]haven.BootID `json:"boots"`
 	Phase ShutdownPhase                 `json:"phase"`
 	Since time.Time                     `json:"since"` // when the phase began
@@ -57,6 +58,11 @@ func (AdvanceShutdown) since() int   { return RolloutLevel }
 
 // Active reports whether a shutdown keeps the VMs down. It may be nil.
 func (d *Shutdown) Active() bool { return d != nil && d.Phase != ShutdownOver }
+
+// GoingDown reports whether the VMs are stopping or the hosts are powering off. It may be nil.
+func (d *Shutdown) GoingDown() bool {
+	return d != nil && (d.Phase == ShutdownStopping || d.Phase == ShutdownPoweringOff)
+}
 
 // PowersOff reports whether a host is to power off now. The shutdown may be nil.
 func (d *Shutdown) PowersOff(h *Host) bool {
@@ -83,7 +89,7 @@ func errShuttingDown() error {
 
 // repeats reports whether the cluster is going down already. Each host's UPS monitor may ask.
 func (c BeginShutdown) repeats(d *Shutdown) bool {
-	return d != nil && (d.At.Equal(c.At) || d.Phase == ShutdownStopping || d.Phase == ShutdownPoweringOff)
+	return d != nil && (d.At.Equal(c.At) || d.GoingDown())
 }
 
 func (c BeginShutdown) apply(s *State, _ Position) error {

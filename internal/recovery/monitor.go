@@ -156,6 +156,8 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		// That its process is gone proves nothing on storage that hangs, whatever
 		// the verdict is at this moment (P1).
 		mon.holdVM(vm, mayWrite(view.Hung))
+	case info.Standing() == haven.StandingStopped && stopsWithCluster(s, vm) && view.Verdict != haven.VerdictStorageLost:
+		mon.shutdowns.free(vm, "it stopped during the cluster shutdown")
 	case info.Standing() == haven.StandingStopped:
 		// The process is gone by its host's own report; while the storage is lost the
 		// answer to a stop is waited for.

@@ -270,10 +270,10 @@ func (rp *responder) stopping(s *ledger.State, vm *ledger.VM) bool {
 	return in != nil && in.Response == ResponseStorageLost && rp.in.Hosts[h.ID].Verdict == haven.VerdictStorageLost && rp.stopsLost(s, vm)
 }
 
-// wasReleased reports whether a response, and not its user, stopped a VM that is shut off on its
+// wasReleased reports whether Haven, and not its user, stopped a VM that is shut off on its
 // owner. Both the agent and the incident record that.
 func (rp *responder) wasReleased(s *ledger.State, vm *ledger.VM, view HostView) bool {
-	if slices.Contains(view.Released, vm.ID) {
+	if slices.Contains(view.Released, vm.ID) || stopsWithCluster(s, vm) {
 		return true
 	}
 	in := s.Incidents[s.Hosts[vm.Owner].Incident]

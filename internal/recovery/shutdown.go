@@ -50,6 +50,8 @@ type ShutDown struct {
 	VM    haven.VMID
 	Epoch haven.Epoch
 	Force bool // the guest had its time
+	// Resume allows the host to resume a paused guest, which cannot shut down otherwise.
+	Resume bool
 }
 
 // Key of a request to shut down: each VM gets one at a time.
@@ -125,7 +127,8 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			sh.wake(left)
 			continue
 		}
-		if sh.begin(ShutDown{Host: vm.Owner, Boot: vm.OwnerBoot, VM: id, Epoch: vm.Epoch, Force: sh.guestsOverdue(s) || force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout}) {
+		overdue := sh.guestsOverdue(s) || force && sh.now.Sub(asked.first) >= sh.cfg.ShutdownTimeout
+		if sh.begin(ShutDown{Host: vm.Owner, Boot: vm.OwnerBoot, VM: id, Epoch: vm.Epoch, Force: overdue, Resume: !overdue && sh.mayResume(s, vm)}) {
 			asked.last = sh.now
 		}
 	}
@@ -134,6 +137,24 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 			delete(sh.requests, id)
 		}
 	}
+}
+
+// resumeLevel is the ledger level from which all agents accept ShutDown.Resume.
+const resumeLevel = 5
+
+// mayResume reports whether a VM is paused and can safely run again. An operator may have paused it
+// because another copy or another VM writes to its disks (P1).
+func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
+	info, _ := sh.in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	if s.Level < resumeLevel || info.Standing() != haven.StandingPaused {
+		return false
+	}
+	copied := slices.ContainsFunc(sh.hostIDs, func(id haven.HostID) bool {
+		view := sh.in.Hosts[id]
+		has := view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Beat.VMs, vm.ID)
+		return has && id != vm.Owner && !s.Hosts[id].Over()
+	})
+	return !copied && vm.Hold.Reason != haven.HoldRunsTwice
 }
 
 // anyHostDrains reports whether any host has planned work for which guests may have to shut down.
@@ -187,8 +208,13 @@ func (sh *shutdownHandler) shutDownDone(s *ledger.State, act ShutDown, d Done) {
 	if vm == nil || d.Err != nil || d.Gone != haven.Yes || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || vm.OwnerBoot != act.Boot {
 		return
 	}
-	sh.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByShutdown, At: sh.now, Detail: d.Detail})
-	sh.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was shut down for planned work on its host"})
+	sh.free(vm, d.Detail)
+}
+
+// free records that a VM has stopped for planned work, and is to start again.
+func (sh *shutdownHandler) free(vm *ledger.VM, detail string) {
+	sh.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: ledger.FreedByShutdown, At: sh.now, Detail: detail})
+	sh.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was shut down for planned work on its host"})
 	sh.wake(time.Millisecond)
 }
 

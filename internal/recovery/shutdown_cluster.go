@@ -86,3 +86,9 @@ func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
 	d := s.Shutdown
 	return d.Active() && sh.now.Sub(d.At) >= d.GuestTimeout
 }
+
+// stopsWithCluster reports whether a VM's stop counts as part of a cluster shutdown, whoever asked
+// for it. A guest may watch the UPS itself, and must still start again when power returns.
+func stopsWithCluster(s *ledger.State, vm *ledger.VM) bool {
+	return s.Shutdown.GoingDown() && !vm.Passenger
+}

@@ -23,6 +23,21 @@ func (s *site) act(path string, q client.Act) {
 	s.ok(s.api.Post(ctx, haven.HostID(s.master().Name), path, q, nil))
 }
 
+// TestPausedGuestShutsDown: a paused guest is resumed, so that it can shut down. A maintenance sends
+// the same request as a cluster shutdown, which needs systemd.
+func TestPausedGuestShutsDown(t *testing.T) {
+	s := newSite(t, options{})
+	host := s.slave()
+	g := s.guest(host, lab.GuestConfig{Name: "paused"})
+	s.protected(host, g)
+	s.virsh(host, "suspend", g.Name)
+	s.act("/v1/hosts/"+host.Name+"/maintenance", client.Act{VMs: "shutdown"})
+	s.eventually(time.Minute, "the guest's own shutdown", func() bool {
+		state, _ := host.Virsh(t.Context(), "domstate", "--reason", g.Name)
+		return strings.Contains(state, "shut off (shutdown)")
+	})
+}
+
 // TestMaintenance: a host is emptied by live migration through libvirt and the agents'
 // port, shuts down and boots. No guest ever stops (P1), and there is no incident (P4).
 // One guest is not protected, and takes its autostart along.

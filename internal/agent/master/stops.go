@@ -18,7 +18,7 @@ func (ac *Actions) performShutDown(ctx context.Context, m *consensus.Leadership,
 	if d.Err = ac.d.Consensus.VerifyLeadership(ctx, m); d.Err != nil {
 		return
 	}
-	q := peer.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Term: m.Term}
+	q := peer.ShutDownRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, Force: act.Force, Resume: act.Resume, Term: m.Term}
 	ans, err := ac.d.Peers.ShutDown.Call(ctx, act.Host, q)
 	d.Err = err
 	d.Gone, d.Detail = ans.Gone, ans.Detail

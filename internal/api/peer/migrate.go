@@ -47,4 +47,6 @@ type ShutDownRequest struct {
 	Boot  haven.BootID `json:"boot"`
 	Force bool         `json:"force,omitempty"` // the grace period has expired
 	Term  haven.Term   `json:"term"`
+	// Resume allows the host to resume a guest that its user paused.
+	Resume bool `json:"resume,omitempty" level:"5"`
 }

@@ -186,3 +186,42 @@ func TestDoneNoticeNamesSkipOnLastHost(t *testing.T) {
 		t.Errorf("got %+v", n)
 	}
 }
+
+func TestNewBootJoinsShutdownUnlessPowerHasReturned(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(site)
+		joins  bool
+	}{
+		"the others are still up": {func(site) {}, true},
+		"the others are gone":     {func(s site) { s.f.Hosts = map[haven.HostID]recovery.HostView{"c": s.f.Hosts["c"]} }, false},
+		"much later":              {func(s site) { s.f.Now = s.f.Now.Add(time.Hour) }, false},
+		"a witness":               {func(s site) { s.Hosts["c"].Role = haven.RoleWitness }, false},
+		"below the level":         {func(s site) { s.Level-- }, false},
+	} {
+		s := newSite(t)
+		s.Level = ledger.JoinShutdownLevel
+		s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now})
+		s.Hosts["c"].Boot = "2"
+		c.change(s)
+		s.apply(StepShutdown(s.State, s.f).Command)
+		if joined := s.Shutdown.Boots["c"] == "2"; joined != c.joins {
+			t.Errorf("%s: joined: %t", name, joined)
+		}
+	}
+}
+
+func TestShutdownWaitsForBootingHostOnlyUntilTimeout(t *testing.T) {
+	s := newSite(t)
+	s.Level = ledger.JoinShutdownLevel
+	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now, GuestTimeout: time.Minute})
+	for _, power := range []haven.Tri{haven.No, haven.Unknown, haven.Yes} {
+		s.f.Hosts["a"] = recovery.HostView{Evidence: []haven.Evidence{{Kind: haven.EvidencePower, Value: power}}}
+		if d := StepShutdown(s.State, s.f); (d.Command == nil) != (power == haven.Yes) {
+			t.Errorf("power %s: %+v", power, d)
+		}
+	}
+	s.f.Now = s.f.Now.Add(time.Minute + forceTakes)
+	if d := StepShutdown(s.State, s.f); d.Command == nil {
+		t.Errorf("after the timeout: %+v", d)
+	}
+}

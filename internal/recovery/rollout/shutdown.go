@@ -48,8 +48,12 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 	if d.Phase == ledger.ShutdownStopping {
 		due = due.Add(d.GuestTimeout + forceTakes)
 	}
+	late := f.Now.Sub(due) > lateAfter || d.Since.Sub(f.Now) > lateAfter
+	if h := newcomer(s, f); h != nil && !late {
+		return Decision{Command: ledger.JoinShutdown{Begun: d.At, Host: h.ID, Boot: h.Boot}}
+	}
 	// A host that missed the shutdown must not be powered off when the others return.
-	switch late := f.Now.Sub(due) > lateAfter || d.Since.Sub(f.Now) > lateAfter; {
+	switch {
 	case len(old) == 0, late && rebooted:
 		return advance(d, f, ledger.ShutdownStarting)
 	case late && f.MasterFor < registerTakes:
@@ -62,7 +66,7 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 	return Decision{Action: PowerOff, Boots: old, Waiting: f.Failure}
 }
 
-// stop waits for the VMs, but not beyond due: the battery does not wait either.
+// stop waits for the VMs and for hosts that are booting, but not beyond due: the battery does not wait either.
 func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 	var running []string
 	for _, vm := range s.VMs {
@@ -72,6 +76,9 @@ func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 	}
 	if len(running) > 0 && f.Now.Before(due) {
 		return Decision{Waiting: "waiting for " + someNames(running) + " to stop"}
+	}
+	if hosts := booting(s, f); len(hosts) > 0 && f.Now.Before(due) {
+		return Decision{Waiting: "waiting for " + someNames(hosts) + ", which may be booting"}
 	}
 	return advance(s.Shutdown, f, ledger.ShutdownPoweringOff)
 }

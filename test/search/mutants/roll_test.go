@@ -5,6 +5,14 @@ func rollMutants() []mutant {
 	const rollout = "internal/recovery/rollout"
 	return []mutant{
 		{
+			name: "a host that boots after power has returned is powered off", promise: "P4", file: "internal/recovery/rollout/shutdown_boots.go",
+			old: `stillUp := false`, new: "stillUp := true", tests: "internal/recovery/rollout", only: "TestNewBootJoins",
+		},
+		{
+			name: "a paused second copy is resumed to shut down", promise: "P1", file: "internal/recovery/shutdown.go",
+			old: `return !copied && `, new: "return (!copied || true) && ", tests: "internal/recovery", only: "TestPausedGuest",
+		},
+		{
 			name: "a roll reboots a host that the quorum needs", promise: "P3", file: rollout + "/roll.go",
 			old: `case r.f.cannotSpare(r.Host) != "":`, new: "case false:", tests: rollout,
 		},

@@ -60,10 +60,20 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	if err := rs.d.Executor.Release(q.VM); err != nil {
 		return peer.StopAnswer{}, err
 	}
+	if info, _ := inv.Find(q.VM); q.Resume && pausedByUser(info) {
+		if err := rs.d.Remediator.Resume(ctx, q.VM); err != nil {
+			return peer.StopAnswer{}, err
+		}
+	}
 	if err := rs.d.Stopper.Stop(ctx, q.VM, !q.Force); err != nil {
 		return peer.StopAnswer{}, err
 	}
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
+}
+
+// pausedByUser reports whether a VM is paused on purpose, and not for an error or a job of libvirt.
+func pausedByUser(info haven.VMInfo) bool {
+	return info.State == haven.VMPaused && (info.Reason == "user" || info.Reason == "from-snapshot")
 }
 
 var errNotEmpty = errors.New("VMs are still being moved or shut down")

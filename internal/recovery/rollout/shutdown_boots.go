@@ -1,0 +1,60 @@
+package rollout
+
+import (
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// newcomer returns a hypervisor that has booted during a cluster shutdown and is to be powered off
+// too, or nil. Unless a host of the shutdown still reports, power may have gone and returned.
+func newcomer(s *ledger.State, f *Facts) (found *ledger.Host) {
+	stillUp := false
+	for _, id := range s.MayHave() {
+		switch h := s.Hosts[id]; {
+		case !f.Hosts[id].Connected:
+		case s.Shutdown.Boots[id] == h.Boot:
+			stillUp = true
+		default:
+			found = h
+		}
+	}
+	if !stillUp || s.Level < ledger.JoinShutdownLevel {
+		return nil
+	}
+	return found
+}
+
+// booting returns the hypervisors that have power and no running agent. Once the others are off,
+// nothing could tell them to follow.
+func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
+	if s.Level < ledger.JoinShutdownLevel {
+		return nil
+	}
+	booted := []haven.Verdict{haven.VerdictIsolated, haven.VerdictPartitioned, haven.VerdictStopped, haven.VerdictUnreachable}
+	for id, h := range s.Hosts {
+		v := f.Hosts[id]
+		if h.Role == haven.RoleWitness || v.Connected && v.Leave != haven.LeaveShutdown || slices.Contains(booted, v.Verdict) {
+			continue
+		}
+		if v.Connected || hasPower(v.Evidence) {
+			hosts = append(hosts, id)
+		}
+	}
+	return hosts
+}
+
+// hasPower reports whether a host's kernel answers, or the latest reading of its BMC is "on".
+func hasPower(evidence []haven.Evidence) bool {
+	var reading *haven.Evidence
+	for i, e := range evidence {
+		if e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age < registerTakes {
+			return true
+		}
+		if e.Kind == haven.EvidencePower && (reading == nil || e.Age <= reading.Age) {
+			reading = &evidence[i]
+		}
+	}
+	return reading != nil && reading.Value == haven.Yes
+}
