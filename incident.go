@@ -38,6 +38,7 @@ type Hold struct {
 const (
 	HoldDisarmed       = "disarmed"        // an operator switched recovery off
 	HoldGrace          = "start-up-grace"  // the cluster came up a moment ago
+	HoldAfterOutage    = "after-outage"    // the host may be about to return from an outage of the whole site
 	HoldObserver       = "observer"        // the master cannot trust its own paths
 	HoldMassFailure    = "mass-failure"    // too many hosts are bad at once
 	HoldStorageOutage  = "storage-outage"  // all hosts' heartbeats stopped at once

@@ -126,6 +126,7 @@
 //	                hosts in maintenance do not count. It blocks power commands, never proofs.
 //	                It begins at once, and ends after MassFailureCalm within the limit with a
 //	                passing self-check, so that flapping hosts leave no gap.
+//	after-outage    A failed host is [Host.Awaited]. It blocks power commands, never proofs.
 //	contradiction   A host is active although its BMC or the ledger has it off.
 //
 // A hold becomes an alarm after HoldAlarm (see [Hold.Alarm]), and [Output.Ended] reports why it

@@ -90,6 +90,9 @@ func (m *Machine) applyLimits(v *clusterView, in *Input, out *Output) {
 				j.Hold = newHold(haven.HoldActionNone, "the host is in maintenance, so it is not fenced", "", "the maintenance ends")
 			case mass.Held():
 				j.Hold, m.mass.blocked = mass, true
+			case h.Awaited:
+				j.Hold = newHold(haven.HoldAfterOutage, "the master lost its network or storage at the same time, so a switch port may only be late",
+					"", "it answers again, or the time for its return is over")
 			}
 		}
 		m.decideFencing(in, j)
@@ -208,7 +211,7 @@ func (m *Machine) setAge(was Hold, is *Hold) {
 	switch is.Reason {
 	case haven.HoldActionNone:
 		return // An operator asked for it.
-	case haven.HoldGrace:
+	case haven.HoldGrace, haven.HoldAfterOutage:
 		limit = max(limit, m.cfg.StartupGrace)
 	case haven.HoldFlapping:
 		limit += m.cfg.FlapCalm

@@ -86,6 +86,9 @@ type Host struct {
 	// The announcement then no longer explains its silence, and a kernel that
 	// only answers on the network does not keep it from being failed.
 	ShutdownOverdue bool `json:"shutdown_overdue,omitzero"`
+	// Awaited is set while the host may still return from an outage that this agent suffered too. It
+	// blocks power commands, but no verdict or proof.
+	Awaited bool `json:"awaited,omitzero"`
 
 	Report Report         `json:"report,omitzero"`
 	Gossip Gossip         `json:"gossip,omitzero"`

@@ -134,6 +134,7 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 		memo := al.holds[key]
 		switch {
 		case !memo.ended.IsZero(), key.reason == haven.HoldStorageCut:
+		case key.reason == haven.HoldAfterOutage: // It ends by itself.
 		case key.reason == haven.HoldHostShutDown: // Its action-required notice is repeated.
 		case key.reason == haven.HoldGrace || key.reason == haven.HoldStartAfter || key.of == HeldVM && key.reason == haven.HoldActionNone || !al.alarmDue(memo):
 		case key.of == HeldVM:

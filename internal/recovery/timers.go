@@ -23,6 +23,7 @@ type TimerKind string
 const (
 	TimerGrace       TimerKind = "start-up-grace"
 	TimerBoot        TimerKind = "boot"
+	TimerAfterOutage TimerKind = "after-outage"
 	TimerMassFailure TimerKind = "mass-failure"
 	TimerDiskIdle    TimerKind = "disk-idle"
 	TimerWatchdog    TimerKind = "watchdog"
@@ -44,6 +45,8 @@ func (t Timer) Then() string {
 		return "the start-up grace period ends, or sooner if all hosts are up"
 	case TimerBoot:
 		return fmt.Sprintf("%s counts as failed; until then it may still be booting", t.Host)
+	case TimerAfterOutage:
+		return fmt.Sprintf("Haven stops waiting for %s to return from the outage", t.Host)
 	case TimerMassFailure:
 		return "fencing resumes, unless more hosts fail"
 	case TimerDiskIdle:

@@ -107,7 +107,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
 	case haven.HoldStorageOutage, haven.HoldMassFailure:
 		return forHold(client.SeverityCritical, hold.Reason, id, "")
-	case haven.HoldDumpWait, haven.HoldDump, haven.HoldDisarmed, haven.HoldObserver, haven.HoldGrace:
+	case haven.HoldDumpWait, haven.HoldDump, haven.HoldDisarmed, haven.HoldObserver, haven.HoldGrace, haven.HoldAfterOutage:
 		return forHold(client.SeverityWarning, hold.Reason, id, "")
 	}
 	switch w := h.Watchdog; {

@@ -23,6 +23,9 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	}
 	verdict := currentVerdict(in, h)
 	t := troubleOf(verdict)
+	if verdict == haven.VerdictFailed && in.Hold.Reason == haven.HoldAfterOutage {
+		t = troubleOf(haven.VerdictSuspect) // It is probably healthy.
+	}
 	s.Affected = f.affected(in, t)
 	var a advice
 	switch {

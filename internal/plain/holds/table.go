@@ -233,6 +233,12 @@ var table = map[string]Row{
 		Advice: Advice{"Haven tries again by itself. Fix the error that 'haven vms' shows; to try at once, run", "haven vm retry {vm}"},
 		Manual: Manual{"VM", "Its last start failed. Haven [retries](reference/placement.md#failed-starts).", "Fix the error shown in `haven vms`. `haven vm retry` retries at once."},
 	},
+	haven.HoldAfterOutage: {
+		Title:  "the host has not returned from a network or storage outage",
+		Ends:   "the host's return, or the end of the wait",
+		Advice: Advice{Text: "Nothing yet: the outage also hit the master, so a switch port may only be late. Haven fences the host if it stays silent."}, Passes: true,
+		Manual: Manual{"Host", "It fell silent in an outage that also hit the master, such as a switch reboot.", "Check its switch port, or wait: `haven status` says how long."},
+	},
 	haven.HoldGrace: {
 		Title:  "the cluster has just started",
 		Ends:   "the end of the start-up grace period",

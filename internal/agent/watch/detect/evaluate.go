@@ -127,6 +127,7 @@ func (lp *Loop) detectorInput(now time.Time, hosts []haven.HostID, snaps []stora
 	if in.Self.Master {
 		lp.addNeighbours(&in, now, snaps)
 	}
+	lp.markAwaited(&in, now)
 	return in
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/latehosts"
 	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/api/peer"
@@ -114,13 +115,15 @@ type Loop struct {
 	Lag              LoopWatch
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
-	config           *config.Config         // owned by Run: what the detector was last given
-	lists            *beatLists             // owned by Run
-	grace            grace                  // owned by Run
-	countdowns       countdowns             // owned by Run
-	inputs           []detector.Host        // owned by Run: the last input, for reuse
-	expected         []haven.HostID         // owned by Run: hosts whose heartbeats are expected
-	monitors         []*storagebeat.Monitor // owned by Run: those that were given these hosts
+	config           *config.Config                 // owned by Run: what the detector was last given
+	lists            *beatLists                     // owned by Run
+	lateHosts        latehosts.Tracker              // owned by Run
+	lastActive       map[haven.HostID]time.Duration // its input
+	grace            grace                          // owned by Run
+	countdowns       countdowns                     // owned by Run
+	inputs           []detector.Host                // owned by Run: the last input, for reuse
+	expected         []haven.HostID                 // owned by Run: hosts whose heartbeats are expected
+	monitors         []*storagebeat.Monitor         // owned by Run: those that were given these hosts
 	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster haven.HostID
 	wakeups     chan struct{}
@@ -155,6 +158,7 @@ func New(d Deps) *Parts {
 	p.Prober.inquiries.Open = map[haven.HostID]bool{}
 	p.Loop.Watchdogs, p.Loop.metrics = newWatchdogAcks(), newLoopMetrics(d.Metrics)
 	p.Loop.wakeups, p.Loop.evaluations = make(chan struct{}, 1), make(chan struct{}, 1)
+	p.Loop.lastActive = map[haven.HostID]time.Duration{}
 	p.Loop.grace.seen = map[haven.HostID]bool{}
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.

@@ -58,6 +58,8 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 			add(recovery.TimerWatchdog, id, now+count.Left)
 		}
 		switch {
+		case result.Hold.Reason == haven.HoldAfterOutage:
+			add(recovery.TimerAfterOutage, id, now+lp.lateHosts.Left(id, cfg.StartUpGrace))
 		case result.Verdict == haven.VerdictUnreachable:
 			add(recovery.TimerDiskIdle, id, lastWrite(h.Disks, result.SuspectedSince)+cfg.DiskIdle)
 		case result.Verdict != haven.VerdictUnknown || h.Role == haven.RoleWitness || h.Boot == "":

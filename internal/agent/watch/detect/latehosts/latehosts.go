@@ -1,0 +1,117 @@
+// Package latehosts finds the hosts that fell silent when this agent lost its own network or storage, and
+// have not returned yet. The ports of a switch come back one by one, so such a host is probably healthy,
+// and is not fenced for a while (P12). The package has no clock or I/O.
+package latehosts
+
+import (
+	"maps"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+const (
+	// minLoss is how long a loss must last to count. An election can hide the majority for a moment.
+	minLoss = time.Second
+	// noticeDelay is the longest time that an agent needs to notice a loss. A host that has been silent
+	// for longer did not fail with it.
+	noticeDelay = 30 * time.Second
+	// A host has returned once it has been active for steadyAfter, with no pause longer than maxPause.
+	// A port can forward for a moment while its switch boots.
+	steadyAfter = 10 * time.Second
+	maxPause    = 5 * time.Second
+	// maxWaits limits how far repeated outages extend one host's wait.
+	maxWaits = 3
+)
+
+// Input is what an agent knows at one moment.
+type Input struct {
+	// NoMajority and NoStore are this agent's own losses.
+	NoMajority, NoStore bool
+	// Blind is set while it cannot evaluate other hosts. That time does not count towards Wait.
+	Blind bool
+	// Wait is how long hosts may take to return.
+	Wait time.Duration
+	// Active has the time of the last sign of life of each other host that has given one.
+	Active map[haven.HostID]time.Duration
+}
+
+// Tracker follows the outages of one agent. The zero value is ready for use.
+type Tracker struct {
+	now             time.Duration
+	majority, store loss
+	late            map[haven.HostID]*lateHost
+}
+
+// loss follows one path of this agent.
+type loss struct {
+	lost, counted bool
+	since         time.Duration
+}
+
+// begins reports true once for each loss, when it has lasted for minLoss.
+func (l *loss) begins(now time.Duration, lost bool) bool {
+	if lost != l.lost {
+		*l = loss{lost: lost, since: now}
+	}
+	if !lost || l.counted || now-l.since < minLoss {
+		return false
+	}
+	l.counted = true
+	return true
+}
+
+type lateHost struct {
+	waited, total time.Duration // since the last outage, and since the first
+	// first and last are the ends of its latest series of signs of life.
+	first, last time.Duration
+}
+
+// Step applies the input at the time now.
+func (t *Tracker) Step(now time.Duration, in Input) {
+	elapsed := now - t.now
+	t.now = now
+	maps.DeleteFunc(t.late, func(id haven.HostID, h *lateHost) bool {
+		if !in.Blind {
+			h.waited += elapsed
+			h.total += elapsed
+		}
+		return h.returned(in.Active[id]) || h.left(in.Wait) <= 0
+	})
+	majority, store := t.majority.begins(now, in.NoMajority), t.store.begins(now, in.NoStore)
+	if !majority && !store {
+		return
+	}
+	if t.late == nil {
+		t.late = map[haven.HostID]*lateHost{}
+	}
+	for _, h := range t.late {
+		h.waited = 0
+	}
+	for id, at := range in.Active {
+		if now-at <= noticeDelay && in.Wait > 0 {
+			t.late[id] = &lateHost{first: now, last: now}
+		}
+	}
+}
+
+// returned records the host's last sign of life, and reports whether it is back.
+func (h *lateHost) returned(active time.Duration) bool {
+	if active-h.last > maxPause {
+		h.first = active
+	}
+	h.last = max(h.last, active)
+	return h.last-h.first >= steadyAfter
+}
+
+func (h *lateHost) left(wait time.Duration) time.Duration {
+	return min(wait-h.waited, maxWaits*wait-h.total)
+}
+
+// Left returns how much of a wait is left for a host, or 0 if it is not awaited.
+func (t *Tracker) Left(host haven.HostID, wait time.Duration) time.Duration {
+	if h := t.late[host]; h != nil {
+		return h.left(wait)
+	}
+	return 0
+}

@@ -1,0 +1,59 @@
+package detect
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/watch/detect/latehosts"
+)
+
+// markAwaited marks the hosts that have yet to return from an outage that this agent suffered too. Every
+// voter follows this, because any of them may be the master afterwards.
+func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
+	at, own, last := lp.d.Clock.At(now), &in.Observers[0], lp.Latest()
+	step := latehosts.Input{Wait: lp.d.Config.Current().Detection.StartUpGrace, Active: lp.lastActive}
+	step.NoStore = len(own.Stores) > 0 && !slices.ContainsFunc(own.Stores, func(s detector.StoreView) bool {
+		return !s.Hung && s.OwnBack != haven.No
+	})
+	// With two hosts, the master's failure also takes the majority, until the store votes again.
+	step.NoMajority = own.Majority == haven.No && (!in.Self.Pair || step.NoStore)
+	step.Blind = last == nil || !last.Output.Trusted || slices.ContainsFunc(last.Output.Holds, func(h detector.Hold) bool {
+		return h.Reason == haven.HoldStorageOutage
+	})
+
+	// Gossip is slow to give a host up if this agent is cut off itself.
+	trustGossip := !in.Self.Master && now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedFor()
+	maps.DeleteFunc(lp.lastActive, func(_ haven.HostID, active time.Duration) bool { return at-active > time.Minute })
+	for i := range in.Hosts {
+		h := &in.Hosts[i]
+		if active := lastActive(h, at, trustGossip); h.ID != lp.d.Host && active > lp.lastActive[h.ID] {
+			lp.lastActive[h.ID] = active
+		}
+	}
+	lp.lateHosts.Step(at, step)
+	for i := range in.Hosts {
+		in.Hosts[i].Awaited = lp.lateHosts.Left(in.Hosts[i].ID, step.Wait) > 0
+	}
+}
+
+// lastActive returns the time of a host's last sign of life in the evidence, or 0 if there is none.
+func lastActive(h *detector.Host, now time.Duration, trustGossip bool) time.Duration {
+	if trustGossip && h.Gossip.State == detector.GossipAlive {
+		return now
+	}
+	at := h.Report.At
+	for i := range h.Beats {
+		if b := &h.Beats[i]; b.Moving == haven.Yes && !b.Undated {
+			at = max(at, b.ChangedAt-b.Late)
+		}
+	}
+	for i := range h.Probes {
+		if p := &h.Probes[i]; p.Result == haven.Yes {
+			at = max(at, p.Finished)
+		}
+	}
+	return at
+}
