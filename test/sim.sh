@@ -118,6 +118,10 @@ twohosts) # SEEDS clusters of two hosts with random faults, and as many predicti
 	build
 	seeds "$SEEDS" TestTwoHostSeeds TestTwoHostPredictions | run_jobs
 	;;
+sites) # SEEDS sites with the settings of "haven init", and events that hit all their hosts.
+	build
+	seeds "$SEEDS" TestSiteSeeds | run_jobs
+	;;
 sweeps) # Every variant of the scripts with Go's own scheduling.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
 	;;

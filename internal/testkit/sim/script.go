@@ -75,6 +75,9 @@ func (c *Cluster) On(f func(Event)) (off func()) {
 // Broken says that a promise was broken, from a script.
 func (c *Cluster) Broken(format string, args ...any) { c.fail(format, args...) }
 
+// Note records a fault in the transcript.
+func (c *Cluster) Note(h *Host, text string) { c.tell(true, h, text) }
+
 // Until waits until ok says so. It gives up, and fails the run, after limit.
 func (c *Cluster) Until(what string, limit time.Duration, ok func() bool) bool {
 	for end := time.Now().Add(limit); ; {

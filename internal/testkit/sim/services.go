@@ -102,7 +102,7 @@ func (s services) wantEmpty(what string) {
 func (s services) Reboot(context.Context) error {
 	_, _, err := s.once("reboot", time.Millisecond, func(f ServiceFaults) {
 		s.wantEmpty("reboots")
-		if s.halt(); !f.StaysOff {
+		if s.h.Halt(); !f.StaysOff {
 			s.h.PowerOn()
 		}
 	})
@@ -112,13 +112,14 @@ func (s services) Reboot(context.Context) error {
 func (s services) PowerOff(_ context.Context, delay time.Duration) error {
 	_, _, err := s.once("poweroff", delay, func(f ServiceFaults) {
 		if !f.StaysOn {
-			s.halt()
+			s.h.Halt()
 		}
 	})
 	return err
 }
 
-func (s services) halt() {
-	_ = s.h.sayGoodbye() // The master may be gone already.
-	s.h.powerLost("it was shut down")
+// Halt shuts the machine down, whether or not a master hears of it.
+func (h *Host) Halt() {
+	_ = h.sayGoodbye() // The master may be gone already.
+	h.powerLost("it was shut down")
 }

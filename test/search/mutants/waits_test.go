@@ -12,6 +12,14 @@ func waitMutants() []mutant {
 			old: "s.began, s.complete = now, false", new: "s.began = now", tests: "internal/agent/core/evidence", only: "TestStartup",
 		},
 		{
+			name: "a host with a late switch port is powered off", promise: "P12", file: "detector/holds.go",
+			old: "case h.Awaited:", new: "case false:", tests: "internal/testkit/sim", only: "TestLateSwitchPort",
+		},
+		{
+			name: "an outage uses up the wait for late hosts", promise: "P12", file: "internal/agent/watch/detect/latehosts/latehosts.go",
+			old: "if !in.Blind {", new: "if true {", tests: "internal/agent/watch/detect/latehosts", only: "TestWaitForLateHost",
+		},
+		{
 			name: "a shutdown is fenced before its delay is over", promise: "P4", file: "internal/recovery/shutdown_stranded.go",
 			old: "runs && now.After(end)", new: "runs && !end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
 		},

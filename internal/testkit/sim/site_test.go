@@ -1,0 +1,121 @@
+package sim_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/cli/setup"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// TestSiteSeeds plays events that hit a whole site, often during planned work, and checks P12 beside
+// the other rules.
+func TestSiteSeeds(t *testing.T) {
+	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
+	for _, seed := range seedsAnd(3) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			whenReady(t, func(s *sim.Scenario) {
+				installed([]int{2, 3, 5}[seed%3], plans[seed%4])(s)
+				s.Seed, s.Unsettled, s.Logs = seed, false, true
+			}, func(d *desk) {
+				site{d, rand.New(rand.NewPCG(seed, 12)), d.CompareWithPlainLibvirt()}.play()
+			})
+		})
+	}
+}
+
+func (s site) play() {
+	events := []func(){s.switchReboots, s.switchReboots, s.nasReboots, s.nasIsSlow, s.systemDiskFails, s.powerFails, s.powerFails, s.upsShutsDown, s.upsShutsDown}
+	endWork := s.beginWork()
+	for range 1 + s.r.IntN(3)/2 {
+		s.Sleep(s.between(time.Second, 40*time.Second))
+		s.sitAtMaster()
+		events[s.r.IntN(len(events))]()
+	}
+	s.awaitStarts()
+	endWork()
+	s.awaitStarts()
+}
+
+// sitAtMaster moves the operator to the master, if there is one.
+func (s site) sitAtMaster() {
+	if m := s.Master(); m != nil {
+		s.at = m
+	}
+}
+
+// beginWork begins planned work in two of three seeds, and returns what ends it.
+func (s site) beginWork() (end func()) {
+	s.h = s.anyHost()
+	command := func(line string) {
+		s.Until("a master", 2*time.Minute, func() bool { return s.Master() != nil })
+		s.sitAtMaster()
+		s.haven(line, false) // The event may have made it unnecessary.
+	}
+	switch s.r.IntN(8) {
+	case 0:
+		s.expect("haven disarm --reason work", 0)
+		return func() { command("haven arm") }
+	case 1:
+		s.expect("haven maintenance on {host} --migrate", 0)
+		return func() { command("haven maintenance off {host}") }
+	case 2:
+		s.expect("haven maintenance on {host} --migrate", 0)
+		s.Until("an empty host", time.Minute, func() bool { return len(s.h.Machine.Present()) == 0 })
+		s.h.Halt()
+		return func() { s.h.PowerOn(); command("haven maintenance off {host}") }
+	case 3, 4:
+		s.expect(fullRoll+" --detach", 0)
+		return func() {
+			active := false
+			s.Ledger(func(l *ledger.State) { active = l.Rollout.Active() })
+			if active {
+				command("haven roll cancel")
+			}
+		}
+	}
+	return func() {}
+}
+
+func TestLateSwitchPort(t *testing.T) {
+	// reboot takes the one switch down for 90 s. All ports but that of d.h then return.
+	reboot := func(d *desk) {
+		d.CompareWithPlainLibvirt()
+		for _, h := range d.Hosts() {
+			d.Silence(h, true)
+		}
+		d.Sleep(90 * time.Second)
+		for _, h := range d.allBut(d.h) {
+			d.Silence(h, false)
+		}
+	}
+	for name, script := range map[string]func(*desk){
+		"it is not powered off": func(d *desk) {
+			reboot(d)
+			d.Calm(time.Minute)
+			d.expect("haven status", 0, "has not returned", "stops waiting for {host}", "!presumed down")
+			d.Calm(50 * time.Second)
+			d.Silence(d.h, false)
+			d.Calm(20 * time.Second)
+			d.h.Freeze(true) // It is back, so this failure is its own.
+			d.Recovered(20*time.Second, d.h.N())
+		},
+		"the wait ends": func(d *desk) {
+			reboot(d)
+			d.Recovered(150*time.Second, d.h.N())
+		},
+		"a proof does not wait": func(d *desk) {
+			reboot(d)
+			d.Calm(30 * time.Second)
+			d.h.PowerOff(false)
+			d.Recovered(15*time.Second, d.h.N())
+		},
+	} {
+		for _, hosts := range []int{2, 3} {
+			t.Run(fmt.Sprintf("%s, %d hosts", name, hosts), func(t *testing.T) { whenReady(t, installed(hosts, setup.Plan{}), script) })
+		}
+	}
+}
