@@ -15,6 +15,7 @@ import (
 type site struct {
 	*desk
 	r            *rand.Rand
+	bootTakes    time.Duration
 	noStartIsDue func() bool
 }
 
@@ -48,7 +49,7 @@ func (s site) wait(limit time.Duration, ok func() bool) {
 
 // awaitStarts changes nothing until the VMs have started, or P12 is broken.
 func (s site) awaitStarts() {
-	s.Sleep(10 * time.Second) // A host may have only just been switched on.
+	s.Sleep(s.bootTakes + 5*time.Second) // A host may have only just been switched on.
 	s.wait(2*sim.StartsAfterShutdownWithin, s.noStartIsDue)
 }
 

@@ -17,11 +17,13 @@ func TestSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
 	for _, seed := range seedsAnd(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/12%2]
 			whenReady(t, func(s *sim.Scenario) {
 				installed([]int{2, 3, 5}[seed%3], plans[seed%4])(s)
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
+				s.BootTakes = bootTakes
 			}, func(d *desk) {
-				site{d, rand.New(rand.NewPCG(seed, 12)), d.CompareWithPlainLibvirt()}.play()
+				site{d, rand.New(rand.NewPCG(seed, 12)), bootTakes, d.CompareWithPlainLibvirt()}.play()
 			})
 		})
 	}
