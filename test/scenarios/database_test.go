@@ -20,9 +20,6 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-// initSettings are what "haven init" sets, beyond what newSite does.
-const initSettings = enforced + "\nresponse: {shutdown: {restart_after: 10m, fence: true}}"
-
 const (
 	databaseImage   = "db.qcow2"
 	databaseOverlay = "db.backup" // libvirt names it after the snapshot
