@@ -81,6 +81,10 @@ const (
 	// NeedMedium is like NeedDisk, for the image in a CD or floppy drive. Where it is not
 	// met, the VM starts with an empty drive.
 	NeedMedium NeedKind = "medium"
+	// NeedGuestCPU is the CPU that a running guest has. Only a live migration needs it.
+	NeedGuestCPU NeedKind = "guest-cpu"
+	// NeedWayBack is met by a host from which a running VM could migrate back. It may go to others too.
+	NeedWayBack NeedKind = "way-back"
 )
 
 // HoldsData reports whether the need is for the VM's own data. A start without it may do harm,

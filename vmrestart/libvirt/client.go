@@ -144,6 +144,8 @@ type Client struct {
 	moves, watch *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool
+	// trying is held while a call of tryBegin is in libvirtd.
+	trying chan struct{}
 
 	mu        sync.Mutex
 	starting  map[haven.VMID]struct{} // starts and migrations whose call has not ended
@@ -166,6 +168,7 @@ func New(o Options) *Client {
 	c := &Client{
 		opts: o, base: base, cancel: cancel,
 		hints:     make(chan struct{}, 1),
+		trying:    make(chan struct{}, 1),
 		procs:     newScanner(o.ProcRoot),
 		starting:  map[haven.VMID]struct{}{},
 		watching:  map[haven.VMID]struct{}{},

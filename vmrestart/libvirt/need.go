@@ -218,6 +218,12 @@ func (n Needs) check(ctx context.Context, need haven.Need, home bool) haven.Need
 		return n.Client.checkHugePages(need, home)
 	case NeedName:
 		return n.Client.checkName(ctx, need)
+	case haven.NeedGuestCPU, haven.NeedWayBack:
+		return n.Client.checkGuestCPU(ctx, need)
+	case needInserted:
+		return n.checkInserted(ctx, need)
+	case needListenAddress, needFreePort, needFreeTap, needHostCPUs, needHostNodes:
+		return n.Client.checkResource(need)
 	default:
 		return needTooNew(need)
 	}

@@ -56,11 +56,15 @@ func (h Hypervisor) PreparePools(ctx context.Context, xml []byte, files ...strin
 	if err != nil {
 		return &Error{Op: "prepare storage pools", Kind: ErrUnsuitable, Err: err}
 	}
+	return h.preparePools(ctx, usedPools(s.root, h.poolDirs(), files...))
+}
+
+func (c *Client) preparePools(ctx context.Context, uses []*poolUse) error {
 	var errs []error
-	for _, use := range usedPools(s.root, h.poolDirs(), files...) {
-		err := h.preparePool(ctx, use)
+	for _, use := range uses {
+		err := c.preparePool(ctx, use)
 		if lostDaemon(err) { // The storage daemon restarted. The next connection reaches the new one.
-			err = h.preparePool(ctx, use)
+			err = c.preparePool(ctx, use)
 		}
 		errs = append(errs, failed("prepare storage pool "+use.name, err))
 	}

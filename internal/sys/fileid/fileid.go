@@ -75,3 +75,10 @@ func digest(s string) string {
 	sum := sha256.Sum256([]byte(s))
 	return hex.EncodeToString(sum[:8])
 }
+
+// FileSystem returns the type of the shared file system that holds a file, "local" for any other file,
+// and "" for a device.
+func FileSystem(id string) string {
+	f, _ := parseFile(id)
+	return f.fs
+}

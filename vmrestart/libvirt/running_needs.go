@@ -1,0 +1,160 @@
+package libvirt
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// The kinds of need that only a live migration has. Agents exchange them, so their names and values
+// keep their meaning.
+const (
+	// needInserted is the image in a CD or floppy drive, named by path or as "POOL/VOLUME". Value is a query.
+	needInserted haven.NeedKind = "inserted-medium"
+	// needListenAddress is an address on which QEMU listens.
+	needListenAddress haven.NeedKind = "listen-address"
+	// needFreePort is a TCP port on which QEMU listens. Value is the address.
+	needFreePort haven.NeedKind = "free-port"
+	// needFreeTap is the name of a network device that libvirt creates.
+	needFreeTap haven.NeedKind = "free-tap"
+	// needHostCPUs and needHostNodes are the sets of CPUs and NUMA nodes to which the VM is pinned.
+	needHostCPUs  haven.NeedKind = "host-cpus"
+	needHostNodes haven.NeedKind = "host-nodes"
+)
+
+// OfRunning lists what the target of a live migration must provide, in the fields MachineType, Networks
+// and Host. That is more than a start needs, because nothing of a running VM can be adapted. It must
+// run on the VM's host, and does not use QEMU's monitor.
+func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, error) {
+	xml, err := n.Client.migratableDefinition(ctx, id)
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	p, err := Parse([]byte(xml))
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	cpu, err := n.Client.guestCPU(ctx, id)
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	var resources resourceList
+	if _, _, err := adapt(xml, Adaptation{}, &resources); err != nil {
+		return haven.VMNeeds{}, err
+	}
+	s, err := newSplicer(xml)
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	s.remove(s.root.child("cpu").all("feature")...) // guestCPU has listed them.
+	var media []haven.Need
+	for _, disk := range s.root.child("devices").all("disk") {
+		source := disk.child("source")
+		if image := localImage(source); removableDrive(disk) && image != "" {
+			media = append(media, n.inserted(ctx, p.Name, disk, image)...)
+			s.remove(disk)
+		} else if source.attr("startupPolicy") != "" {
+			s.removeAttr(source, "startupPolicy") // A disk that the guest has is not optional.
+		}
+	}
+	start, err := n.Of(ctx, []byte(s.result()))
+	if err != nil {
+		return haven.VMNeeds{}, err
+	}
+	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: slices.Concat(start, media, resources.needs, cpu)}, nil
+}
+
+// migratableDefinition returns the definition that a migration sends to its target.
+func (c *Client) migratableDefinition(ctx context.Context, id haven.VMID) (string, error) {
+	const op = "read live definition"
+	xml, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+		d, err := lookup(l, id)
+		if err != nil {
+			return "", err
+		}
+		return l.DomainGetXMLDesc(d, lv.DomainXMLMigratable)
+	})
+	return xml, failed(op, err)
+}
+
+// localImage names a disk's source by its path or as "POOL/VOLUME". It returns "" for any other source.
+func localImage(source *xmlNode) string {
+	if pool := source.attr("pool"); pool != "" {
+		return pool + "/" + source.attr("volume")
+	}
+	if path := source.attr("file") + source.attr("dev"); path != "" {
+		return absolutePath(path)
+	}
+	return ""
+}
+
+// inserted returns the need for the image in a drive, unless libvirt would eject it on a target that
+// lacks it. A copy will do, because sites keep the same ISO on every host.
+func (n Needs) inserted(ctx context.Context, vm string, drive *xmlNode, image string) []haven.Need {
+	if policy := drive.child("source").attr("startupPolicy"); policy == "optional" || policy == "requisite" {
+		return nil
+	}
+	want := url.Values{"vm": {vm}, "drive": {targetOf(drive)}}
+	if filepath.IsAbs(image) {
+		ctx, cancel := context.WithTimeout(ctx, mediumWithin)
+		defer cancel()
+		size, _ := n.sizeOf(ctx, image) // It may have been deleted.
+		want.Set("size", size)
+	}
+	return []haven.Need{{Kind: needInserted, Name: image, Value: needQuery(want)}}
+}
+
+func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedCheck {
+	want, err := url.ParseQuery(need.Value)
+	if err != nil {
+		return needTooNew(need)
+	}
+	what := fmt.Sprintf("the image %s in drive %s", need.Name, want.Get("drive"))
+	eject := fmt.Sprintf("eject it on the VM's host: virsh change-media %s %s --eject --live --force", plain.ShellWord(want.Get("vm")), want.Get("drive"))
+	if !filepath.IsAbs(need.Name) {
+		result := n.checkVolume(ctx, haven.Need{Kind: NeedVolume, Name: need.Name}, true)
+		if result.Met == haven.No {
+			return needUnmet(what+" is missing: "+result.Problem, eject)
+		}
+		return result
+	}
+	if _, pool := n.Client.mountingPool(need.Name); n.declaredShared(need.Name) || pool != nil && n.awaitsPool(ctx, need.Name, needQuery(pool)) {
+		return needMet()
+	}
+	switch size, err := n.sizeOf(ctx, need.Name); {
+	case pathAbsent(err):
+		return needUnmet(what+" does not exist", eject)
+	case err != nil && !lastingError(err): // With root_squash, QEMU may read what root cannot.
+		return storageUnanswered(what, err)
+	case size != "" && want.Has("size") && size != want.Get("size"):
+		return needUnmet(what+" differs from the one on the VM's host", eject)
+	}
+	return needMet()
+}
+
+// Prepare starts and refreshes the storage pools that a list of needs uses, as [Hypervisor.PreparePools]
+// does for a definition. An error does not mean that the needs are unmet.
+func (n Needs) Prepare(ctx context.Context, needs []haven.Need) error {
+	var files []string
+	var volumes []*poolUse
+	for _, need := range needs {
+		switch {
+		case !need.HoldsData() && need.Kind != needInserted:
+		case filepath.IsAbs(need.Name):
+			files = append(files, need.Name)
+		default:
+			if pool, volume, ok := strings.Cut(need.Name, "/"); ok {
+				volumes = append(volumes, &poolUse{name: pool, volumes: []string{volume}, needed: true})
+			}
+		}
+	}
+	return n.Client.preparePools(ctx, append(usedPools(nil, n.Client.poolDirs(), files...), volumes...))
+}

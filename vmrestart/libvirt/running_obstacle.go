@@ -1,0 +1,183 @@
+package libvirt
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	lv "github.com/digitalocean/go-libvirt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/fileid"
+)
+
+// CanLeave checks whether a running VM can migrate away from this host at all. It neither changes
+// nor taints the VM. Snapshots and jobs are no obstacles: the caller detaches or awaits them.
+func (n Needs) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error) {
+	xml, err := n.Client.migratableDefinition(ctx, id)
+	if err != nil {
+		return haven.NeedCheck{}, err
+	}
+	p, err := Parse([]byte(xml))
+	if err != nil {
+		return haven.NeedCheck{}, err
+	}
+	if i := slices.IndexFunc(p.Fixed, func(o haven.Obstacle) bool { return !o.Travels() }); i >= 0 {
+		return needUnmet(p.Fixed[i].Device+": "+p.Fixed[i].Why, "detach the device, or shut the VM down instead"), nil
+	}
+	s, err := newSplicer(xml)
+	if err != nil {
+		return haven.NeedCheck{}, err
+	}
+	trial, err := n.Client.tryBegin(ctx, id)
+	if err != nil {
+		return haven.NeedCheck{}, err
+	}
+	return n.explainTrial(ctx, s.root, trial), nil
+}
+
+// beginTrial is the result of a migration's first phase.
+type beginTrial struct {
+	// conclusive is false if a snapshot or job kept libvirt from making its other checks.
+	conclusive bool
+	refusal    error
+	version    uint64 // of libvirt
+}
+
+// tryBegin runs the first phase of a migration, in which libvirt makes its checks and asks QEMU for
+// its blockers. Without change protection that phase starts no migration job, and needs no end.
+// Only one runs at a time, so that hung QEMUs leave a connection for aborting migrations.
+func (c *Client) tryBegin(ctx context.Context, id haven.VMID) (beginTrial, error) {
+	const op = "check migration"
+	select {
+	case c.trying <- struct{}{}:
+	case <-ctx.Done():
+		return beginTrial{}, failed(op, ctx.Err())
+	}
+	trial, err := callThen(ctx, c.watch, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (trial beginTrial, err error) {
+		d, err := lookup(l, id)
+		if err != nil {
+			return trial, err
+		}
+		if trial.version, err = l.ConnectGetLibVersion(); err != nil {
+			return trial, err
+		}
+		if busy, err := hidesChecks(l, d); busy || err != nil {
+			return trial, err
+		}
+		_, _, trial.refusal = l.DomainMigrateBegin3Params(d, nil, uint32(lv.MigrateLive|lv.MigratePeer2peer|lv.MigrateTunnelled))
+		if trial.refusal == nil {
+			trial.conclusive = true
+			return trial, nil
+		}
+		if !isLibvirtError(trial.refusal, lv.ErrOperationInvalid, lv.ErrOperationUnsupported, lv.ErrNoSupport, lv.ErrMigrateUnsafe) {
+			return trial, trial.refusal
+		}
+		busy, err := hidesChecks(l, d) // A job may have begun meanwhile.
+		trial.conclusive = !busy
+		return trial, err
+	}, func() { <-c.trying })
+	return trial, failed(op, err)
+}
+
+// hidesChecks reports whether libvirt would wait for a VM's monitor, or stop at its snapshots or a job.
+func hidesChecks(l *lv.Libvirt, d lv.Domain) (bool, error) {
+	state, _, millis, err := l.DomainGetControlInfo(d, 0)
+	control := lv.DomainControlState(state)
+	brief := control == lv.DomainControlOccupied && time.Duration(millis)*time.Millisecond < time.Second
+	if err != nil || control != lv.DomainControlOk && !brief {
+		return true, err
+	}
+	if snapshots, err := l.DomainSnapshotNum(d, 0); snapshots > 0 || err != nil {
+		return true, err
+	}
+	job, err := blockJob(l, d)
+	return job != "", err
+}
+
+// explainTrial finds the cause of a refusal in the definition, to name a remedy. After an inconclusive
+// trial it reports only what libvirt is certain to refuse.
+func (n Needs) explainTrial(ctx context.Context, domain *xmlNode, trial beginTrial) haven.NeedCheck {
+	if trial.conclusive && trial.refusal == nil {
+		return needMet()
+	}
+	unsafe := isLibvirtError(trial.refusal, lv.ErrMigrateUnsafe)
+	if found := unmigratableDevice(domain, trial.version); found.Met == haven.No {
+		return found
+	}
+	if unsafe || !trial.conclusive && !n.Client.declaresSharedFilesystems() {
+		if found := n.unsharedDisk(ctx, domain); found.Met == haven.No {
+			return found
+		}
+	}
+	switch {
+	case !trial.conclusive:
+		return needMet()
+	case unsafe:
+		return needUnmet("libvirt refuses it: "+trial.refusal.Error(), "move its disks to shared storage; "+declareShared)
+	}
+	return needUnmet("libvirt refuses it: "+trial.refusal.Error(), "remove what libvirt names, or shut the VM down instead")
+}
+
+// unmigratableDevice applies the checks of libvirt that depend only on the definition.
+func unmigratableDevice(domain *xmlNode, version uint64) haven.NeedCheck {
+	const libvirt10 = 10_000_000 // Later versions depend on what virtiofsd supports.
+	devices := domain.child("devices")
+	for _, fs := range devices.all("filesystem") {
+		if fs.child("driver").attr("type") == "virtiofs" && version < libvirt10 {
+			return needUnmet("this version of libvirt cannot migrate the virtiofs share "+fs.child("target").attr("dir"),
+				"unmount and detach the share ('virsh detach-device'), or upgrade libvirt, QEMU and virtiofsd")
+		}
+	}
+	for _, disk := range devices.all("disk") {
+		if disk.child("transient") != nil {
+			return needUnmet("disk "+targetOf(disk)+" is transient", "remove its transient element"+afterEdit)
+		}
+	}
+	for _, shmem := range devices.all("shmem") {
+		if shmem.attr("role") != "master" {
+			return needUnmet("the shared memory "+shmem.attr("name")+" stays on its host", "remove it, or set role='master'"+afterEdit)
+		}
+	}
+	invariant := slices.ContainsFunc(domain.child("cpu").all("feature"), func(f *xmlNode) bool { return f.attr("name") == "invtsc" && f.attr("policy") == "require" })
+	fixed := slices.ContainsFunc(domain.child("clock").all("timer"), func(t *xmlNode) bool { return t.attr("name") == "tsc" && t.attr("frequency") != "" })
+	if invariant && !fixed {
+		return needUnmet("its CPU has the feature invtsc without a fixed frequency", "remove the feature, or set the frequency of the tsc timer"+afterEdit)
+	}
+	return needMet()
+}
+
+const declareShared = "if they are shared, list their directory under shared_filesystems in each host's qemu.conf (libvirt 11 has it, 9 does not)"
+
+// unsharedDisk finds a writable image on a file system that libvirt does not count as shared.
+func (n Needs) unsharedDisk(ctx context.Context, domain *xmlNode) haven.NeedCheck {
+	for _, disk := range domain.child("devices").all("disk") {
+		path := disk.child("source").attr("file")
+		if path == "" || disk.child("readonly") != nil {
+			continue
+		}
+		id, err := n.Files.Identify(ctx, absolutePath(path))
+		switch fs := fileid.FileSystem(id); {
+		case err != nil, fs == "", fs == "fuse.glusterfs", fs == "fuse.quobyte":
+		case !fileid.Shared(id) && !n.declaredShared(path):
+			return needUnmet("disk "+path+" is on local storage", "move it to shared storage, for example with 'virsh blockcopy'")
+		case strings.HasPrefix(fs, "fuse."), fs == "lustre", fs == "virtiofs":
+			return needUnmet(fmt.Sprintf("disk %s is on %s, which libvirt does not count as shared storage", path, fs),
+				"mount its disks with NFS or the kernel's CephFS client; or, "+declareShared)
+		}
+	}
+	return needMet()
+}
+
+var sharedFilesystems = regexp.MustCompile(`(?m)^\s*shared_filesystems\s*=`)
+
+// declaresSharedFilesystems reports whether qemu.conf may override what libvirt counts as shared.
+func (c *Client) declaresSharedFilesystems() bool {
+	text, err := os.ReadFile(c.opts.ConfigDir + ".conf")
+	return err != nil && !errors.Is(err, os.ErrNotExist) || sharedFilesystems.Match(text)
+}

@@ -1,0 +1,77 @@
+package libvirt
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+// resourceList is an adaptHost that has everything, and records what a definition asks of it.
+// A start would adapt these things; the target of a migration must have them.
+type resourceList struct{ needs []haven.Need }
+
+func (r *resourceList) add(kind haven.NeedKind, name, value string) bool {
+	if need := (haven.Need{Kind: kind, Name: name, Value: value}); !slices.Contains(r.needs, need) {
+		r.needs = append(r.needs, need)
+	}
+	return true
+}
+
+func (r *resourceList) hasAddress(address string) bool { return r.add(needListenAddress, address, "") }
+
+func (r *resourceList) takePort(address string, port int) bool {
+	return r.add(needFreePort, strconv.Itoa(port), address)
+}
+
+func (r *resourceList) takeTap(name string) bool {
+	// The target's libvirt replaces names with these prefixes.
+	generated := slices.ContainsFunc([]string{"vnet", "macvtap", "macvlan"}, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return generated || r.add(needFreeTap, name, "")
+}
+
+func (r *resourceList) hasCPUs(set string) bool  { return r.add(needHostCPUs, set, "") }
+func (r *resourceList) hasNodes(set string) bool { return r.add(needHostNodes, set, "") }
+
+// takeCID records nothing: the only test of a vsock CID is to take it.
+func (*resourceList) takeCID(string) bool { return true }
+
+func (*resourceList) freePort(string) int           { return 0 }
+func (*resourceList) volumePath(_, _ string) string { return "" }
+
+// afterEdit ends the remedy for something that cannot be changed while the VM runs.
+const afterEdit = " with 'virsh edit', then shut the VM down and start it"
+
+// checkResource checks a need that a resourceList has recorded.
+func (c *Client) checkResource(need haven.Need) haven.NeedCheck {
+	host := &startHost{c: c}
+	switch {
+	case need.Kind == needListenAddress && !host.hasAddress(need.Name):
+		return needUnmet(fmt.Sprintf("the address %s, on which the VM's console or another device listens, belongs to another host", need.Name),
+			"change the listen address to 127.0.0.1"+afterEdit)
+	case need.Kind == needFreePort && c.portInUse(need.Value, need.Name):
+		return needUnmet(fmt.Sprintf("port %s, on which the VM's console or another device listens, is in use", need.Name),
+			"free the port there, or choose another port or autoport='yes'"+afterEdit)
+	case need.Kind == needFreeTap && c.hasInterface(need.Name):
+		return needUnmet("the name of the VM's network device, "+need.Name+", is in use",
+			"remove the interface's target element"+afterEdit)
+	case need.Kind == needHostCPUs && !host.hasCPUs(need.Name):
+		return needUnmet("some of the CPUs "+need.Name+", to which the VM is pinned, do not exist",
+			"pin it to CPUs that both hosts have, with 'virsh vcpupin' and 'virsh emulatorpin'")
+	case need.Kind == needHostNodes && !host.hasNodes(need.Name):
+		return needUnmet("some of the NUMA nodes "+need.Name+", to which the VM's memory is bound, do not exist",
+			"choose nodes that both hosts have"+afterEdit)
+	}
+	return needMet()
+}
+
+// portInUse reads the kernel's sockets. Binding the port could be in the way of a QEMU that starts.
+func (c *Client) portInUse(address, port string) bool {
+	if addr, err := netip.ParseAddr(address); err != nil || addr.IsUnspecified() {
+		address = loopback
+	}
+	return c.checkAddress(haven.Need{Name: address, Value: "tcp/" + port}, false).Met == haven.Yes
+}

@@ -1,0 +1,77 @@
+package libvirt
+
+import (
+	"testing"
+
+	lv "github.com/digitalocean/go-libvirt"
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/haven-ha/haven"
+)
+
+func TestPassthroughGuestNeedsItsHostsFeatures(t *testing.T) {
+	source := hostCPU{features: []string{"aes", "avx2", "hle", "invtsc"}}
+	cpu := &libvirtxml.DomainCPU{Mode: "host-passthrough", Migratable: "on", Features: []libvirtxml.DomainCPUFeature{{Policy: "disable", Name: "hle"}}}
+	for name, tt := range map[string]struct {
+		target       []string
+		thereAndBack [2]haven.Tri
+	}{
+		"same":                    {source.features, [2]haven.Tri{haven.Yes, haven.Yes}},
+		"without hidden features": {[]string{"aes", "avx2"}, [2]haven.Tri{haven.Yes, haven.Yes}},
+		"older":                   {[]string{"aes"}, [2]haven.Tri{haven.No, haven.Yes}},
+		"newer":                   {[]string{"aes", "avx2", "avx512f"}, [2]haven.Tri{haven.Yes, haven.No}},
+	} {
+		for i, need := range passedThrough(emulator{virt: "kvm"}, cpu, source) {
+			_, want, _ := parseEmulatorNeed(need)
+			if got := (hostCPU{features: tt.target}).check(need.Kind, want); got.Met != tt.thereAndBack[i] {
+				t.Errorf("%s: %s: %+v", name, need.Kind, got)
+			}
+		}
+	}
+}
+
+func TestDefinitionDecidesWhenLibvirtCannot(t *testing.T) {
+	const share = "<filesystem><driver type='virtiofs'/><target dir='data'/></filesystem>"
+	const invtsc = "<cpu><feature policy='require' name='invtsc'/></cpu>"
+	n := Needs{Client: &Client{opts: Options{ConfigDir: t.TempDir()}}}
+	for _, tt := range []struct {
+		top, devices string
+		trial        beginTrial
+		met          haven.Tri
+	}{
+		{"", share, beginTrial{version: 9_000_000}, haven.No},
+		{"", share, beginTrial{version: 9_000_000, conclusive: true}, haven.Yes},
+		{"", share, beginTrial{version: 11_003_000}, haven.Yes},
+		{invtsc, "", beginTrial{}, haven.No},
+		{invtsc + "<clock><timer name='tsc' frequency='1000'/></clock>", "", beginTrial{}, haven.Yes},
+	} {
+		s, err := newSplicer(string(needXML(tt.top, tt.devices)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := n.explainTrial(t.Context(), s.root, tt.trial); got.Met != tt.met {
+			t.Errorf("%+v: %+v", tt, got)
+		}
+	}
+}
+
+func TestOnlyKnownRefusalsRepeat(t *testing.T) {
+	for _, tt := range []struct {
+		code               lv.ErrorNumber
+		message            string
+		repeats, anyTarget bool
+	}{
+		{lv.ErrMigrateUnsafe, "Migration without shared storage is unsafe", true, true},
+		{lv.ErrOperationInvalid, "cannot migrate domain: the vmdk format does not support live migration", true, true},
+		{lv.ErrOperationFailed, "guest CPU doesn't match specification: missing features: aes", true, false},
+		{lv.ErrInternalError, "Could not open '/a': Permission denied", true, false},
+		{lv.ErrInternalError, "Could not open '/a': Input/output error", false, false},
+		{lv.ErrOperationInvalid, "domain has active block job", false, false},
+		{lv.ErrOperationFailed, "Lost connection to destination host", false, false},
+	} {
+		repeats, anyTarget := WillRepeat(failed("migrate VM", lv.Error{Code: uint32(tt.code), Message: tt.message}))
+		if repeats != tt.repeats || anyTarget != tt.anyTarget {
+			t.Errorf("%s: %t, %t", tt.message, repeats, anyTarget)
+		}
+	}
+}
