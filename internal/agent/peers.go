@@ -45,6 +45,7 @@ func (a *Agent) servePeers() {
 	p.Order.Serve = a.vms.Orders.ServeOrder
 	p.TakeOver.Serve = a.vms.Definitions.ServeTakeOver
 	p.Migrate.Serve = a.vms.Migrations.ServeMigrate
+	p.MigrationNeeds.Serve, p.PrepareMigration.Serve = a.vms.Migrations.ServeMigrationNeeds, a.vms.Migrations.ServePrepareMigration
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown

@@ -51,6 +51,8 @@ var rights = map[string]string{
 	"POST /v1/agent/addresses":              "host",
 	"POST /v1/agent/guest-networks":         "host",
 	"POST /v1/agent/standby":                "host",
+	"POST /v1/agent/migration-needs":        "host",
+	"POST /v1/agent/prepare-migration":      "host",
 	"POST /v1/agent/needs":                  "host",
 	"POST /v1/agent/firmware":               "host",
 	"POST /v1/agent/firmware/restore":       "host",

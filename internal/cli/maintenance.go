@@ -77,7 +77,7 @@ maintenance, they start on other hosts.`,
 		if err := f.do(cmd.Context(), path, act, fmt.Sprintf("%s is in maintenance: it gets no new VMs and is not fenced. %s", args[0], then)); err != nil || !*wait {
 			return err
 		}
-		return a.waitEmpty(cmd.Context(), f.target, args[0])
+		return a.waitEmpty(cmd.Context(), f.target, args[0], *later)
 	}
 	return cmd
 }
@@ -108,8 +108,8 @@ const shutdownPatience = 5 * time.Minute
 const waitEvery = time.Second
 
 // waitEmpty shows how a host is emptied, line by line, until no VM is on it or none of
-// those that are left will go by itself.
-func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
+// those that are left will go by itself. With whenPossible it also waits for obstacles to be fixed.
+func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossible bool) error {
 	told := map[haven.VMID]string{}
 	for {
 		hosts, err := to.allHosts(ctx)
@@ -135,7 +135,8 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string) error {
 				a.progress(vm.Name + ": " + line)
 				told[vm.VM] = line
 			}
-			stuck = stuck && ends
+			needsFix := vm.Migration != nil && vm.Migration.NeedsFix && !vm.Migration.BegunAt.Before(m.At)
+			stuck = stuck && (ends || needsFix && !whenPossible)
 		}
 		if stuck {
 			return fmt.Errorf("%s is not empty: you need to stop or move %s by hand", host, plain.Count(len(m.Left), "VM"))

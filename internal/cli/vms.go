@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"time"
 
@@ -27,12 +28,14 @@ and ordered while that host starts it.`,
 	cmd.ValidArgsFunction = complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var is func(client.VM) bool
+		path := "/v1/vms"
 		if len(args) > 0 {
+			path += "?check=" + url.QueryEscape(args[0])
 			is = func(v client.VM) bool {
 				return v.Name == args[0] || v.Domain != "" && v.Domain == args[0] || strings.EqualFold(string(v.VM), args[0])
 			}
 		}
-		return listed(a, cmd, to, "/v1/vms", "VM", is, a.showVMs, a.showVM)
+		return listed(a, cmd, to, path, "VM", is, a.showVMs, a.showVM)
 	}
 	return cmd
 }
@@ -120,6 +123,12 @@ func failoverNote(v client.VM, p client.FailoverProblem) string {
 	return note
 }
 
+// targetsNote says whether a VM could migrate to some hosts, and if not, what to do.
+func targetsNote(t client.MigrationTargets) string {
+	answer := map[haven.Tri]string{haven.Yes: "to ", haven.No: "not to ", haven.Unknown: "perhaps to "}[t.Possible]
+	return strings.TrimSuffix(answer+plain.JoinSome(t.Hosts, 8)+": "+t.Detail, ": ")
+}
+
 // storageNote says why a VM cannot use its disks, if that is so.
 func storageNote(v client.VM) string {
 	if v.StorageProblem == "" {
@@ -187,6 +196,9 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	for _, p := range v.FailoverProblems {
 		a.field("Problem", failoverNote(v, p))
+	}
+	for _, t := range v.MigrationTargets {
+		a.field("Migrates", targetsNote(t))
 	}
 	if !v.FirmwareSaved.IsZero() {
 		a.field("Firmware", "UEFI and TPM state replicated at "+v.FirmwareSaved.UTC().Format(time.DateTime)+" UTC")

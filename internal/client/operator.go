@@ -60,10 +60,20 @@ type Migration struct {
 	Detail  string `json:"detail,omitempty"`
 	Percent int    `json:"percent,omitempty"`
 	Tries   int    `json:"tries,omitempty"`
+	// NeedsFix is set if it waits because an obstacle rules out every target.
+	NeedsFix bool `json:"needs_fix,omitempty"`
 	// WaitsFor names the job of the VM that must end first, such as "backup job".
 	WaitsFor string `json:"waits_for,omitempty"`
 	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
+}
+
+// MigrationTargets says whether a running VM could migrate to some hosts, if its policy and their load allow it.
+type MigrationTargets struct {
+	Hosts    []haven.HostID `json:"hosts"`
+	Possible haven.Tri      `json:"possible"`
+	// Detail is the obstacle and its remedy, the reason why the answer is unknown, or a warning.
+	Detail string `json:"detail,omitempty"`
 }
 
 // Held is one thing that is held, or several VMs that are held for one reason.

@@ -202,6 +202,8 @@ type VM struct {
 	Adapted string `json:"adapted,omitempty"`
 	// Failback explains the return that it waits for, after a failure displaced it.
 	Failback string `json:"failback,omitempty"`
+	// MigrationTargets says where it could migrate. It is set only if the request asked for that check.
+	MigrationTargets []MigrationTargets `json:"migration_targets,omitempty"`
 	// Treated is what was done to it while it was on its host and did not go on, the
 	// latest first.
 	Treated []Treatment `json:"treated,omitempty"`

@@ -19,14 +19,14 @@ type DrainMove struct {
 }
 
 // PlanDrain plans the migrations that would empty a host, with the planner that would make them.
-// The VMs in stop are not moved. Of an unprotected VM only the size is known.
+// The VMs in stop are not moved.
 func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []haven.VMID) (moves []DrainMove) {
 	var pending []pendingMove
 	inv := in.Hosts[host].Inventory
 	for _, info := range inv.VMs {
 		vm, why := s.VMs[info.ID], ""
 		if vm == nil {
-			vm = &ledger.VM{ID: info.ID, Name: info.Name, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs, Owner: host, Passenger: true}
+			vm = unlistedVM(info, host)
 			why = WhyNoPassenger(s, info)
 		} else if info.State == haven.VMPaused {
 			why = "it is paused"
@@ -40,6 +40,11 @@ func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []
 		}
 	}
 	return append(moves, planAll(s, in, cfg, pending)...)
+}
+
+// unlistedVM describes a VM that the ledger does not have.
+func unlistedVM(info haven.VMInfo, host haven.HostID) *ledger.VM {
+	return &ledger.VM{ID: info.ID, Name: info.Name, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs, Owner: host, Passenger: true}
 }
 
 // PlanReturn plans the return of the VMs that left a host, as if its maintenance had ended.

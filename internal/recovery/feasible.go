@@ -60,7 +60,8 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 	if vm.OnTheMove() {
 		return nil // Where it will start from is not known yet.
 	}
-	if why := dryRun(s, in, cfg).migrations.obstacles(s, []pendingMove{{vm, moveRequest{to: to}}})[0]; why != "" {
+	want := moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: in.Now}, to: to}
+	if why := dryRun(s, in, cfg).migrations.obstacles(s, []pendingMove{{vm, want}})[0]; why != "" {
 		return mustWait{errors.New(why)}
 	}
 	return nil

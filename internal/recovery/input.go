@@ -27,6 +27,8 @@ type Input struct {
 	AwaitingRelease map[haven.VMID]bool
 	// Networks says where the guests' networks work.
 	Networks guestnet.State
+	// MigrationChecks has the latest checks of VMs that were to migrate; see MigrationCheckOf. It is never modified.
+	MigrationChecks map[haven.VMID]MigrationCheck
 }
 
 // HostView is what the master knows of a host right now.

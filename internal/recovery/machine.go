@@ -184,6 +184,8 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		m.remedies.remedyDone(s, act, d)
 	case Examine:
 		m.placement.diskCheckDone(act, d)
+	case CheckMigration:
+		m.migrations.checkDone(s, act)
 	case Move:
 		m.migrations.moveDone(s, act, d)
 	case Land:

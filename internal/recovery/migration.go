@@ -24,6 +24,8 @@ type migrator struct {
 	shuttingDown func(*ledger.VM) bool
 
 	progress     map[haven.VMID]*migrationProgress
+	checking     map[haven.VMID]bool
+	checked      map[haven.VMID]endedCheck
 	lastBlocked  map[haven.VMID]time.Time // when a VM was last found unable to migrate
 	lastDeferred map[haven.VMID]time.Time // when the reason was last written to the ledger
 }
@@ -41,6 +43,8 @@ func newMigrator(
 		failbacks:    newFailbackPlanner(sc),
 		shuttingDown: shuttingDown,
 		progress:     map[haven.VMID]*migrationProgress{},
+		checking:     map[haven.VMID]bool{},
+		checked:      map[haven.VMID]endedCheck{},
 		lastBlocked:  map[haven.VMID]time.Time{},
 		lastDeferred: map[haven.VMID]time.Time{},
 	}
@@ -177,6 +181,7 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 
 func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	mg.propose(over)
+	delete(mg.checked, vm.ID) // The next attempt must know how this one failed.
 	if vm.Move != nil && vm.Moving().Errand.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
 		// Who asked for one VM sees that it failed, and decides.
 		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
@@ -233,6 +238,7 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 // pruneMigrations drops the state of migrations that the ledger no longer has.
 func (mg *migrator) pruneMigrations(s *ledger.State) {
 	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > immobileFor })
+	maps.DeleteFunc(mg.checked, func(_ haven.VMID, c endedCheck) bool { return mg.now.Sub(c.at) > obstaclesEvery })
 	for id := range mg.progress {
 		if vm := s.VMs[id]; vm == nil || vm.Migration == nil {
 			delete(mg.progress, id)

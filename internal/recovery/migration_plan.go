@@ -107,9 +107,13 @@ func (mg *migrator) beginAll(s *ledger.State) {
 		l := all[i]
 		switch {
 		case p.Host == "" && p.Hold != "":
-			mg.deferMove(l, p.Hold, p.Why)
+			if mg.obstaclesConfirmed(s, l) {
+				mg.deferMove(l, p.Hold, p.Why)
+			}
 		case p.Host == "" || total >= mg.cfg.MovesTotal || flying[l.vm.Owner] >= mg.cfg.MovesPerHost || flying[p.Host] >= mg.cfg.MovesPerHost:
 			mg.wake(time.Second) // in its turn
+		case mg.awaitsBetterHost(l, p.Host, flying):
+			mg.wake(time.Second)
 		case l.want.Cause == ledger.MoveFailback && failbacks >= mg.cfg.FailbackMax:
 		default:
 			if l.want.Cause == ledger.MoveFailback {
@@ -118,7 +122,9 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			flying[l.vm.Owner]++
 			flying[p.Host]++
 			total++
-			mg.beginMove(s, l, p)
+			if mg.checkedWithGroup(s, l.vm, all) { // Meanwhile it keeps its slot.
+				mg.beginMove(s, l, p)
+			}
 		}
 	}
 }
@@ -222,15 +228,17 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 	for i, l := range all {
 		leaving(s, hosts, l.vm)
 		vms[i] = wantedLive(s, l.vm, mg.cfg)
-		vms[i].Lacks = withStorage(unmetBy(l.vm, mg.lacking, mg.in), l.vm, mg.lacking, mg.in)
-		if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
-			vms[i].Failed = map[haven.HostID]int{last.To: 1}
-		}
+		vms[i].Lacks = migrationObstacles(s, mg.in, mg.lacking, l)
+		vms[i].Failed = mg.lastChoices(l)
 		mg.keepNetworks(s, l, &vms[i])
 		targets := mg.targets(hosts, l, vms[i].Allowed)
 		if len(targets) == 0 {
 			vms[i].Priority = haven.PriorityOff
 			fixed[i] = vmrestart.Placement{VM: l.vm.ID, Hold: haven.HoldNoHost, Why: cmp.Or(vms[i].AllowedWhy, bound(l, vms[i].Allowed))}
+			continue
+		}
+		if p, refused := mg.refuseAll(s, l, targets); refused {
+			vms[i].Priority, fixed[i] = haven.PriorityOff, p
 			continue
 		}
 		if vms[i].AllowedWhy = ""; l.want.Cause == ledger.MoveFailback {
@@ -303,7 +311,9 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	last := l.vm.Migration
 	mg.lastBlocked[l.vm.ID] = mg.now
 	mg.wake(time.Second)
-	why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
+	if kind != WaitsForFix {
+		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
+	}
 	if last != nil && last.Result == ledger.MoveWaits && last.Errand.Same(l.want.Errand) {
 		if at, known := mg.lastDeferred[l.vm.ID]; last.Waits == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
 			return

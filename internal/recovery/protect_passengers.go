@@ -133,7 +133,11 @@ func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 // stays for the whole maintenance, because a host that reboots while it restores an autostart
 // setting loses it.
 func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
-	returns := vm.Left != nil && !pr.migrations.exhausted(vm, ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At})
+	returns := false
+	if vm.Left != nil {
+		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}
+		returns = !pr.migrations.exhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
+	}
 	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 

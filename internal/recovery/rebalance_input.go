@@ -33,7 +33,11 @@ func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vm
 			want.Lacks = lacks
 		}
 		v := vmrestart.BalanceVM{PlanVM: want, Fixed: !mayRebalance(s, in, cfg, vm), NoFailback: s.PolicyOfMove(vm).Failback == haven.FailbackOff}
-		v.NoTarget = NetworkUnfit(s, vm, &in, &cfg, true)
+		v.NoTarget = migrationObstacles(s, in, lacking, pendingMove{vm: vm})
+		maps.Copy(v.NoTarget, NetworkUnfit(s, vm, &in, &cfg, true))
+		for host, why := range in.MigrationCheckOf(vm.ID, vm.Owner).OneWay {
+			v.NoTarget[host] = cmp.Or(v.NoTarget[host], why.String())
+		}
 		if last := vm.Migration; last != nil {
 			v.MovedRecently = in.Now.Sub(last.BegunAt) < RebalanceCooldown
 		}

@@ -648,6 +648,8 @@ func (w *world) act(a Act) {
 		w.in(w.delay(a), func() { w.deliver(a, end) })
 	case Move:
 		w.in(w.delay(a), func() { w.move(a, end) })
+	case CheckMigration:
+		w.in(0, func() { end(Done{}) })
 	case Land:
 		w.in(w.delay(a), func() { end(Done{Err: w.landing(a)}) })
 	case ShutDown:

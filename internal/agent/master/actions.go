@@ -62,6 +62,8 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		defer cancel()
 		d.Autostart, d.Err = ac.TakeOver(ctx, m.Leadership, act)
 		ac.ProtectErrors.note(act.VM, d.Err)
+	case recovery.CheckMigration:
+		ac.reconciler.CheckMigrations(ctx, 0, WithIDs(act.VM))
 	case recovery.Move:
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()

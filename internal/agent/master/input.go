@@ -33,6 +33,7 @@ func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now t
 func (rn *Reconciler) recoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in, reports := rn.CurrentInput(m)
 	in.Done = rn.takeResults(m)
+	in.MigrationChecks = m.migrationChecks.load() // again, to have the result of each check in Done
 	return in, reports
 }
 
@@ -63,6 +64,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	}
 	in.Starting = j.Starting
 	in.Networks = m.Networks()
+	in.MigrationChecks = m.migrationChecks.load()
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {

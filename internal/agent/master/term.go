@@ -32,6 +32,8 @@ type Term struct {
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
 	survey      hostcheck.Survey
 	assessments atomic.Pointer[Assessments]
+	// migrationChecks say where running VMs can migrate.
+	migrationChecks migrationChecks
 	// networks says where the guests' networks work.
 	networks atomic.Pointer[guestnet.State]
 }

@@ -42,7 +42,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 		ID: vm.VM, Name: vm.Name, Owner: vm.Owner, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning,
 		MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Facts: d.Facts, Passenger: true,
 	}
-	if err := cm.checkMove(vm.Name, vm.VM, unlisted, q); err != nil {
+	if err := cm.checkMove(ctx, vm.Name, vm.VM, unlisted, q); err != nil {
 		return nil, err
 	}
 	record := fetch.Record(d, true)

@@ -1,10 +1,12 @@
 package operator
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -41,7 +43,7 @@ func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.
 }
 
 // checkMaintenance refuses a maintenance whose VMs cannot be dealt with as requested.
-func (cm *Commands) checkMaintenance(host haven.HostID, q client.Act) error {
+func (cm *Commands) checkMaintenance(ctx context.Context, host haven.HostID, q client.Act) error {
 	vms := ledger.MaintenanceVMs(q.VMs)
 	if vms != ledger.MaintenanceMigrate && vms != ledger.MaintenanceShutdown {
 		return nil
@@ -49,6 +51,8 @@ func (cm *Commands) checkMaintenance(host haven.HostID, q client.Act) error {
 	what := fmt.Sprintf("cannot migrate the VMs of %s", host)
 	if vms == ledger.MaintenanceShutdown {
 		what = fmt.Sprintf("cannot shut down the VMs of %s", host)
+	} else {
+		cm.d.Master.CheckMigrations(ctx, 0, master.OnHosts(host))
 	}
 	return cm.feasible(what, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckReachable(s, in, host); err != nil {
@@ -62,7 +66,8 @@ func (cm *Commands) checkMaintenance(host haven.HostID, q client.Act) error {
 }
 
 // CheckDrain refuses the removal of a host whose VMs cannot be migrated now.
-func (cm *Commands) CheckDrain(host haven.HostID) error {
+func (cm *Commands) CheckDrain(ctx context.Context, host haven.HostID) error {
+	cm.d.Master.CheckMigrations(ctx, 0, master.OnHosts(host))
 	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckEvacuation(s, in, cfg, host); err != nil {
 			return errors.New(err.Error()) // A removal has no --when-possible.
@@ -73,7 +78,8 @@ func (cm *Commands) CheckDrain(host haven.HostID) error {
 
 // checkMove refuses a migration that cannot be carried out. Unlisted describes a VM that the
 // ledger does not have. What the ledger itself rejects is left to it.
-func (cm *Commands) checkMove(name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
+func (cm *Commands) checkMove(ctx context.Context, name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
+	cm.d.Master.CheckMigrations(ctx, 0, master.WithIDs(id))
 	return cm.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		vm := s.VMs[id]
 		if vm == nil {

@@ -26,7 +26,7 @@ func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client
 			return err
 		}
 		if on {
-			if err := cm.checkMaintenance(id, q); err != nil {
+			if err := cm.checkMaintenance(ctx, id, q); err != nil {
 				return err
 			}
 		}

@@ -115,12 +115,8 @@ func (ap *API) viewRoutes() []api.Route {
 			func(ctx context.Context, c *api.Call) (any, error) {
 				return ap.audit.atMaster(func(bool) (any, error) { return ap.d.Views.Decisions(haven.HostID(c.Path("host"))) })(ctx, c)
 			})),
-		listBy("vm", view("/v1/vms", "Lists all VMs, protected or not.", []client.VM{},
-			func(ctx context.Context, c *api.Call) (any, error) {
-				return ap.audit.atMaster(func(bool) (any, error) {
-					return ap.d.Planner.WithReadiness(views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host")))), nil
-				})(ctx, c)
-			}), ofHost),
+		listBy("vm", view("/v1/vms", "Lists all VMs, protected or not.", []client.VM{}, ap.serveVMs), ofHost,
+			api.Param{Name: "check", About: "The name or UUID of a running VM whose migration_targets are wanted, which can take 6 s.", Example: "web-1"}),
 		view("/v1/capacity", "Returns whether all VMs would fit on the remaining hosts after a failure.", client.Capacity{},
 			ap.audit.atMaster(func(bool) (any, error) { return ap.d.Planner.ViewCapacity() })),
 		plan,

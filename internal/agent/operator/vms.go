@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/agent/operator/views"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
@@ -105,7 +107,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	}
 	ask.VM = found[0]
 	if !q.Cancel {
-		if err := cm.checkMove(name, ask.VM, nil, q); err != nil {
+		if err := cm.checkMove(ctx, name, ask.VM, nil, q); err != nil {
 			return err
 		}
 	}
@@ -124,4 +126,19 @@ func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask led
 	}
 	ask.VM = vm.VM
 	return cm.audit.commitOne(ctx, record, ask)
+}
+
+// serveVMs lists the VMs, and checks where one of them could migrate if the request names it.
+func (ap *API) serveVMs(ctx context.Context, c *api.Call) (any, error) {
+	check, timeout := c.Query("check"), peer.OperatorTimeout
+	if check != "" {
+		timeout += master.MigrationCheckTimeout
+	}
+	return ap.audit.atMasterWithin(timeout, func(bool) (any, error) {
+		all := ap.d.Planner.WithReadiness(views.VMsOf(ap.d.Views.VMs(), haven.HostID(c.Query("host"))))
+		if check != "" {
+			ap.d.Views.CheckMigration(ctx, all, check)
+		}
+		return all, nil
+	})(ctx, c)
 }

@@ -49,6 +49,18 @@ func (h liveHost) Of(ctx context.Context, xml []byte) ([]haven.Need, error) {
 	return h.currentNeeds().Of(ctx, xml)
 }
 
+func (h liveHost) CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error) {
+	return h.currentNeeds().CanLeave(ctx, id)
+}
+
+func (h liveHost) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, error) {
+	return h.currentNeeds().OfRunning(ctx, id)
+}
+
+func (h liveHost) Prepare(ctx context.Context, needs []haven.Need) error {
+	return h.currentNeeds().Prepare(ctx, needs)
+}
+
 func (h liveHost) writableDisks(ctx context.Context, xml []byte) ([]haven.WritableDisk, error) {
 	return h.currentNeeds().WritableDisks(ctx, xml)
 }

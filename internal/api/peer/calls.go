@@ -40,6 +40,10 @@ type Calls struct {
 	SaveHistory    *Endpoint[HistoryUpdate, None]
 	RestoreHistory *Endpoint[LandRequest, None]
 
+	// Before a migration: the master to the source, and the source to the target.
+	MigrationNeeds   *Endpoint[MigrationNeedsRequest, MigrationNeeds]
+	PrepareMigration *Endpoint[PrepareRequest, haven.NeedCheck]
+
 	// A host to the master.
 	SignerChain        *Endpoint[None, Chain]
 	RenewCertificate   *Endpoint[RenewRequest, Chain]
@@ -116,6 +120,9 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.FetchHistory = add[HistoryRequest, HistoryAnswer](c, "POST "+PathHistoryFetch, small, MaxOrderBytes, lenient)
 	c.SaveHistory = add[HistoryUpdate, None](c, "POST "+PathHistorySave, MaxOrderBytes, small, strict)
 	c.RestoreHistory = add[LandRequest, None](c, "POST "+PathHistoryRestore, small, small, strict)
+
+	c.MigrationNeeds = add[MigrationNeedsRequest, MigrationNeeds](c, "POST "+PathMigrationNeeds, small, large, lenient)
+	c.PrepareMigration = add[PrepareRequest, haven.NeedCheck](c, "POST "+PathPrepareMigration, MaxOrderBytes, small, strict)
 
 	c.SignerChain = add[None, Chain](c, "GET "+PathSignerChain, 0, large, noRequest)
 	c.RenewCertificate = add[RenewRequest, Chain](c, "POST "+PathRenewCertificate, small, large, strict)

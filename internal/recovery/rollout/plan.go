@@ -100,6 +100,7 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		}
 		plan.Moves = append(plan.Moves, v)
 	}
+	plan.Risks = migrationRisks(f, host, moves)
 	needed := slices.DeleteFunc(slices.Clone(f.Quorum.Voters), func(id haven.HostID) bool { return id == host || f.Quorum.NoQuorum(f.Self, host, id) == "" })
 	if len(needed) > 0 {
 		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is down, the quorum needs %s", someNames(needed)))
@@ -115,6 +116,28 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is drained, no host could take over %s", someNames(stranded)))
 	}
 	return plan, problems
+}
+
+// migrationRisks names the VMs whose migration was not checked, and those that could not return.
+func migrationRisks(f *Facts, host haven.HostID, moves []recovery.DrainMove) (risks []string) {
+	var unchecked, oneWay []string
+	for _, m := range moves {
+		check := f.MigrationCheckOf(m.VM.ID, host)
+		switch _, doubted := check.Targets[m.To]; {
+		case m.To == "":
+		case doubted || check.CanLeave.Met != haven.Yes:
+			unchecked = append(unchecked, m.VM.Name)
+		case check.OneWay[m.To].Met == haven.No:
+			oneWay = append(oneWay, m.VM.Name)
+		}
+	}
+	if len(unchecked) > 0 {
+		risks = append(risks, fmt.Sprintf("the migration of %s could not be checked yet", someNames(unchecked)))
+	}
+	if len(oneWay) > 0 {
+		risks = append(risks, fmt.Sprintf("%s would gain CPU features and could not migrate back, which pauses the roll; --stop avoids that", someNames(oneWay)))
+	}
+	return risks
 }
 
 // PlanShutdown says what a cluster shutdown would do.

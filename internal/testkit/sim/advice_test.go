@@ -98,7 +98,11 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 	if setUp != nil {
 		setUp(&s)
 	}
+	wrap := s.Wrap
 	s.Wrap = func(h *sim.Host, deps *agent.Deps) {
+		if wrap != nil {
+			wrap(h, deps)
+		}
 		deps.Local, deps.Notifier = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}, &d.mail
 		d.sockets.Store(h, deps.Local)
 		if d.noHook.Load() {

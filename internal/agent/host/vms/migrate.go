@@ -180,12 +180,18 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	log := mg.d.Log.With("vm", q.VM, "name", mg.d.Inventory.Name(q.VM), "to", q.To, "migration", q.N)
 	err := mg.awaitJob(ctx, l)
 	if err == nil {
+		err = mg.prepareTarget(ctx, q)
+	}
+	if err == nil {
 		err = mg.withHistory(ctx, q, log, func() error { return mg.transfer(ctx, l, log) })
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errors.Join(context.Cause(ctx), err)
 	}
 	mg.d.Inventory.Refresh(context.WithoutCancel(ctx)) // so that the next report is current
+	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
+		mg.failures.record(q, mg.infoOf(q.VM).DefinitionSHA, err, time.Now())
+	}
 	mg.moves.change(l, func(l *migration) {
 		l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
 		if err != nil {

@@ -73,6 +73,7 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 
 // Needs lists what the VMs of this host require, and checks what those of others do.
 type Needs interface {
+	RunningNeeds
 	// Of lists the needs of a VM on this host.
 	Of(ctx context.Context, xml []byte) ([]haven.Need, error)
 	// Check returns one result for each need, by the end of ctx at the latest.

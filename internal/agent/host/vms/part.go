@@ -109,6 +109,7 @@ type Migrations struct {
 	moves     *outgoing
 	arrivals  *arrivals
 	bandwidth *pace.Limit
+	failures  failureLog
 }
 
 // Health checks that guests are ready and responsive, and remediates those that are not.

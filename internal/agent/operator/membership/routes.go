@@ -120,7 +120,7 @@ func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *ap
 			id, plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case again.By != "" && (!q.Drain || !alive):
 	case q.Drain:
-		err = k.d.Commands.CheckDrain(id)
+		err = k.d.Commands.CheckDrain(ctx, id)
 	case len(running) > 0:
 		err = api.Refused("protected VMs run on %s: %s. Add --drain to migrate them first. Nothing was changed", id, plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
 	}

@@ -91,6 +91,7 @@ func (b *Balancer) step(ctx context.Context, t *termState) ledger.Command {
 	case stop != "":
 		return ledger.StopRebalance{N: run.N, Why: stop, At: in.Now}
 	case check:
+		b.d.Master.CheckMigrations(ctx, proposeInterval, master.WithIDs(run.Next().VM))
 		return b.approve(t.term, &run)
 	case run.Next() != nil || mode == config.RebalanceOff || in.Now.Before(t.proposeAt):
 		return nil

@@ -21,6 +21,9 @@ import (
 // reuseFactor is for how many times its cost a proposal is reused, so that viewers cannot occupy a core.
 const reuseFactor = 5
 
+// checkBudget bounds the migration checks for one proposal. Each VM is checked again before it moves.
+const checkBudget = 4 * time.Second
+
 // proposal is immutable.
 type proposal struct {
 	term      *master.Term
@@ -78,6 +81,28 @@ func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, erro
 	if last != nil && begun.Before(last.keepUntil) {
 		return last, nil
 	}
+	p := b.search(m, last)
+	cost := time.Since(begun)
+	// Only the VMs that would move are checked. One that cannot may be replaced by another.
+	ctx, cancel := context.WithTimeout(ctx, checkBudget)
+	defer cancel()
+	for b.d.Master.CheckMigrations(ctx, recovery.MigrationCheckLasts, p.movesVM) > 0 {
+		again := time.Now()
+		p = b.search(m, p)
+		cost += time.Since(again)
+	}
+	p.keepUntil = time.Now().Add(reuseFactor * cost)
+	b.latest.Store(p)
+	return p, nil
+}
+
+// movesVM selects the VMs that the proposal moves.
+func (p *proposal) movesVM(_ *ledger.State, _ haven.HostID, id haven.VMID) bool {
+	return slices.ContainsFunc(p.moves, func(m ledger.RebalanceMove) bool { return m.VM == id })
+}
+
+// search makes a proposal. It takes the moves of last, which may be nil, if the input is the same.
+func (b *Balancer) search(m *master.Term, last *proposal) *proposal {
 	p := b.gather(m)
 	switch {
 	case p.blocked != nil:
@@ -86,9 +111,7 @@ func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, erro
 	default:
 		p.moves, p.remaining = plan(p.input)
 	}
-	p.keepUntil = time.Now().Add(reuseFactor * time.Since(begun))
-	b.latest.Store(p)
-	return p, nil
+	return p
 }
 
 // cached returns the latest proposal, unless another term or run has begun since.

@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unicode"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
@@ -117,7 +119,10 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 	}); err != nil {
 		return plan, err
 	}
+	var checking sync.WaitGroup
+	checking.Go(func() { dr.d.Master.CheckMigrations(ctx, 0, master.OnHosts(spec.Hosts...)) })
 	plan.Problems = append(plan.Problems, dr.askHosts(ctx, spec.Hosts, programsOf(q))...)
+	checking.Wait()
 	for i, begun := 0, time.Now(); i < len(plan.Hosts) && err == nil; i++ {
 		row := &plan.Hosts[i]
 		if time.Since(begun) > planBudget {

@@ -74,6 +74,7 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 		return
 	}
 	problems := dr.problemsFor(ctx, roll, before.waiting == "")
+	dr.checkMigrations(ctx, roll, before.waiting == "")
 	var d rollout.Decision
 	err := dr.withFacts(func(s *ledger.State, f *rollout.Facts) error {
 		last = dr.outcomeOf(s)
@@ -114,6 +115,18 @@ func (dr *Driver) problemsFor(ctx context.Context, at ledger.RollProgress, first
 	default:
 		return nil
 	}
+}
+
+// checkMigrations checks the VMs whose migrations a step is about to plan.
+func (dr *Driver) checkMigrations(ctx context.Context, at ledger.RollProgress, first bool) {
+	maxAge := 10 * time.Second
+	if first {
+		maxAge = 0
+	}
+	dr.d.Master.CheckMigrations(ctx, maxAge, func(s *ledger.State, host haven.HostID, id haven.VMID) bool {
+		returns := s.VMs[id] != nil && recovery.AwayFrom(s.VMs[id], at.Host)
+		return at.Step == ledger.RollPrepare && host == at.Host || at.Step == ledger.RollReady && returns
+	})
 }
 
 // withFacts calls use while the ledger is held for reading. It leaves out the readiness problems.

@@ -235,6 +235,7 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 		From: m.From, To: m.To, Cause: string(m.Errand.Cause), By: m.Errand.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
 		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
 	}
+	v.NeedsFix = m.Waits == recovery.WaitsForFix
 	if m.Result == "" {
 		v.Percent, v.WaitsFor = vw.d.Actions.MigrationProgress(vm.ID, m.N)
 	}

@@ -1,0 +1,56 @@
+package hostcheck
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// Departure is a running VM, and what its host said about a migration.
+type Departure struct {
+	peer.MigrationNeeds
+	VM   haven.VMInfo
+	From haven.HostID
+	At   time.Time
+}
+
+// Results are the hosts' answers about needs. One that is missing counts as Unknown.
+type Results map[haven.HostID]map[haven.Need]haven.NeedCheck
+
+// Check combines the source's answer with those of the other hosts.
+func (d Departure) Check(results Results, hosts map[haven.HostID]recovery.HostView) recovery.MigrationCheck {
+	c := recovery.MigrationCheck{
+		At: d.At, From: d.From, DefinitionSHA: d.VM.DefinitionSHA, CanLeave: d.CanLeave,
+		Targets: map[haven.HostID]haven.NeedCheck{}, OneWay: map[haven.HostID]haven.NeedCheck{},
+	}
+	for _, f := range d.Failures {
+		c.Failures = append(c.Failures, recovery.MigrationFailure{
+			To: f.To, Epoch: f.Epoch, At: d.At.Add(-f.Age.Duration()), Detail: f.Detail, Repeats: f.Repeats, AnyTarget: f.AnyTarget,
+		})
+	}
+	for host, answers := range results {
+		if host == d.From {
+			continue
+		}
+		worst := haven.NeedCheck{Met: haven.Yes}
+		if missing := notOffered(d.Needs, hosts[host].Offers); len(missing) > 0 {
+			worst = missing[0]
+		}
+		for _, need := range d.Needs.Host {
+			switch answer := answers[need]; {
+			case need.Kind == haven.NeedWayBack:
+				if answer.Met == haven.No {
+					c.OneWay[host] = answer
+				}
+			case answer.Met != haven.Yes && worst.Met != haven.No:
+				worst = answer
+			}
+		}
+		if worst.Met != haven.Yes {
+			c.Targets[host] = worst
+		}
+	}
+	return c
+}

@@ -1,0 +1,197 @@
+package recovery
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+const (
+	// MigrationCheckLasts is how long a MigrationCheck counts.
+	MigrationCheckLasts = 5 * time.Minute
+	// WaitsForFix is the ledger.Migration.Waits of a VM that every target's check rules out.
+	WaitsForFix = "obstacle"
+)
+
+// MigrationCheck is what the hosts said about a live migration of one VM. It is never modified.
+// What they could not say rules out no host.
+type MigrationCheck struct {
+	At            time.Time
+	From          haven.HostID
+	DefinitionSHA string
+	// CanLeave is No if the VM can migrate to no host, and Unknown if its own host could not tell.
+	CanLeave haven.NeedCheck
+	// Targets has the hosts that lack something, or could not tell.
+	Targets map[haven.HostID]haven.NeedCheck
+	// OneWay has the hosts from which the VM could not migrate back.
+	OneWay map[haven.HostID]haven.NeedCheck
+	// Failures has the latest failed migration to each host, oldest first.
+	Failures []MigrationFailure
+}
+
+// MigrationFailure is an earlier attempt to migrate a VM from its present host.
+type MigrationFailure struct {
+	To     haven.HostID
+	Epoch  haven.Epoch
+	At     time.Time
+	Detail string
+	// Repeats is set if another attempt would fail too, and AnyTarget if it would with any host.
+	Repeats, AnyTarget bool
+}
+
+// CheckMigration asks the hosts for a new MigrationCheck. The result arrives in Input.MigrationChecks.
+type CheckMigration struct{ VM haven.VMID }
+
+// Key of a check: each VM has one at a time.
+func (a CheckMigration) Key() string { return "check-migration/" + string(a.VM) }
+
+// MigrationCheckOf returns the check that counts for a VM on a host, or the zero value.
+func (in Input) MigrationCheckOf(vm haven.VMID, host haven.HostID) MigrationCheck {
+	c, found := in.MigrationChecks[vm]
+	if !found || c.From != host || in.Now.Sub(c.At) >= MigrationCheckLasts {
+		return MigrationCheck{}
+	}
+	if info, _ := in.Hosts[host].Inventory.Find(vm); info.DefinitionSHA != c.DefinitionSHA {
+		return MigrationCheck{}
+	}
+	return c
+}
+
+// migrationObstacles maps each host to which a running VM cannot migrate to the reason and its remedy.
+// It is the one rule for every kind of migration; policy and capacity are left to the planner.
+// lacking is the result of hostsLacking.
+func migrationObstacles(s *ledger.State, in Input, lacking []haven.HostID, l pendingMove) map[haven.HostID]string {
+	obstacles := checkedObstacles(s, in, l)
+	maps.Copy(obstacles, withStorage(nil, l.vm, lacking, in))
+	for host, why := range unmetBy(l.vm, lacking, in) {
+		if obstacles[host] == "" {
+			obstacles[host] = why
+		}
+	}
+	delete(obstacles, l.vm.Owner)
+	return obstacles
+}
+
+// checkedObstacles is the part of migrationObstacles that comes from the VM's MigrationCheck.
+func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID]string {
+	check, obstacles := in.MigrationCheckOf(l.vm.ID, l.vm.Owner), map[haven.HostID]string{}
+	everywhere := func(why string) {
+		for id, h := range s.Hosts {
+			if id != l.vm.Owner && h.Role != haven.RoleWitness {
+				obstacles[id] = why
+			}
+		}
+	}
+	for _, f := range check.Failures {
+		if !f.Repeats || l.want.insists() || !l.vm.Passenger && f.Epoch != l.vm.Epoch {
+			continue
+		}
+		why := fmt.Sprintf("its last migration failed: %s (once that is fixed, run 'haven vm migrate %s %s')", f.Detail, vmArgument(l.vm.Name), f.To)
+		if f.AnyTarget {
+			everywhere(why)
+		} else if h := s.Hosts[f.To]; h != nil && !h.RegisteredAt.After(f.At) {
+			obstacles[f.To] = why
+		}
+	}
+	for host, result := range check.Targets {
+		if result.Met == haven.No {
+			obstacles[host] = result.String()
+		}
+	}
+	if check.CanLeave.Met == haven.No {
+		everywhere(check.CanLeave.String())
+	}
+	return obstacles
+}
+
+// insists reports whether a request is tried despite earlier refusals: an operator has named the
+// target, or the VM would otherwise go down with its host.
+func (r moveRequest) insists() bool {
+	return r.Cause == ledger.MoveOperator && r.to != "" || r.Cause == ledger.MoveShutdown
+}
+
+// MigrationObstacles maps each host to which a running VM cannot migrate, whatever its policy and the
+// host's load, to the reason. The VM need not be in the ledger.
+func MigrationObstacles(s *ledger.State, in Input, info haven.VMInfo, host haven.HostID) map[haven.HostID]string {
+	vm := s.VMs[info.ID]
+	if vm == nil {
+		vm = unlistedVM(info, host)
+	}
+	return migrationObstacles(s, in, hostsLacking(in), pendingMove{vm: vm})
+}
+
+// Ranks in vmrestart.PlanVM.Failed. Hosts that were tried follow rankTried, the latest last.
+const (
+	rankOneWay = iota + 1
+	rankUnchecked
+	rankTried
+)
+
+// lastChoices ranks the hosts that a migration uses only if no other will do.
+func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
+	check, ranks := mg.in.MigrationCheckOf(l.vm.ID, l.vm.Owner), map[haven.HostID]int{}
+	for host := range check.OneWay {
+		ranks[host] = rankOneWay
+	}
+	for host, result := range check.Targets {
+		if result.Met == haven.Unknown {
+			ranks[host] = rankUnchecked
+		}
+	}
+	for i, f := range check.Failures {
+		if l.want.Cause != "" && !f.At.Before(l.want.Since) || mg.now.Sub(f.At) < MigrationCheckLasts {
+			ranks[f.To] = rankTried + i
+		}
+	}
+	// The source may be older, or may have restarted.
+	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
+		ranks[last.To] = rankTried + len(check.Failures)
+	}
+	return ranks
+}
+
+// awaitsBetterHost reports whether a host may have been chosen only because one with a better rank
+// has no free migration slot.
+func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, flying map[haven.HostID]int) bool {
+	ranks := mg.lastChoices(l)
+	for host, n := range flying {
+		if n >= mg.cfg.MovesPerHost && host != l.vm.Owner && l.want.accepts(host) && ranks[host] < ranks[chosen] {
+			return true
+		}
+	}
+	return false
+}
+
+// refuseAll returns the placement of a VM whose check rules out all its targets, or false.
+func (mg *migrator) refuseAll(s *ledger.State, l pendingMove, targets []haven.HostID) (vmrestart.Placement, bool) {
+	const named = 3
+	obstacles := checkedObstacles(s, mg.in, l)
+	if slices.ContainsFunc(targets, func(id haven.HostID) bool { return obstacles[id] == "" }) {
+		return vmrestart.Placement{}, false
+	}
+	maps.DeleteFunc(obstacles, func(id haven.HostID, _ string) bool { return !slices.Contains(targets, id) })
+	var reasons []string
+	for _, hosts := range byReason(obstacles) {
+		reasons = append(reasons, fmt.Sprintf("to %s: %s", plain.JoinSome(hosts, named), obstacles[hosts[0]]))
+	}
+	return vmrestart.Placement{VM: l.vm.ID, Hold: WaitsForFix, Why: strings.Join(reasons[:min(len(reasons), named)], "; ")}, true
+}
+
+// byReason groups the hosts that have the same reason, in the order of their names.
+func byReason(reasons map[haven.HostID]string) (groups [][]haven.HostID) {
+	for _, host := range slices.Sorted(maps.Keys(reasons)) {
+		i := slices.IndexFunc(groups, func(g []haven.HostID) bool { return reasons[g[0]] == reasons[host] })
+		if i < 0 {
+			i, groups = len(groups), append(groups, nil)
+		}
+		groups[i] = append(groups[i], host)
+	}
+	return groups
+}
