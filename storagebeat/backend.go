@@ -69,7 +69,9 @@ func Dir() Type {
 		if !filepath.IsAbs(o.Path) {
 			return nil, fmt.Errorf("open store: path %q is not absolute", o.Path)
 		}
-		return newDirStore(o.Path, o.Cluster), nil
+		d := newDirStore(o.Path, o.Cluster)
+		d.speed = unknownSpeed()
+		return d, nil
 	}}
 }
 

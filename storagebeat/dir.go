@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	haven "github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/sys/blockio"
@@ -57,6 +58,10 @@ type dirStore struct {
 	written map[string][]byte // what was last written, to notice that it went elsewhere
 	buf     []byte
 	readers []recordReader // the first one uses buf, too
+	listed  []string       // the names that readAll found last
+	speed   dirSpeed
+	// votesLookupDue is when the file of the vote is next looked up; see useVotes.
+	votesLookupDue time.Time
 }
 
 type openBeat struct {
@@ -75,42 +80,56 @@ func newDirStore(path, cluster string) *dirStore {
 
 // readAll reads all records. Errors of single records are in the records.
 func (d *dirStore) readAll() (Contents, error) {
-	id, err := d.identify()
+	var c Contents
+	var names, expected []string
+	var listErr error
+	steps := []func(){func() { names, listErr = d.list() }}
+	if d.speed.slow() && len(d.listed) > 0 { // The names rarely change, so do not wait for them.
+		expected = d.listed
+		steps = append(steps, func() { c = d.readNames(expected, false) })
+	}
+	id, err := d.identifyAnd(steps...)
 	if err != nil {
 		return Contents{}, err
 	}
-	names, err := d.list()
-	if err != nil {
+	if listErr != nil {
 		d.drop()
-		return Contents{}, err
+		return Contents{}, listErr
 	}
-	return d.readNames(id, names, false), nil
+	if expected == nil || !slices.Equal(names, expected) {
+		c = d.readNames(names, false)
+	}
+	c.Identity, d.listed = id, names
+	return c, nil
 }
 
 // readHosts reads the records of some hosts. It does not list the directory, which in
 // a large cluster costs more than the records do.
 func (d *dirStore) readHosts(hosts []haven.HostID) (Contents, error) {
-	id, err := d.identify()
-	if err != nil {
-		return Contents{}, err
-	}
 	names := make([]string, 0, 3*len(hosts))
 	for _, h := range hosts {
 		names = append(names, beatName(h, WriterAgent), beatName(h, WriterHelper), mailboxName(h))
 	}
 	slices.Sort(names)
-	return d.readNames(id, slices.Compact(names), true), nil
+	names = slices.Compact(names)
+	var c Contents
+	id, err := d.identifyAnd(func() { c = d.readNames(names, true) })
+	if err != nil {
+		return Contents{}, err
+	}
+	c.Identity = id
+	return c, nil
 }
 
 // readNames reads the files of these names, which are sorted, each once. Of some it may
 // be known that they are there; a file that need not be there is left out when it is not.
-func (d *dirStore) readNames(id Identity, names []string, optional bool) Contents {
-	names = slices.DeleteFunc(names, func(name string) bool {
+func (d *dirStore) readNames(names []string, optional bool) Contents {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, _, beats := parseBeatName(name)
 		_, mail := parseMailboxName(name)
 		return !beats && !mail
 	})
-	c := Contents{Identity: id}
+	var c Contents
 	for i, found := range d.readRecords(names) {
 		name, data, err := names[i], found.data, found.err
 		if optional && errors.Is(err, os.ErrNotExist) {
@@ -133,8 +152,8 @@ func (d *dirStore) readNames(id Identity, names []string, optional bool) Content
 	return c
 }
 
-// identify reads the identity file by name each time, to detect a mount that has gone.
-func (d *dirStore) identify() (Identity, error) {
+// loadIdentity reads the identity file by name each time, to detect a mount that has gone.
+func (d *dirStore) loadIdentity() (Identity, error) {
 	var id Identity
 	err := retryStale(func() error {
 		text, err := d.fs.identity(d.path)
@@ -146,15 +165,7 @@ func (d *dirStore) identify() (Identity, error) {
 	if err == nil && d.cluster != "" && id.Cluster != d.cluster {
 		err = fmt.Errorf("store %s of cluster %q, want cluster %q: %w", id.ID, id.Cluster, d.cluster, ErrForeign)
 	}
-	if err != nil {
-		d.drop()
-		return Identity{}, err
-	}
-	if id != d.id {
-		d.drop()
-		d.id = id
-	}
-	return id, nil
+	return id, err
 }
 
 // list returns the names in the directory of heartbeats, sorted.
@@ -187,12 +198,21 @@ func (d *dirStore) readRecords(names []string) []readRecord {
 		found[i].open = d.reading[name]
 	}
 	n := min(1+len(names)/recordsPerReader, maxReaders)
+	if d.speed.slow() {
+		n = max(1, min(len(names), maxReaders))
+	}
+	// A record that does not change is read twice. If all are opened at once instead, a host's death does not make the read slower.
+	reopen := d.speed.slow() && len(names) <= maxReaders
 	for len(d.readers) < n {
 		d.readers = append(d.readers, recordReader{blockio.Buffer(RecordSize)})
 	}
 	var next atomic.Int64
 	read := func(r recordReader) {
 		for i := int(next.Add(1)) - 1; i < len(names); i = int(next.Add(1)) - 1 {
+			if reopen && found[i].open != nil {
+				_ = found[i].open.f.Close()
+				found[i].open = nil
+			}
 			found[i] = r.read(d.fs, d.beatPath(names[i]), found[i].open)
 		}
 	}
@@ -258,11 +278,11 @@ func (r recordReader) into(f file) error {
 
 // write writes one record in place. It returns when the storage has it.
 func (d *dirStore) write(raw RawBeat) error {
-	id, err := d.identify()
+	name := beatName(raw.Host, raw.Writer)
+	id, err := d.identifyAnd(func() { d.dropIfReplaced(name) })
 	if err != nil {
 		return err
 	}
-	name := beatName(raw.Host, raw.Writer)
 	b, err := DecodeAt(id.ID, raw)
 	if err != nil {
 		return fmt.Errorf("heartbeat for store %s: %w", id.ID, err)
@@ -276,11 +296,11 @@ func (d *dirStore) write(raw RawBeat) error {
 
 // writePill puts a pill into a mailbox, unless that of a newer term is there.
 func (d *dirStore) writePill(raw RawPill) error {
-	id, err := d.identify()
+	name := mailboxName(raw.Host)
+	id, err := d.identifyAnd(func() { d.dropIfReplaced(name) })
 	if err != nil {
 		return err
 	}
-	name := mailboxName(raw.Host)
 	p, err := DecodePillAt(id.ID, raw)
 	if err != nil {
 		return fmt.Errorf("pill for store %s: %w", id.ID, err)
@@ -307,9 +327,6 @@ func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 			d.dropWriting(name)
 		}
 	}()
-	if f := d.writing[name]; f != nil && !f.Is(d.beatPath(name)) {
-		d.dropWriting(name)
-	}
 	f := d.writing[name]
 	if f == nil {
 		if f, err = d.openForWriting(name); err != nil {
@@ -318,7 +335,17 @@ func (d *dirStore) writeBeat(name string, data []byte) (err error) {
 		d.writing[name] = f
 	}
 	copy(d.buf, data)
-	return f.WriteAt(d.buf, 0)
+	begun := time.Now()
+	err = f.WriteAt(d.buf, 0)
+	d.speed.write = time.Since(begun)
+	return err
+}
+
+// dropIfReplaced closes a file that is open for writing, if its name no longer leads to it.
+func (d *dirStore) dropIfReplaced(name string) {
+	if f := d.writing[name]; f != nil && !f.Is(d.beatPath(name)) {
+		d.dropWriting(name)
+	}
 }
 
 // openForWriting opens a record's file, and makes it when it is not there. The

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
@@ -19,8 +20,16 @@ const (
 // votesName is their file among a directory's heartbeats. Older versions ignore it.
 const votesName = "votes"
 
-// Voter is a Device or Backend that has blocks for a vote. Writing block 0 creates them. Every
-// access to that block makes sure that the storage is still the cluster's store.
+// A lookup of that file takes more requests than a commit. So one that takes slowLookup is trusted for
+// lookupValidFor, much as an NFS client trusts its cache of names. The blocks are never cached.
+const (
+	slowLookup     = 100 * time.Millisecond
+	lookupValidFor = 5 * time.Second
+)
+
+// Voter is a Device or Backend that has blocks for a vote. Writing block 0 creates them. An
+// access to that block makes sure that the storage is still the cluster's store. On slow storage,
+// reads do so only every few seconds.
 type Voter interface {
 	// ReadBlocks reads past every cache.
 	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
@@ -102,12 +111,13 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 // delegation, which would block the survivor until the dead host's lease ends.
 func (d *dirStore) useVotes(first int, mode blockio.Mode, use func(file) error) error {
 	return retryStale(func() error {
-		if f := d.writing[votesName]; f == nil || first == 0 {
-			if _, err := d.identify(); err != nil {
+		now := time.Now()
+		if d.writing[votesName] == nil || mode == blockio.Create || first == 0 && !now.Before(d.votesLookupDue) {
+			if _, err := d.identifyAnd(func() { d.dropIfReplaced(votesName) }); err != nil {
 				return err
 			}
-			if f == nil || !f.Is(d.beatPath(votesName)) {
-				d.dropWriting(votesName)
+			if time.Since(now) >= slowLookup {
+				d.votesLookupDue = now.Add(lookupValidFor)
 			}
 		}
 		if d.writing[votesName] == nil {
