@@ -30,6 +30,7 @@ func (n *Node) hasten(ctx context.Context) {
 			return
 		case <-timer.C:
 		}
+		n.adaptElectionTimeout()
 		silent := time.Since(n.raft.LastContact())
 		if leader, _ := n.raft.LeaderWithID(); n.raft.State() != raft.Follower || leader == "" {
 			timer.Reset(n.cfg.Heartbeat)
@@ -47,5 +48,18 @@ func (n *Node) hasten(ctx context.Context) {
 			}
 		}
 		timer.Reset(n.cfg.Heartbeat) // It stands now, or is no voter.
+	}
+}
+
+// adaptElectionTimeout gives a slow store the time to vote. Only hasten calls it, so that no change
+// of Raft's configuration undoes another.
+func (n *Node) adaptElectionTimeout() {
+	conf, timeout := n.raft.ReloadableConfig(), n.store.electionTimeout()+nudge
+	if conf.ElectionTimeout == timeout {
+		return
+	}
+	conf.ElectionTimeout = timeout
+	if err := n.raft.ReloadConfig(conf); err != nil {
+		n.cfg.Log.Error("raft rejected its election timeout", "timeout", timeout, "err", err)
 	}
 }

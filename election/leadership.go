@@ -145,7 +145,14 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 		if !lead.Self {
 			return Verified{}, notMaster("verify leadership", raft.ErrNotLeader)
 		}
-		if err := n.calls.do(ctx, func() error { return n.raft.VerifyLeader().Error() }); err != nil {
+		err := n.calls.do(ctx, func() error {
+			if n.store.extendsLease(lead.Term) {
+				n.store.verify(lead.Term, started)
+				return nil
+			}
+			return n.raft.VerifyLeader().Error()
+		})
+		if err != nil {
 			return Verified{}, notMaster("verify leadership", err)
 		}
 		// Raft also counts non-voters, and answers that were on their way

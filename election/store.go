@@ -97,7 +97,7 @@ func newStoreVoter(ctx context.Context, n *Node) *storeVoter {
 	return &storeVoter{n: n, ctx: ctx, turn: make(chan struct{}, 1), devices: map[string]StoreDevice{}}
 }
 
-func (v *storeVoter) inTurn(f func(context.Context) error) error {
+func (v *storeVoter) inTurn(timeout time.Duration, f func(context.Context) error) error {
 	waiting, stop := context.WithTimeout(v.ctx, v.n.cfg.RPCTimeout)
 	defer stop()
 	select {
@@ -106,20 +106,20 @@ func (v *storeVoter) inTurn(f func(context.Context) error) error {
 		return errors.New("an earlier operation on the store has not ended")
 	}
 	defer func() { <-v.turn }()
-	ctx, cancel := context.WithTimeout(v.ctx, v.n.cfg.RPCTimeout)
+	ctx, cancel := context.WithTimeout(v.ctx, timeout)
 	defer cancel()
 	return f(ctx)
 }
 
 // use runs an operation that ends with a read of the other record, and returns both records.
 func (v *storeVoter) use(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
-	err = v.inTurn(func(ctx context.Context) error {
+	err = v.inTurn(v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		err := v.open(ctx, id)
 		if err == nil {
 			err = f(ctx, v.seat)
 			state = v.seat.State()
 		}
-		if !errors.Is(err, errNoSeat) {
+		if !errors.Is(err, errNoSeat) && !errors.Is(err, errNotNeeded) {
 			v.observe(id, state, err)
 		}
 		return err
@@ -215,7 +215,8 @@ func (v *storeVoter) nextLane(above uint64) (uint64, error) {
 // create makes a new vote on a store. The result has the store's name as its address.
 func (v *storeVoter) create(s Store) (Server, error) {
 	keys, id := v.n.cfg.StoreKeys(), ServerID(storePrefix+rand.Text())
-	err := v.inTurn(func(ctx context.Context) error {
+	// To create a file takes many more requests than to use it.
+	err := v.inTurn(2*v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		if len(keys) == 0 {
 			return errors.New("this host has no gossip key")
 		}

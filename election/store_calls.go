@@ -66,7 +66,12 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 		return false, 0, nil
 	}
 	state, err := v.use(id, readSeat)
-	for pulse := state.Other.Pulse; err == nil && time.Now().Before(v.current().otherAliveUntil); state, err = v.use(id, readSeat) {
+	var firstPulseDue time.Time // of a leader that has only just lost this server
+	if slack := v.slack(); slack > 0 {
+		firstPulseDue = v.n.raft.LastContact().Add(slack)
+	}
+	otherMayLead := func() bool { return time.Now().Before(firstPulseDue) || time.Now().Before(v.current().otherAliveUntil) }
+	for pulse := state.Other.Pulse; err == nil && otherMayLead(); state, err = v.use(id, readSeat) {
 		if state.Other.Pulse != pulse || !sleep.For(v.ctx, v.n.cfg.Heartbeat/4) {
 			return false, 0, nil
 		}
@@ -86,15 +91,14 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Position) (uint64, error) {
 	begun, patience := time.Now(), v.n.cfg.Lease/3
 	for wait := time.Millisecond; ; wait = min(2*wait, patience/4) {
-		followed, lead := v.n.confirmedBy(func(s ServerID) bool { return !s.IsStore() })
+		hostsAnswer, lead := v.hostsAnswer()
 		if server, _ := findStore(v.n.servers()); !lead.Self || lead.Term != term || server.ID != id {
 			return 0, errNoSeat
 		}
 		if last.Term != term || last.Index <= v.n.raft.CommitIndex() { // Raft commits only through entries of its own term.
 			last = storevote.Position{}
 		}
-		hostsAnswer := time.Since(followed) < patience
-		if hostsAnswer && last.Index == 0 {
+		if last.Index == 0 && (hostsAnswer || v.extendsLease(term)) {
 			return term, nil
 		}
 		if (!hostsAnswer || time.Since(begun) >= patience) && !v.standsAside() {
@@ -121,6 +125,9 @@ func (v *storeVoter) append(id ServerID, term uint64, last storevote.Position) (
 		err := seat.Append(ctx, term, entries)
 		if err == nil {
 			v.pulsedAt = time.Now()
+			if len(entries.Data) < storevote.BlockSize { // More would take longer on any store.
+				v.update(func(w *storeView) { w.speed.commit = time.Since(begun) })
+			}
 		}
 		return err
 	})

@@ -21,7 +21,8 @@ type memStores struct {
 	key    string
 	// These name stores, like broken.
 	slow, worse, removed string
-	denied               haven.HostID // reaches no store
+	delay                time.Duration // of each call to a slow store
+	denied               haven.HostID  // reaches no store
 }
 
 func (m *memStores) change(f func()) {
@@ -40,7 +41,7 @@ func (m memStore) do(f func(blocks map[int][]byte)) (err error) {
 	delay := time.Millisecond
 	m.change(func() {
 		if strings.Contains(m.slow, m.name) {
-			delay = 300 * time.Millisecond
+			delay = m.delay
 		}
 	})
 	time.Sleep(delay)
@@ -81,7 +82,7 @@ type pair struct {
 }
 
 func newPair(t *testing.T, broken string) pair {
-	m := &memStores{blocks: map[string]map[int][]byte{"a": {}, "b": {}}, key: "first", broken: broken}
+	m := &memStores{blocks: map[string]map[int][]byte{"a": {}, "b": {}}, key: "first", broken: broken, delay: 400 * time.Millisecond}
 	c := newTestCluster(t, 2, 2, func(cfg *Config) {
 		cfg.Stores = func() (all []Store) {
 			m.mu.Lock()

@@ -25,6 +25,8 @@ type StoreStatus struct {
 	OtherLeads bool `json:"other_leads,omitempty"`
 	// Stale is set if this server lacks committed entries that are not on the store either. It cannot lead.
 	Stale bool `json:"stale,omitempty"`
+	// Delay estimates how much longer a failover takes because the store is slow.
+	Delay time.Duration `json:"delay_ns,omitempty"`
 }
 
 // storeView is what the latest operations showed.
@@ -36,8 +38,8 @@ type storeView struct {
 	worked time.Time
 	// outdated is set if the vote works, but its store or key has left the settings.
 	outdated bool
-	// otherWrote is when the other server's record was last seen to change.
-	otherWrote time.Time
+	// wrote and otherWrote are when this server's record and the other's were last seen to change.
+	wrote, otherWrote time.Time
 	// asideUntil is how long this server does not use the vote; see StandAside.
 	asideUntil time.Time
 	// otherAliveUntil is how long the other server's last pulse keeps this one from the vote. pulsed is
@@ -47,6 +49,8 @@ type storeView struct {
 	// unreplayable is the end of a journal that this server cannot catch up from.
 	unreplayable storevote.Position
 	createErr    error
+	speed        storeSpeed
+	tooSlow      string    // why the latest test was too slow
 	slowTests    int       // in a row
 	fast         time.Time // when a test was last fast enough
 }
@@ -55,6 +59,8 @@ const (
 	storeReadEvery  = time.Second
 	storeWriteEvery = 10 * time.Second
 	maxSlowTests    = 3
+	// failoverOperations is about how many commits' time an election and the restart of a VM need.
+	failoverOperations = 12
 )
 
 func (v *storeVoter) current() storeView {
@@ -73,18 +79,22 @@ func (v *storeVoter) update(f func(*storeView)) {
 func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	now := time.Now()
 	outdated := err == nil && v.outdated()
+	slack := v.slack()
 	v.update(func(w *storeView) {
 		if w.id != id {
-			*w = storeView{id: id, worked: now, otherWrote: now, fast: now}
+			*w = storeView{id: id, worked: now, otherWrote: now, fast: now, speed: w.speed}
 		}
 		if w.err, w.outdated = err, outdated; err != nil {
 			return
 		}
 		switch {
 		case w.otherAliveUntil.IsZero():
-			w.otherAliveUntil = now.Add(v.n.cfg.Heartbeat)
+			w.otherAliveUntil = now.Add(v.n.cfg.Heartbeat + slack)
 		case state.Other.Pulse != w.state.Other.Pulse:
-			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat), true
+			w.otherAliveUntil, w.pulsed = now.Add(2*v.n.cfg.Heartbeat+slack), true
+		}
+		if state.Own != w.state.Own {
+			w.wrote = now
 		}
 		if state.Other != w.state.Other {
 			w.otherWrote = now
@@ -107,32 +117,52 @@ func (v *storeVoter) watch() {
 		}
 		server, votes := findStore(v.n.servers())
 		if v.releaseIdle(server.ID); !votes {
+			v.update(func(w *storeView) { w.speed = storeSpeed{} })
 			continue
 		}
-		begun, lead := time.Now(), v.n.Leader()
-		w := v.current()
-		write := server.ID != last || w.err != nil || w.slowTests > 0 || begun.Sub(written) >= storeWriteEvery
-		last = server.ID
-		state, err := v.use(server.ID, func(ctx context.Context, seat *storevote.Seat) error {
-			tested := time.Now()
-			err := seat.Read(ctx)
-			if err == nil && write {
-				written, err = begun, seat.TestWrite(ctx)
-			}
-			v.update(func(w *storeView) {
-				if w.slowTests++; time.Since(tested) < v.n.cfg.Lease/2 {
-					w.slowTests, w.fast = 0, tested
-				}
-				if lead.Server != "" {
-					w.unreplayable = storevote.Position{}
-				}
-			})
-			return err
-		})
-		if err == nil && lead.Self && state.Term() <= lead.Term {
-			v.n.contacts.note(server.ID, contact{term: lead.Term, at: begun}, 0)
+		w, slow := v.current(), v.slowCommit()
+		write := server.ID != last || w.err != nil || slow > 0 || time.Since(written) >= storeWriteEvery
+		if server.ID == last && time.Since(w.wrote) < slow && time.Since(written) < storeWriteEvery {
+			continue // A slow store must be idle at times, or every verification would wait.
 		}
+		if write {
+			written = time.Now()
+		}
+		last = server.ID
+		v.test(server.ID, write)
 	}
+}
+
+// test times a read of the vote and, with write, the I/O of a commit.
+func (v *storeVoter) test(id ServerID, write bool) {
+	lead := v.n.Leader()
+	_, _ = v.use(id, func(ctx context.Context, seat *storevote.Seat) (err error) { // The view keeps the error.
+		begun := time.Now()
+		if write {
+			err = seat.Rewrite(ctx, v.leadsOnSlowStore())
+		}
+		readFrom := time.Now()
+		if err == nil {
+			err = seat.Read(ctx)
+		}
+		if err == nil && lead.Self && seat.State().Term() <= lead.Term {
+			v.n.contacts.note(id, contact{term: lead.Term, at: readFrom}, 0)
+		}
+		v.update(func(w *storeView) {
+			w.speed.read = time.Since(readFrom)
+			if write {
+				w.speed.commit = time.Since(begun)
+			}
+			w.slowTests++
+			if w.tooSlow = w.speed.check(v.n.cfg.storeLimits()); w.tooSlow == "" {
+				w.slowTests, w.fast = 0, begun
+			}
+			if lead.Server != "" {
+				w.unreplayable = storevote.Position{}
+			}
+		})
+		return err
+	})
 }
 
 // Store describes the store's vote. It does not block.
@@ -156,8 +186,9 @@ func (n *Node) Store() (s StoreStatus) {
 		s.Usable, s.OtherLeads = true, w.pulsed && time.Now().Before(w.otherAliveUntil)
 		s.Stale = w.unreplayable.Index > 0 && w.unreplayable == w.state.Other.Last
 		s.OtherError = w.otherError(n.cfg.RPCTimeout, n.otherSeatMatched(n.Leader().Term))
+		s.Delay = n.store.slack() + failoverOperations*n.store.slowCommit()
 		if w.slowTests >= maxSlowTests {
-			s.Error = "it answers too slowly for a lease of " + n.cfg.Lease.String()
+			s.Error = w.tooSlow
 		}
 	}
 	return s
@@ -177,6 +208,7 @@ func (w storeView) otherError(timeout time.Duration, matched uint64) string {
 
 // StandAside makes this server do without the store's vote for a while. If it leads alone, the other host can then take over.
 func (n *Node) StandAside(d time.Duration) {
+	d += 3 * n.store.slack()
 	n.store.update(func(w *storeView) { w.asideUntil = time.Now().Add(d) })
 }
 

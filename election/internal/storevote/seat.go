@@ -22,6 +22,8 @@ type Seat struct {
 	writer writer
 	reader reader // of the other seat
 	other  stored
+	// checked is set if the last read found the vote, and no write has been tried since.
+	checked bool
 }
 
 // Open reads the header and this server's own record.
@@ -68,7 +70,7 @@ func (s *Seat) Key() []byte { return s.m.key }
 // newer leader had the store's vote when Read was called.
 func (s *Seat) Read(ctx context.Context) error {
 	other, _, err := s.reader.read(ctx)
-	if err == nil {
+	if s.checked = err == nil; s.checked {
 		s.other = other
 	}
 	return err
@@ -86,10 +88,13 @@ func (s *Seat) Vote(ctx context.Context, term uint64, last Position) (granted bo
 // Append stores the entries of the leader of a term, and shows that it is alive. There may be no entries.
 // The store has acknowledged them if State's term is then not above the leader's.
 func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
-	if err := s.m.check(ctx); err != nil || s.State().Term() > term {
+	next := s.writer.own
+	if len(next.tail)+len(e.Data) >= chunkSize {
+		s.checked = false // All votes use the same blocks for their journals.
+	}
+	if err := s.checkBeforeWrite(ctx); err != nil || s.State().Term() > term {
 		return err
 	}
-	next := s.writer.own
 	if next.Last.Before(e.Last) {
 		if next, err = s.m.extend(ctx, s.seat, next, e); err != nil {
 			return err
@@ -98,16 +103,36 @@ func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
 	return s.exchange(ctx, term, next)
 }
 
+// checkBeforeWrite checks the header, unless the last read did. So a vote that was replaced gets at most
+// one more record, which is no different from a write that arrives late.
+func (s *Seat) checkBeforeWrite(ctx context.Context) error {
+	if s.checked {
+		s.checked = false
+		return nil
+	}
+	return s.m.check(ctx)
+}
+
 func (s *Seat) exchange(ctx context.Context, term uint64, next stored) error {
 	next.Term, next.Pulse = term, next.Pulse+1
+	s.checked = false
 	if err := s.writer.write(ctx, next); err != nil {
 		return err
 	}
 	return s.Read(ctx)
 }
 
-// TestWrite writes this server's record again, unchanged.
-func (s *Seat) TestWrite(ctx context.Context) error { return s.writer.write(ctx, s.writer.own) }
+// Rewrite writes this server's record again, with the same term and entries. With pulse, it shows that this server leads.
+func (s *Seat) Rewrite(ctx context.Context, pulse bool) error {
+	if err := s.checkBeforeWrite(ctx); err != nil {
+		return err
+	}
+	next := s.writer.own
+	if pulse {
+		next.Pulse++
+	}
+	return s.writer.write(ctx, next)
+}
 
 // OtherEntries reads the other server's journal as of the last Read.
 func (s *Seat) OtherEntries(ctx context.Context) (Entries, error) {

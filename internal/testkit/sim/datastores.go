@@ -98,7 +98,7 @@ type files struct{ l *life }
 
 // open returns the error of opening a path. It waits while the datastore hangs.
 func (f files) open(ctx context.Context, path string, write bool) error {
-	fault, err := device{f.l.h.c.datastoreAt(path).access, f.l}.enter(ctx)
+	fault, err := device{f.l.h.c.datastoreAt(path).access, f.l}.enter(ctx, checkDiskRequests)
 	switch {
 	case fault == StoreUnmounted, fault == StoreForeign:
 		err = syscall.ENOENT

@@ -10,7 +10,7 @@ import (
 
 // WritePill writes into a mailbox. What is under way when the store hangs is lost.
 func (d device) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
-	f, err := d.enter(ctx)
+	f, err := d.enter(ctx, writePillRequests)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
 	}

@@ -62,12 +62,14 @@ type store struct {
 	changed chan struct{}         // closed when the faults change
 	late    []func()              // writes that wait in a hung store
 	reads   int
+
+	voteLookedUp map[haven.HostID]time.Time // see voteNameRequests
 }
 
 func newStore(c *Cluster, n int) *store {
 	return &store{
 		c: c, name: fmt.Sprintf("store%d", n+1), first: newShelf(n, false), second: newShelf(n, true), faults: map[haven.HostID]StoreFault{},
-		changed: make(chan struct{}), denied: map[haven.HostID]bool{},
+		changed: make(chan struct{}), denied: map[haven.HostID]bool{}, voteLookedUp: map[haven.HostID]time.Time{},
 	}
 }
 
@@ -92,14 +94,6 @@ func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
 	none := newStore(l.h.c, len(l.h.c.stores))
 	none.faults[l.h.ID] = StoreUnmounted
 	return device{none, l}, nil
-}
-
-// DelayStores adds a time to each request that any host sends to a store.
-func (c *Cluster) DelayStores(each time.Duration) {
-	c.tell(each > 0, nil, fmt.Sprintf("each storage request takes %s longer", each))
-	for _, s := range c.stores {
-		s.delay.Store(int64(each))
-	}
 }
 
 // set changes a machine's way to the store; no fault mends it.
@@ -158,9 +152,9 @@ type device struct {
 
 var errIO = errors.New("input/output error")
 
-// enter waits for the store. It returns the fault that is left for the caller
+// enter waits for the store to answer a number of requests. It returns the fault that is left for the caller
 // to deal with.
-func (d device) enter(ctx context.Context) (StoreFault, error) {
+func (d device) enter(ctx context.Context, requests int) (StoreFault, error) {
 	for {
 		if err := d.l.gate(ctx); err != nil {
 			return "", err
@@ -168,6 +162,7 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 		d.s.mu.Lock()
 		f, changed := d.s.faultOf(d.l.h.ID), d.s.changed
 		d.s.mu.Unlock()
+		delay := time.Duration(requests) * time.Duration(d.s.delay.Load())
 		switch f {
 		case StoreHangs:
 			select {
@@ -185,17 +180,17 @@ func (d device) enter(ctx context.Context) (StoreFault, error) {
 		case StoreForeign:
 			return f, d.slow(ctx, storeTakes, storagebeat.ErrForeign)
 		case StoreSlow:
-			return f, d.slow(ctx, storeSlow, nil)
+			return f, d.slow(ctx, storeSlow+delay, nil)
 		case StoreLags:
-			return f, d.slow(ctx, storeLags, nil)
+			return f, d.slow(ctx, storeLags+delay, nil)
 		default:
-			return f, d.slow(ctx, storeTakes, nil)
+			return f, d.slow(ctx, storeTakes+delay, nil)
 		}
 	}
 }
 
 func (d device) slow(ctx context.Context, takes time.Duration, then error) error {
-	err := d.l.pass(ctx, takes+time.Duration(d.s.delay.Load()))
+	err := d.l.pass(ctx, takes)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w: %w", storagebeat.ErrTimeout, err)
 	}
@@ -212,7 +207,7 @@ func (d device) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
 
 // ReadHosts reads the records of some hosts, as [storagebeat.HostReader] tells.
 func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
-	f, err := d.enter(ctx)
+	f, err := d.enter(ctx, readBeatsRequests)
 	if err != nil {
 		return storagebeat.Contents{}, err
 	}
@@ -244,7 +239,7 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if d.l.dead() {
 		return errGone
 	}
-	f, err := d.enter(ctx)
+	f, err := d.enter(ctx, writeBeatRequests)
 	if err == nil && f == StoreReadOnly {
 		err = errIO
 	}

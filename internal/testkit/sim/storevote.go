@@ -18,7 +18,7 @@ const (
 
 // ReadBlocks reads blocks of the store's vote.
 func (d device) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
-	f, err := d.enter(ctx)
+	f, err := d.enter(ctx, d.voteNameRequests(first)+readRequests)
 	if err = errors.Join(err, storagebeat.CheckVoteRange(first, count*voteBlock)); err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (d device) WriteBlocks(ctx context.Context, first int, data []byte) error {
 		}
 	}
 	land(voteBlock / 2)
-	f, err := d.enter(ctx)
+	f, err := d.enter(ctx, d.voteNameRequests(first)+writeRequests)
 	luck := crc32.ChecksumIEEE([]byte(d.s.c.Now().String()))
 	if err == nil && f == StoreTears && luck%4 == 0 {
 		err = errIO

@@ -18,7 +18,11 @@ func storeVoteMutants() []mutant {
 		},
 		{
 			name: "the store acknowledges an entry without storing it", promise: "P7", file: "election/store_calls.go",
-			old: "hostsAnswer && last.Index == 0", new: "hostsAnswer", tests: "election", only: "TestStoreVoteLosesNoCommit|TestLoneHost",
+			old: "last.Index == 0 && (hostsAnswer", new: "(hostsAnswer", tests: "election", only: "TestStoreVoteLosesNoCommit|TestLoneHost",
+		},
+		{
+			name: "a slow store confirms a leader that was replaced", promise: "P3", file: "election/store_slow.go",
+			old: " && seat.State().Term() <= term", new: "", tests: "election", only: "TestSlowStoreDoesNotConfirmAReplacedLeader",
 		},
 	}
 }

@@ -80,7 +80,7 @@ func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery
 }
 
 func (pl *Planner) electionTime() time.Duration {
-	return pl.d.Config.Current().Raft.Heartbeat + guessedVote
+	return pl.d.Config.Current().Raft.Heartbeat + guessedVote + pl.d.Consensus.Election.Store().Delay
 }
 
 // voterFacts returns the facts that the quorum depends on.
