@@ -39,6 +39,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
 	"github.com/haven-ha/haven/internal/sys/logind"
+	"github.com/haven-ha/haven/internal/sys/systemd"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -284,6 +285,9 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		log.Info("stopping", "signal", sig.String(), "reason", reason)
 		service.Tell(log, service.Stopping)
 		if reason == haven.LeaveShutdown {
+			if systemd.Rebooting(ctx) {
+				a.NoteReboot()
+			}
 			leaveVMs(ctx, a, log)
 		}
 		bye, cancel := context.WithTimeout(ctx, leaveTimeout)

@@ -15,6 +15,9 @@ func (a *Agent) Announce(ctx context.Context, reason haven.LeaveReason) error {
 	return a.report.Announce(ctx, reason)
 }
 
+// NoteReboot records that the host's shutdown is a reboot. Call it before Leave.
+func (a *Agent) NoteReboot() { a.report.NoteReboot() }
+
 // LeaveVMs waits until the VMs of this host have been moved or stopped for its shutdown, as
 // configured. It calls atWork with the time that this may still take.
 func (a *Agent) LeaveVMs(ctx context.Context, atWork func(time.Duration)) error {

@@ -26,6 +26,8 @@ type Stamp struct {
 	// VMs are those that ran. Complete is false if the hypervisor did not answer.
 	VMs      []haven.VMID `json:"vms,omitempty"`
 	Complete bool         `json:"complete,omitempty"`
+	// Rebooting is set if the host was going down for a reboot, while no other host was still booting.
+	Rebooting bool `json:"rebooting,omitempty"`
 }
 
 // Running returns the VMs of an inventory that count as alive: not those that a migration has left paused.

@@ -102,6 +102,7 @@ func (s services) wantEmpty(what string) {
 func (s services) Reboot(context.Context) error {
 	_, _, err := s.once("reboot", time.Millisecond, func(f ServiceFaults) {
 		s.wantEmpty("reboots")
+		s.h.noteReboot()
 		if s.h.Halt(); !f.StaysOff {
 			s.h.PowerOn()
 		}

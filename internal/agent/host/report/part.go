@@ -79,6 +79,8 @@ type Reporter struct {
 	drained      atomic.Bool                     // see Drained
 	powersOff    atomic.Bool                     // a cluster shutdown is about to power this host off
 	oldStamp     atomic.Pointer[lastalive.Stamp] // of the previous boot, while it is reported
+	rebooting    atomic.Bool                     // see NoteReboot
+	stampNow     chan struct{}
 	wakeups      chan struct{}
 	reporting    atomic.Pointer[underway] // the report in flight, if any
 	mu           sync.Mutex
@@ -95,5 +97,5 @@ type Reporter struct {
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Reporter {
-	return &Reporter{d: &d, wakeups: make(chan struct{}, 1)}
+	return &Reporter{d: &d, stampNow: make(chan struct{}, 1), wakeups: make(chan struct{}, 1)}
 }

@@ -29,8 +29,20 @@ func (rp *Reporter) KeepStamp(store StampStore) func(context.Context) {
 	}
 	if old.Boot != "" && old.Boot != rp.d.Boot {
 		rp.oldStamp.Store(&old)
+		if old.Rebooting {
+			rp.d.Heartbeats.NoteRebooted(old.At)
+		}
 	}
 	return func(ctx context.Context) { rp.saveStamps(ctx, store) }
+}
+
+// NoteReboot marks the last stamps of this boot, so that the next boot knows that no power cut came between.
+func (rp *Reporter) NoteReboot() {
+	rp.rebooting.Store(rp.d.Heartbeats.BootWait() == 0)
+	select {
+	case rp.stampNow <- struct{}{}: // The agent may be killed before the next one is due.
+	default:
+	}
 }
 
 func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
@@ -41,6 +53,7 @@ func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
+		case <-rp.stampNow:
 		}
 		switch {
 		case !registered.IsZero():
@@ -54,6 +67,7 @@ func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
 		}
 		inv, _, read, _ := rp.d.Inventory.Get()
 		s := lastalive.Stamp{Boot: rp.d.Boot, At: time.Now(), VMs: lastalive.Running(&inv), Complete: inv.Complete && time.Since(read) < inventory.MaxAge}
+		s.Rebooting = rp.rebooting.Load()
 		if ctx.Err() != nil && rp.Leaving() != haven.LeaveShutdown {
 			s = lastalive.Stamp{} // The host runs on without its agent.
 		}

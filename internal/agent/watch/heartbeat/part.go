@@ -51,6 +51,7 @@ type Stores struct {
 	watchMu      sync.Mutex     // guards watched
 	watched      []haven.HostID // hosts whose heartbeats the master last asked for
 	pausedUntil  atomic.Int64   // by Deps.Boottime; see Pause
+	rebooted     atomic.Bool    // see NoteRebooted
 }
 
 // New returns the part without starting it. It does no I/O.

@@ -2,10 +2,8 @@ package heartbeat
 
 import (
 	"slices"
-	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/storagebeat"
@@ -16,19 +14,6 @@ import (
 func Verified(s storagebeat.Snapshot, v storagebeat.View) bool {
 	return v.Whole && s.Health.OwnReadBack == haven.Yes && !s.Health.ID.IsZero()
 }
-
-// BootWait returns how much longer a host may be booting after a site-wide power cut, or 0.
-func (hb *Stores) BootWait() time.Duration {
-	start, _ := hb.d.Startup.State(time.Now())
-	if start.Complete {
-		return 0
-	}
-	return max(0, evidence.BootTime-max(hb.d.Boottime(), start.Age.Duration()))
-}
-
-// CountsAsStopped reports whether an overdue heartbeat that this reader never saw change counts as
-// stopped. It does not while its host may still be booting.
-func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait() == 0 }
 
 // StoreView summarises a store's health for a report.
 func StoreView(s storagebeat.Snapshot) peer.StoreView {
