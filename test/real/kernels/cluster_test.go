@@ -81,7 +81,7 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 			return h.Verdict != haven.VerdictHealthy || !h.Connected || h.Power.State != "on" || h.Storage.State != "alive"
 		})
 	}, "hosts")
-	await(t, c, "three voters", func(r client.Raft) bool {
+	await(t, c, "a vote for each host", func(r client.Raft) bool {
 		voters := 0
 		for _, s := range r.Servers {
 			if s.Voter {
