@@ -48,10 +48,19 @@ func (t *Tracker) unreadable(now time.Time) string {
 		return fmt.Sprintf("store cannot be read: %v", t.err)
 	case !t.good:
 		return "store was not read yet"
-	case now.Sub(t.start) > t.cfg.maxGap():
+	case now.Sub(t.start) > t.validFor():
 		return fmt.Sprintf("store was last read %s ago", plain.Duration(now.Sub(t.start)))
 	}
 	return ""
+}
+
+// validFor returns how long after its start the last reading is recent. While readings keep up, that
+// includes the time that the next one needs. Otherwise a slow store would drop out during each read.
+func (t *Tracker) validFor() time.Duration {
+	if took := t.end.Sub(t.start); t.steady && took > t.cfg.Interval/4 {
+		return min(t.cfg.maxGap()+took, t.cfg.StaleAfter)
+	}
+	return t.cfg.maxGap()
 }
 
 // view fills in the current state of one heartbeat. unreadable is the result of that method.

@@ -244,10 +244,20 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 	switch {
 	case !m.io.hung.IsZero():
 		h.HungFor = now.Sub(m.io.hung)
-	case !m.io.asked.IsZero() && now.Sub(m.io.asked) > m.tracker.cfg.Interval:
+	case !m.io.asked.IsZero() && now.Sub(m.io.asked) > m.hungAfter():
 		h.HungFor = now.Sub(m.io.asked)
 	}
 	return s
+}
+
+// hungAfter returns how long an operation may be under way before the store counts as hung. A slow
+// store that keeps up may take as long as it usually does. The caller holds the lock.
+func (m *Monitor) hungAfter() time.Duration {
+	t := m.tracker
+	if !t.steady {
+		return t.cfg.Interval
+	}
+	return max(t.cfg.Interval, max(m.io.took, t.end.Sub(t.start))*3/2)
 }
 
 // heartbeat writes one heartbeat. Before the first it reads the store's identity.

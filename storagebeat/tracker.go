@@ -114,6 +114,7 @@ type Tracker struct {
 
 	good       bool      // there was a good reading
 	start, end time.Time // of the last good one
+	steady     bool      // it began within maxGap of the one before
 	err        error     // of the last reading
 	failing    time.Time // start of the first reading of those that failed since the last good one
 	own        haven.Tri
@@ -196,6 +197,7 @@ func (t *Tracker) Step(r Reading) {
 	follows := t.good && t.err == nil && r.Start.Sub(t.start) <= t.cfg.maxGap()
 	changed := t.take(r)
 	t.good, t.err, t.start, t.end = true, nil, r.Start, r.End
+	t.steady = follows
 	t.own, t.ownWhy = t.checkOwn(r)
 	t.rank()
 	for k, tr := range t.tracks {

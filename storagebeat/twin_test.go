@@ -193,7 +193,11 @@ func (w twin) judge(now time.Time, k key) (haven.Tri, time.Duration, bool) {
 	}
 	rs, follows := w.good()
 	n := len(rs) - 1
-	if now.Sub(rs[n].Start) > w.cfg.Interval*5/2 {
+	from := rs[n].Start
+	if follows[n] && rs[n].End.Sub(from) > w.cfg.Interval/4 { // a slow store that keeps up
+		from = rs[n].End
+	}
+	if now.Sub(from) > w.cfg.Interval*5/2 || now.Sub(rs[n].Start) > w.cfg.StaleAfter {
 		return haven.Unknown, 0, false
 	}
 	recs := w.records(rs, k)

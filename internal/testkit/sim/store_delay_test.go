@@ -29,7 +29,7 @@ func TestTwoHostsFailOverOnSlowStorage(t *testing.T) {
 		},
 		"the follower hangs": func(d *desk) { d.h.Freeze(true) },
 	} {
-		for _, each := range delays(25, 100, 12, 60, 110, 120, 135) {
+		for _, each := range delays(25, 100, 12, 60, 110, 120, 130, 135, 140, 160) {
 			t.Run(fmt.Sprint(name, " at ", each), func(t *testing.T) {
 				whenReady(t, installed(2, setup.Plan{}), func(d *desk) {
 					d.DelayStores(each)
@@ -57,7 +57,7 @@ func TestTwoHostsFailOverOnSlowStorage(t *testing.T) {
 }
 
 func TestTwoHostsOutlastTooSlowStorage(t *testing.T) {
-	for _, each := range delays(160, 5000, 250, 400, 1000) {
+	for _, each := range delays(150, 5000, 250, 400, 1000) {
 		t.Run(each.String(), func(t *testing.T) {
 			whenReady(t, installed(2, setup.Plan{Watchdog: true}), func(d *desk) {
 				keepsMaster(d.Cluster, func() {
