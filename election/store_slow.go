@@ -22,8 +22,8 @@ type storeSpeed struct {
 // storeLimits returns the speed at which a failover no longer works reliably. A verification is valid
 // for one lease from its request, and may have to wait for a commit. A vote must end within RPCTimeout.
 func (c Config) storeLimits() storeSpeed {
-	commit := min(c.Lease, c.RPCTimeout/2)
-	return storeSpeed{read: min(c.Lease*3/5, commit), commit: commit}
+	commit := min(c.Lease*9/10, c.RPCTimeout/2)
+	return storeSpeed{read: min(c.Lease/2, commit), commit: commit}
 }
 
 // check returns why the speed is outside the limits, or "". The text has no measured time, so that

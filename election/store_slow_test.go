@@ -19,7 +19,7 @@ func newSlowPair(t *testing.T, eachCall time.Duration) pair {
 }
 
 func TestSlowStoreKeepsTheLeaderAndElectsTheNext(t *testing.T) {
-	for _, ms := range []time.Duration{40, 45, 100, 200, 290} {
+	for _, ms := range []time.Duration{40, 45, 100, 200, 245} {
 		t.Run((ms * time.Millisecond).String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				p := newSlowPair(t, ms*time.Millisecond)
@@ -46,7 +46,7 @@ func TestSlowStoreKeepsTheLeaderAndElectsTheNext(t *testing.T) {
 }
 
 func TestTooSlowStoreIsReported(t *testing.T) {
-	for want, eachCall := range map[string]time.Duration{"a read": 310 * time.Millisecond, "a commit": 400 * time.Millisecond} {
+	for want, eachCall := range map[string]time.Duration{"a read": 270 * time.Millisecond, "a commit": 400 * time.Millisecond} {
 		bubble(t, func(t *testing.T) {
 			p := newSlowPair(t, eachCall)
 			if why := p.other.node.Store().Error; !strings.Contains(why, "too slowly: "+want) {

@@ -60,7 +60,7 @@ const (
 	storeWriteEvery = 10 * time.Second
 	maxSlowTests    = 3
 	// failoverOperations is about how many commits' time an election and the restart of a VM need.
-	failoverOperations = 12
+	failoverOperations = 30
 )
 
 func (v *storeVoter) current() storeView {

@@ -29,7 +29,7 @@ func TestTwoHostsFailOverOnSlowStorage(t *testing.T) {
 		},
 		"the follower hangs": func(d *desk) { d.h.Freeze(true) },
 	} {
-		for _, each := range delays(25, 100, 12, 60, 110, 120, 130, 135, 140, 160) {
+		for _, each := range delays(25, 100, 12, 60, 110, 120, 123, 125, 130, 140, 160) {
 			t.Run(fmt.Sprint(name, " at ", each), func(t *testing.T) {
 				whenReady(t, installed(2, setup.Plan{}), func(d *desk) {
 					d.DelayStores(each)
