@@ -132,7 +132,7 @@ func (b *baseline) see(e Event) {
 				vm.listedBy = h
 			}
 		}
-	case (e.What == BMCOff || e.What == PillObeyed) && b.runsVMs(h):
+	case (e.What == BMCOff || e.What == PillObeyed) && !h.frozen() && h.Boot() != "":
 		b.checkPowerOff(e, h)
 	case e.What == DogFired && b.runsVMs(h):
 		b.checkReset(e, h)
@@ -149,16 +149,16 @@ func (b *baseline) runsVMs(h *Host) bool {
 }
 
 // checkPowerOff allows the power-off of a silent host, unless it may be about to return from an
-// outage that its fencer suffered too.
+// outage that its fencer suffered too. That also holds for an empty host, which stays off afterwards.
 func (b *baseline) checkPowerOff(e Event, h *Host) {
 	silent := b.hosts[h.n].silent
 	if e.At-silent.until > seenFor {
-		b.c.check.violate("P12", "%s is powered off with its VMs, although it is not silent", h.ID)
+		b.c.check.violate("P12", "%s is powered off, although it is not silent", h.ID)
 		return
 	}
 	if by := b.c.Host(e.By); by != nil {
 		if shared := b.hosts[by.n].outage; shared.until >= silent.from && e.At-shared.until < returnsWithin {
-			b.c.check.violate("P12", "%s is powered off with its VMs %s after an outage that %s suffered too", h.ID, e.At-shared.until, by.ID)
+			b.c.check.violate("P12", "%s is powered off %s after an outage that %s suffered too", h.ID, e.At-shared.until, by.ID)
 		}
 	}
 }

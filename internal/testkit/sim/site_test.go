@@ -121,3 +121,23 @@ func TestLateSwitchPort(t *testing.T) {
 		}
 	}
 }
+
+// The new master has booted during the outage, so only the start-up grace protects the late host. The
+// outdated gossip of a host that was merely cut off must not end it.
+func TestOldGossipDoesNotEndTheGrace(t *testing.T) {
+	whenReady(t, installed(5, setup.Plan{}), func(d *desk) {
+		d.CompareWithPlainLibvirt()
+		for _, h := range d.Hosts() {
+			d.Silence(h, true)
+		}
+		for _, h := range d.Hosts()[:3] {
+			h.PowerOff(true)
+			d.Silence(h, false)
+			d.After(10*time.Second, h.PowerOn)
+		}
+		d.Sleep(18 * time.Second)
+		d.Silence(d.At(4), false)
+		d.Sleep(time.Minute)
+		d.expect("haven status", 0, "start-up grace")
+	})
+}

@@ -20,6 +20,10 @@ func waitMutants() []mutant {
 			old: "if !in.Blind {", new: "if true {", tests: "internal/agent/watch/detect/latehosts", only: "TestWaitForLateHost",
 		},
 		{
+			name: "outdated gossip ends the grace", promise: "P12", file: "internal/agent/watch/detect/startup.go",
+			old: "(writes || h.Storeless)", new: "(writes || true)", tests: "internal/testkit/sim", only: "TestOldGossipDoesNotEndTheGrace",
+		},
+		{
 			name: "a shutdown is fenced before its delay is over", promise: "P4", file: "internal/recovery/shutdown_stranded.go",
 			old: "runs && now.After(end)", new: "runs && !end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
 		},

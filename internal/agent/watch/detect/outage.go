@@ -24,8 +24,8 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 		return h.Reason == haven.HoldStorageOutage
 	})
 
-	// Gossip is slow to give a host up if this agent is cut off itself.
-	trustGossip := !in.Self.Master && now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedFor()
+	// A follower without a store has only gossip, which is slow to give a host up while it is cut off itself.
+	trustGossip := (step.NoStore || len(own.Stores) == 0) && !in.Self.Master && now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedFor()
 	maps.DeleteFunc(lp.lastActive, func(_ haven.HostID, active time.Duration) bool { return at-active > time.Minute })
 	for i := range in.Hosts {
 		h := &in.Hosts[i]

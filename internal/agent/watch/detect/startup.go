@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -25,7 +26,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	state, known := startup.State(now)
 	if !known || state.Complete {
 		clear(g.seen)
-	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s) {
+	} else if len(in.Hosts) == len(lp.d.Hosts.All()) && g.allBooted(in, s, lp.d.Clock.At(now)-cfg.SuspectAfter) {
 		startup.Complete()
 	}
 	if age := state.Age.Duration(); known && !g.over {
@@ -37,11 +38,11 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 }
 
 // allBooted notes the hosts that are up, and reports whether the grace protects no other from fencing.
-func (g *grace) allBooted(in *detector.Input, s *ledger.State) bool {
+func (g *grace) allBooted(in *detector.Input, s *ledger.State, recent time.Duration) bool {
 	all := true
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		if h.ID == in.Self.Host || h.Gossip.State == detector.GossipAlive {
+		if isUp(h, recent) {
 			g.seen[h.ID] = true
 		}
 		// Only the master knows that its ledger is up to date.
@@ -49,4 +50,11 @@ func (g *grace) allBooted(in *detector.Input, s *ledger.State) bool {
 		all = all && (g.seen[h.ID] || exempt || h.Role == haven.RoleWitness)
 	}
 	return all
+}
+
+// isUp reports whether a host's agent runs. Gossip alone does not show that: an agent that was cut off
+// still lists hosts that have gone, and passes them on when it returns.
+func isUp(h *detector.Host, recent time.Duration) bool {
+	writes := slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Moving == haven.Yes && !b.Undated })
+	return h.Report.Heard && h.Report.At >= recent || h.Gossip.State == detector.GossipAlive && (writes || h.Storeless)
 }
