@@ -44,7 +44,7 @@ func (t Timer) Then() string {
 	case TimerGrace:
 		return "the start-up grace period ends, or sooner if all hosts are up"
 	case TimerBoot:
-		return fmt.Sprintf("%s counts as failed; until then it may still be booting", t.Host)
+		return fmt.Sprintf("%s counts as failed if it does not answer; until then it may still be booting", t.Host)
 	case TimerAfterOutage:
 		return fmt.Sprintf("Haven stops waiting for %s to return from the outage", t.Host)
 	case TimerMassFailure:

@@ -2,6 +2,8 @@ package summary
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -99,6 +101,11 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	return forHold(client.SeverityWarning, hold.Reason, host, vm)
 }
 
+// kernelAnswers reports whether evidence is a recent answer to a TCP probe.
+func kernelAnswers(e haven.Evidence) bool {
+	return e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age < 5*time.Second
+}
+
 // forSilentHost returns the advice for a silent host about which no operator has been called.
 func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	id := h.Host
@@ -113,6 +120,11 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	switch w := h.Watchdog; {
 	case h.Role == haven.RoleWitness:
 		return advise(client.SeverityWarning, "Check the power, console and network of %s: the cluster is one vote short without it.", id)
+	case verdict == haven.VerdictUnknown && slices.ContainsFunc(h.Evidence, kernelAnswers):
+		return advice{
+			severity: client.SeverityWarning, command: "systemctl start havend",
+			next: fmt.Sprintf("%s answers on the network, but its agent does not. If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", id),
+		}
 	case w != nil && w.State == "waiting":
 		return waitFor("the watchdog of %s resets it in about %s, and its VMs then restart.", id, plain.Duration(max(w.Left, 1000).Duration()))
 	case hold.Reason != "":

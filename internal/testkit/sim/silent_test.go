@@ -67,6 +67,9 @@ func bootWithBrokenConfig(d *desk, outage string) {
 	}
 	d.Sleep(20 * time.Second)
 	d.expect("haven status", 0, "!(power|[Ss]witch) it off")
+	if outage == "blackout" {
+		d.expect("haven status", 0, "{host} answers on the network, but its agent does not")
+	}
 	d.h.BreakConfig(false)
 	d.Recovered(time.Minute, d.h.N())
 }
