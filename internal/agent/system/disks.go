@@ -35,8 +35,8 @@ func (realDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
 	return disks, nil
 }
 
-// probeChildTimeout bounds the reading of one disk before a start.
-const probeChildTimeout = 5 * time.Second
+// probeChildTimeout bounds the reading of one disk before a start. Most callers wait less.
+const probeChildTimeout = 30 * time.Second
 
 // childProber reads VM disks in a child process.
 type childProber struct{ child *storagebeat.Child }

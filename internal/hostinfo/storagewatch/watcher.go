@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// StartTimeout is the most that a check before a VM's start waits, whatever the configured timeout.
+// StartTimeout is the most that a check before a VM's start on another host waits, whatever the configured timeout.
 const StartTimeout = 5 * time.Second
 
 const (

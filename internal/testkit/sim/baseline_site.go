@@ -11,7 +11,7 @@ import (
 // The longest time for each storage request at which P12 still expects something of the storage.
 const (
 	slowestHeartbeats = 100 * time.Millisecond
-	slowestDisks      = 500 * time.Millisecond
+	slowestDisks      = 1500 * time.Millisecond
 )
 
 // siteHost is the true state of a host at one moment.
@@ -88,5 +88,9 @@ func (s siteState) canTakeOver(n int) bool {
 // mustStart reports whether no exception keeps a VM from starting on the n-th host.
 func (s siteState) mustStart(vm haven.VMID, n int) bool {
 	h := s.hosts[n]
+	// P1 leaves a host out only if a store shows that its heartbeats have stopped.
+	if !h.heartbeats && slices.ContainsFunc(s.hosts, func(other siteHost) bool { return !other.agent }) {
+		return false
+	}
 	return h.agent && h.quorum && h.disks && !h.maintenance && !s.disarmed && !s.contested[vm]
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
@@ -114,7 +115,7 @@ func (f files) open(ctx context.Context, path string, write bool) error {
 
 // read is open with the timeout of the agent's reader processes.
 func (f files) read(ctx context.Context, path string) error {
-	ctx, cancel := context.WithTimeout(ctx, f.l.ioTimeout())
+	ctx, cancel := patience.WithTimeout(ctx, f.l.ioTimeout())
 	defer cancel()
 	return f.open(ctx, path, false)
 }

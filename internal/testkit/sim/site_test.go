@@ -15,7 +15,10 @@ import (
 // the other rules.
 func TestSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
-	for _, seed := range seedsAnd(3) {
+	failedBefore := []uint64{
+		47, // P12: no VM started from a busy NAS.
+	}
+	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/12%2]
 			whenReady(t, func(s *sim.Scenario) {
@@ -139,5 +142,13 @@ func TestOldGossipDoesNotEndTheGrace(t *testing.T) {
 		d.Silence(d.At(4), false)
 		d.Sleep(time.Minute)
 		d.expect("haven status", 0, "start-up grace")
+	})
+}
+
+func TestVMsStartFromBusyNAS(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		d.cycleMains(d.Hosts()...)
+		d.DelayStores(time.Second)
+		d.Recovered(sim.StartsWithin, 1, 2, 3)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/vmrestart"
 )
 
@@ -39,8 +40,16 @@ func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	if q.Start != nil && q.Start.CheckDisks != nil {
 		starter = &checkedStart{Starter: starter, d: od.d, request: q}
 	}
+	if q.Start != nil && q.Start.Home {
+		starter = homeStart{starter}
+	}
 	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, q.XML, od})
 }
+
+// homeStart is a start on the VM's last host. Plain libvirt would wait for a busy NAS there (P12).
+type homeStart struct{ vmrestart.Starter }
+
+func (s homeStart) Prepare(ctx context.Context) error { return s.Starter.Prepare(patience.Extend(ctx)) }
 
 // ownStart lets the start guard recognise a start that the master has ordered and confirmed.
 type ownStart struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/imagechain"
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -49,7 +50,7 @@ func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []
 		if !d.Writable {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+		ctx, cancel := patience.WithTimeout(ctx, checkTimeout)
 		chain, err := h.chainOf(ctx, d.Layers[0])
 		if err == nil && !chain.Complete && len(chain.Backing) == 0 { // as with root_squash
 			for _, layer := range d.Layers[1:] {
@@ -120,7 +121,7 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 
 // stores reports whether this host's persistent definition of a VM has these disks.
 func (h Host) stores(ctx context.Context, id haven.VMID, disks haven.DiskSum) bool {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := patience.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	source, err := h.Hypervisor.Source(ctx, id)
 	return err == nil && diskSum(source.Stored) == disks

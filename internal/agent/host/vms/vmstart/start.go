@@ -18,6 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/sys/fileid"
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -120,7 +121,7 @@ func (s *start) Start(ctx context.Context) (vmrestart.Outcome, []string, error) 
 // checkNeeds verifies the needs that hold the VM's data, and returns the paths of its disks.
 // The other needs are left to libvirt, which refuses a start without them.
 func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := patience.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	defined, err := s.Hypervisor.Disks(s.xml)
 	if err != nil {
@@ -158,7 +159,7 @@ func (s *start) notLocal(ctx context.Context, need haven.Need) bool {
 // checkUnlisted is for a VM whose host failed before it could identify the disks. Here the
 // disks must at least be on shared storage.
 func (s *start) checkUnlisted(ctx context.Context) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := patience.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	disks, err := s.Hypervisor.Disks(s.xml)
 	if err != nil {
@@ -184,7 +185,7 @@ func (s *start) probe(ctx context.Context, disk string) error {
 	if s.declaredShared(disk) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := patience.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	// With root_squash, QEMU's user may have a right that root lacks.
 	if err := s.Prober.ReadProbe(ctx, disk); err != nil && !errors.Is(err, fs.ErrPermission) {

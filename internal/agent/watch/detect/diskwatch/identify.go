@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/haven-ha/haven/internal/sys/patience"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -41,7 +42,8 @@ func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain
 // inTurn runs an operation on the lane of a path.
 //
 // Concurrent callers wait for their turn until ctx ends. When an operation hangs, those
-// that waited behind it fail with its error: each would wait as long again.
+// that waited behind it fail with its error: each would wait as long again. A caller with
+// more patience makes its own attempt.
 func (r *Reader) inTurn(ctx context.Context, path string, op func(context.Context, *storagebeat.Child) error) error {
 	lane := r.lane(filepath.Dir(path))
 	q, arrived := &r.queues[lane], time.Now()
@@ -53,10 +55,10 @@ func (r *Reader) inTurn(ctx context.Context, path string, op func(context.Contex
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("examine %s: %w", path, err)
 	}
-	if q.hungAt.After(arrived) {
+	if q.hungAt.After(arrived) && !patience.Extended(ctx) {
 		return q.hung
 	}
-	limited, cancel := context.WithTimeout(ctx, r.timeout())
+	limited, cancel := patience.WithTimeout(ctx, r.timeout())
 	defer cancel()
 	err := op(limited, r.children[lane])
 	if errors.Is(err, storagebeat.ErrTimeout) && ctx.Err() == nil {
