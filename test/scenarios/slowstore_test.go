@@ -14,8 +14,10 @@ import (
 func TestSlowStorage(t *testing.T) {
 	for _, each := range []time.Duration{25 * time.Millisecond, 100 * time.Millisecond} {
 		t.Run(each.String(), func(t *testing.T) {
-			s := newSite(t, options{hosts: 2})
+			s := newSite(t, options{hosts: 2, more: initSettings})
 			master, _ := s.paired()
+			s.installHooks()
+			s.reloadHooks()
 			guests := s.guests(master, "a")
 			s.ok(s.lab.StorageAll(t.Context(), lab.StorageSlow(each)))
 			s.untouched(20*time.Second, 1, guests)
