@@ -90,6 +90,12 @@ type MigrationReport struct {
 	Percent int `json:"percent,omitempty"`
 	// WaitsFor names the job of the VM that must end first, such as "backup job".
 	WaitsFor string `json:"waits_for,omitempty"`
+	// Pass counts the passes over the memory. Those after the first send what the guest has changed.
+	Pass int `json:"pass,omitempty"`
+	// Throttle is the percentage by which the guest is slowed so that the migration can end.
+	Throttle int `json:"throttle,omitempty"`
+	// Paused says that the VM arrived, and must not be resumed because its user paused it.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // Errors that more than one package gives or looks for.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
@@ -80,8 +81,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 		if m != nil && (m.Result == "" || !m.BegunAt.Equal(last)) {
 			switch m.Result {
 			case "moved":
-				a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, m.To))
-				return nil
+				return a.showArrival(ctx, to, vm)
 			case "failed", "cancelled", "lost":
 				return fmt.Errorf("%s did not migrate: %s", vm.Name, migrationText(m))
 			case "waits":
@@ -103,6 +103,23 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 	}
 }
 
+// showArrival says where a VM has migrated to. Every VM arrives paused, so that state counts only
+// after the target has had time for another report.
+func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (err error) {
+	host := vm.Migration.To
+	if vm.State == haven.VMPaused && sleep.For(ctx, time.Second) {
+		if vm, err = to.oneVM(ctx, string(vm.VM.VM)); err != nil {
+			return err
+		}
+	}
+	if vm.State == haven.VMPaused {
+		a.progress(fmt.Sprintf("%s is on %s, and stays paused.", vm.Name, host))
+	} else {
+		a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, host))
+	}
+	return nil
+}
+
 // oneVM asks for one VM, in a conversation of its own.
 func (t *target) oneVM(ctx context.Context, name string) (vm client.VMDetail, err error) {
 	s, err := t.dial(ctx)
@@ -122,7 +139,21 @@ func migrationUnderWay(m *client.Migration) string {
 	if m.WaitsFor != "" {
 		return fmt.Sprintf("waiting for its %s before it migrates to %s", m.WaitsFor, m.To)
 	}
+	if m.Throttle > 0 {
+		return fmt.Sprintf("migrating to %s; the busy guest is slowed by %d %%", m.To, m.Throttle)
+	}
 	return "migrating to " + string(m.To)
+}
+
+// migrationProgress says how far a migration is. Only the first pass has a known size.
+func migrationProgress(m *client.Migration) string {
+	switch {
+	case m.Throttle > 0:
+		return fmt.Sprintf("pass %d; the guest changes its memory too fast, and is slowed by %d %%", m.Pass, m.Throttle)
+	case m.Pass > 1:
+		return fmt.Sprintf("pass %d, copying changed memory", m.Pass)
+	}
+	return fmt.Sprintf("%d %%", m.Percent)
 }
 
 // migrationDetail says in plain words why a migration waits, or how it ended.
@@ -138,7 +169,7 @@ func migrationText(m *client.Migration) string {
 	case m.WaitsFor != "":
 		return fmt.Sprintf("from %s to %s (%s), waiting for its %s", m.From, m.To, m.Cause, m.WaitsFor)
 	case m.Result == "":
-		return fmt.Sprintf("from %s to %s (%s), %d %%", m.From, m.To, m.Cause, m.Percent)
+		return fmt.Sprintf("from %s to %s (%s), %s", m.From, m.To, m.Cause, migrationProgress(m))
 	case m.To == "":
 		return fmt.Sprintf("%s on %s (%s): %s", m.Result, m.From, m.Cause, migrationDetail(m))
 	}

@@ -64,6 +64,10 @@ type Migration struct {
 	NeedsFix bool `json:"needs_fix,omitempty"`
 	// WaitsFor names the job of the VM that must end first, such as "backup job".
 	WaitsFor string `json:"waits_for,omitempty"`
+	// Pass counts the passes over the memory. Those after the first send what the guest has changed.
+	Pass int `json:"pass,omitempty"`
+	// Throttle is the percentage by which the guest is slowed so that the migration can end.
+	Throttle int `json:"throttle,omitempty"`
 	// DetailText repeats Detail.
 	DetailText string `json:"detail_text,omitempty"`
 }

@@ -61,6 +61,8 @@ func (w *world) landing(a Land) error {
 	case a.Discard:
 		w.log("       the copy of %s on %s is ended", w.names[a.VM], h.id)
 		delete(h.vms, a.VM)
+	case info.Reason == "api-error" && w.targetHasCopy(a.VM):
+		return errors.New(`failed to get "write" lock`)
 	case info.State == haven.VMIncoming && info.Reason != "migration": // with that, no job is left
 		w.violation("P1: %s is to run on %s before it has arrived", w.names[a.VM], h.id)
 	default:
@@ -70,6 +72,13 @@ func (w *world) landing(a Land) error {
 		w.start(h, a.VM)
 	}
 	return nil
+}
+
+// targetHasCopy reports whether the target of a VM's latest migration holds the locks on its images.
+func (w *world) targetHasCopy(id haven.VMID) bool {
+	to := w.hosts[w.state.VMs[id].Migration.To]
+	info, listed := to.vms[id]
+	return to.on && listed && info.State.Present()
 }
 
 func (w *world) mayBegin(a Move, h, to *host) string {

@@ -72,8 +72,8 @@ type Land struct {
 	Discard bool
 }
 
-// Key of a landing: each VM has one at a time.
-func (a Land) Key() string { return "land/" + string(a.VM) }
+// Key of a landing: each VM has one at a time on each host.
+func (a Land) Key() string { return "land/" + string(a.VM) + "/" + string(a.Host) }
 
 // Bounds of migrations.
 const (
@@ -101,6 +101,7 @@ type migrationProgress struct {
 	landAskedAt time.Time
 	landDoneAt  time.Time // inventories from before this are outdated
 	landError   string
+	retriedAt   time.Time // when the source was last asked to repeat a failed resume
 
 	ran          bool      // the target was seen running the VM, so the source's copy is older than the disks
 	unclearSince time.Time // since when one end has not reported whether it has the VM
@@ -125,6 +126,7 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	}
 	seen := mg.progressOf(vm)
 	seen.answeredAt, seen.detail = mg.now, d.Migration.Detail
+	seen.ran = seen.ran || d.Migration.Paused // The paused VM on the target is no copy to resume or discard.
 	if d.Migration.State == haven.MigrationOver && seen.overAt.IsZero() {
 		seen.overAt, seen.arrived = mg.now, d.Migration.Arrived
 		mg.wake(time.Millisecond)

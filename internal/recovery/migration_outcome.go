@@ -65,7 +65,14 @@ func (e migrationEnd) copied() bool {
 // A libvirtd that restarts at that moment leaves it so on purpose, because it does not know
 // whether the target runs it.
 func (e migrationEnd) stranded() bool {
-	return e.has == haven.Yes && e.info.Reason == "migration" && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
+	waits := e.has == haven.Yes && e.info.Reason == "migration" && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
+	return waits || e.resumeFailed()
+}
+
+// resumeFailed reports whether libvirt gave the migration up, and could not resume the VM at its
+// source. With newer versions, the target's paused copy holds the locks on the images.
+func (e migrationEnd) resumeFailed() bool {
+	return e.has == haven.Yes && e.info.State == haven.VMPaused && e.info.Reason == "api-error"
 }
 
 // String describes what an end has.
@@ -128,6 +135,18 @@ func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act Land
 	}
 }
 
+// retryResume repeats libvirt's own attempt to resume the source. It works as soon as the target's
+// locks are gone, which can be long before the target reports that.
+func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
+	mig := vm.Moving()
+	if mg.now.Sub(seen.retriedAt) < moveEvery || mg.thirdHost(vm) != "" {
+		return
+	}
+	if mg.begin(Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot}) {
+		seen.retriedAt = mg.now
+	}
+}
+
 // conclude ends a migration whose job is over, from what both ends report.
 func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProgress) {
 	mig := vm.Moving()
@@ -142,6 +161,10 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	}
 	gaveAway := from.has == haven.No && (seen.arrived || from.info.Standing() == haven.StandingMoved)
 	stays := from.stranded() && !seen.arrived && !seen.ran
+	neverRanOnTarget := to.info.Reason != "shutdown" && (from.resumeFailed() || s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "crashed")
+	if stays && from.resumeFailed() && (!to.known || to.copied()) {
+		mg.retryResume(vm, seen)
+	}
 	switch {
 	case !from.known || !to.known:
 		if mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter {
@@ -156,12 +179,16 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	case to.runs() && from.has == haven.No, gaveAway && to.has == haven.No && to.info.State != "" && (seen.arrived || mg.locations.reachedCluster(vm)):
 		// What arrived may have ended since. As its owner the target says whether its user wanted that.
 		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: mg.now})
-		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)})
+		text := fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)
+		if to.info.Standing() == haven.StandingPaused {
+			text = fmt.Sprintf("%s is now on %s, and stays paused", vm.Name, mig.To)
+		}
+		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: text})
 		mg.wake(time.Millisecond)
 	case stays && mg.thirdHost(vm) != "": // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
 		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
 			"it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s", mig.From, mg.thirdHost(vm), plain.ShellWord(vm.Name))})
-	case stays && to.has == haven.No && s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "shutdown" && to.info.Reason != "crashed": // It never ran there.
+	case stays && to.has == haven.No && neverRanOnTarget:
 		mg.requestLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter):
 		if mg.cancelReason(s, vm) != "" {

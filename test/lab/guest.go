@@ -21,6 +21,8 @@ type GuestConfig struct {
 	UUID string // empty: drawn
 	// Slow makes it write once a second instead of nine times, for labs with many.
 	Slow bool
+	// Busy is like Slow, and also keeps changing 64 MiB of memory. MemoryMiB must be over 80.
+	Busy bool
 	// Thick gives its disk all space at once, as a user who fears a full file
 	// system does; without, it takes space as it writes.
 	Thick bool
@@ -98,6 +100,9 @@ func (l *Lab) NewGuest(c GuestConfig) (*Guest, error) {
 	boot := guestos.Fast
 	if c.Slow {
 		boot = guestos.Slow
+	}
+	if c.Busy {
+		boot = guestos.Busy
 	}
 	disk, err := os.OpenFile(g.Image(), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -22,14 +22,14 @@ import (
 
 // filledGuest starts a guest with mib MiB of random data in its memory. QEMU loads the data only
 // when the guest boots, so the target of a migration gets all of it from the network.
-func (s *site) filledGuest(h *lab.Host, name string, mib int) *lab.Guest {
+func (s *site) filledGuest(h *lab.Host, c lab.GuestConfig, mib int) *lab.Guest {
 	s.t.Helper()
-	data, err := os.Create(filepath.Join(s.lab.Dir(), name+".memory"))
+	data, err := os.Create(filepath.Join(s.lab.Dir(), c.Name+".memory"))
 	s.ok(err)
 	_, err = io.CopyN(data, rand.Reader, int64(mib)<<20)
 	s.ok(err)
 	s.ok(data.Close())
-	emulator := filepath.Join(s.lab.Dir(), "qemu-system-"+name)
+	emulator := filepath.Join(s.lab.Dir(), "qemu-system-"+c.Name)
 	s.ok(os.WriteFile(emulator, []byte(`#!/bin/sh
 case "$*" in
 *-incoming*) ;;
@@ -37,7 +37,8 @@ case "$*" in
 esac
 exec /usr/bin/qemu-system-x86_64 "$@"
 `), 0o755))
-	g := s.guest(h, lab.GuestConfig{Name: name, MemoryMiB: mib + 32, Emulator: emulator, Slow: true})
+	c.MemoryMiB, c.Emulator, c.Slow = mib+32, emulator, true
+	g := s.guest(h, c)
 	s.ok(os.Remove(data.Name()))
 	s.arrived(h, g)
 	return g
@@ -94,7 +95,7 @@ func TestMigrationsOnSaturatedLink(t *testing.T) {
 	s := newSite(t, options{})
 	s.whole()
 	other := s.slave()
-	guests := []*lab.Guest{s.filledGuest(other, "web", mib), s.filledGuest(other, "db", mib)}
+	guests := []*lab.Guest{s.filledGuest(other, lab.GuestConfig{Name: "web"}, mib), s.filledGuest(other, lab.GuestConfig{Name: "db"}, mib)}
 	term, master, before := s.whole().Term, s.master(), len(s.suspicions())
 	s.ok(s.lab.FillQueues(t.Context()))
 	for _, queue := range []time.Duration{20 * time.Millisecond, 10 * time.Second} {
@@ -152,7 +153,7 @@ func TestMigrationNetwork(t *testing.T) {
 	})
 	s.whole()
 	from, to := s.slave(), s.master()
-	g := s.filledGuest(from, "web", mib)
+	g := s.filledGuest(from, lab.GuestConfig{Name: "web"}, mib)
 	if took := s.migrateAll(to, g); took < mib/limit*time.Second {
 		t.Errorf("%d MiB at %d MiB/s took only %s", mib, limit, took)
 	}

@@ -3,12 +3,15 @@
 package scenarios
 
 import (
+	"bufio"
+	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
@@ -22,76 +25,153 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-// TestMigrationSpeed prints how long Haven and virsh take to migrate 1 GiB of used memory, and the CPU
-// time of both hosts. "make migrations" runs it.
+const (
+	speedMiB = 1024
+	byVirsh  = "virsh migrate"
+	byHaven  = "haven vm migrate"
+)
+
+// TestMigrationSpeed prints how long Haven and virsh take to migrate 1 GiB of used memory, the guest's
+// pause, and the CPU time of both hosts. "make migrations" runs it.
 func TestMigrationSpeed(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("HAVEN_MIGRATIONS"))
 	if rounds < 1 {
 		t.Skip("set HAVEN_MIGRATIONS to the number of rounds")
 	}
-	const mib = 1024
-	s := newSite(t, options{level: "info"})
-	s.whole()
-	s.enableQEMUTLS()
-	pair := s.slaves()
-	from, to := pair[0], pair[1]
-	g := s.filledGuest(from, "big", mib)
-	cpuTime := func() (hosts, agents time.Duration) {
-		for _, h := range pair {
-			used, err := h.CPUTime()
-			s.ok(err)
-			_, agent := s.usage(h)
-			hosts, agents = hosts+used, agents+agent
-		}
-		return hosts, agents
+	for _, row := range []struct {
+		name string
+		busy bool
+		mbit int // 0 is unlimited
+	}{{"idle", false, 0}, {"writing", true, 0}, {"gigabit", false, 1000}} {
+		t.Run(row.name, func(t *testing.T) {
+			s := newSite(t, options{level: "info"})
+			s.enableQEMUTLS()
+			term, pair := s.whole().Term, s.slaves()
+			b := &speedBench{site: s, from: pair[0], to: pair[1], events: make(chan runEvent, 16)}
+			b.guest = s.filledGuest(b.from, lab.GuestConfig{Name: "big", Busy: row.busy}, speedMiB)
+			b.watchEvents(b.from)
+			b.watchEvents(b.to)
+			b.measure(byVirsh) // The first one also pays for libvirt's probe of the emulator.
+			if row.mbit > 0 {
+				s.ok(s.lab.Each(func(h *lab.Host) error { return h.ShapeMgmt(t.Context(), row.mbit, 20*time.Millisecond) }))
+			}
+			b.compare(rounds)
+			s.once(1, b.guest)
+			if now := s.whole().Term; now != term {
+				t.Errorf("term %s became %s", term, now)
+			}
+		})
 	}
-	const plain, ours = "virsh migrate", "haven vm migrate"
-	// measure returns the duration, the hosts' CPU time and the agents' part of that.
-	measure := func(way string) [3]time.Duration {
-		had := s.receivedMiB(to, "mgmt")
-		hosts, agents := cpuTime()
-		began := time.Now()
-		if way == ours {
-			s.migrateAll(to, g)
-		} else {
-			const uri = "qemu+unix:///system?socket="
-			args := slices.Concat([]string{"-c", uri + from.LibvirtSocket()}, strings.Fields(way)[1:],
-				[]string{"--live", "--persistent", "--auto-converge", g.Name, uri + to.LibvirtSocket(), "tcp://" + to.Address})
-			if out, err := exec.CommandContext(t.Context(), "virsh", args...).CombinedOutput(); err != nil {
-				t.Fatalf("%s: %v\n%s", way, err, out)
+}
+
+// speedBench migrates one guest back and forth.
+type speedBench struct {
+	*site
+	guest    *lab.Guest
+	from, to *lab.Host
+	events   chan runEvent
+}
+
+// runEvent is a STOP or RESUME event, with QEMU's own time stamp.
+type runEvent struct {
+	name    string
+	seconds float64
+}
+
+// watchEvents passes on the events of a host until the test ends.
+func (b *speedBench) watchEvents(h *lab.Host) {
+	ctx, cancel := context.WithCancel(b.t.Context())
+	cmd := exec.CommandContext(ctx, "stdbuf", "-oL", "virsh", "-c", "qemu+unix:///system?socket="+h.LibvirtSocket(),
+		"qemu-monitor-event", "--loop", "--regex", "--event", "^(STOP|RESUME)$")
+	out, err := cmd.StdoutPipe()
+	b.ok(err)
+	b.ok(cmd.Start())
+	b.t.Cleanup(func() {
+		cancel()
+		_ = cmd.Wait()
+	})
+	go func() {
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			var e runEvent
+			if _, err := fmt.Sscanf(lines.Text(), "event %s at %f", &e.name, &e.seconds); err == nil {
+				b.events <- e
 			}
 		}
-		took := time.Since(began)
-		hostsAfter, agentsAfter := cpuTime()
-		if got := s.receivedMiB(to, "mgmt") - had; got < mib {
-			t.Fatalf("%s sent only %d MiB", way, got)
+	}()
+}
+
+// pause returns for how many seconds the latest migration stopped the guest.
+func (b *speedBench) pause() float64 {
+	at := map[string]float64{}
+	for len(at) < 2 {
+		select {
+		case e := <-b.events:
+			at[e.name] = e.seconds
+		case <-time.After(10 * time.Second):
+			b.t.Fatalf("QEMU reported only %v", at)
 		}
-		s.arrived(to, g)
-		from, to = to, from
-		return [3]time.Duration{took, hostsAfter - hosts, agentsAfter - agents}
 	}
-	measure(plain) // The first one also pays for libvirt's probe of the emulator.
-	ways := []string{plain, plain + " --tls", ours}
-	t.Log("| Link | Command | Median, s | Against virsh | CPU of both hosts, s | Of that, agents |")
-	for _, link := range []string{"unlimited", "1 Gbit/s"} {
-		if link != "unlimited" {
-			s.ok(s.lab.Each(func(h *lab.Host) error { return h.ShapeMgmt(t.Context(), 1000, 20*time.Millisecond) }))
+	return at["RESUME"] - at["STOP"]
+}
+
+func (b *speedBench) cpuTime() (hosts, agents time.Duration) {
+	for _, h := range []*lab.Host{b.from, b.to} {
+		used, err := h.CPUTime()
+		b.ok(err)
+		_, agent := b.usage(h)
+		hosts, agents = hosts+used, agents+agent
+	}
+	return hosts, agents
+}
+
+// measure migrates the guest once, and returns its figures in seconds.
+func (b *speedBench) measure(command string) map[string]float64 {
+	had := b.receivedMiB(b.to, "mgmt")
+	hosts, agents := b.cpuTime()
+	began := time.Now()
+	if command == byHaven {
+		b.migrateAll(b.to, b.guest)
+	} else {
+		const uri = "qemu+unix:///system?socket="
+		args := slices.Concat([]string{"-c", uri + b.from.LibvirtSocket()}, strings.Fields(command)[1:],
+			[]string{"--live", "--persistent", "--auto-converge", b.guest.Name, uri + b.to.LibvirtSocket(), "tcp://" + b.to.Address})
+		if out, err := exec.CommandContext(b.t.Context(), "virsh", args...).CombinedOutput(); err != nil {
+			b.t.Fatalf("%s: %v\n%s", command, err, out)
 		}
-		results := map[string][][3]time.Duration{}
-		for range rounds {
-			for _, way := range ways {
-				results[way] = append(results[way], measure(way))
+	}
+	took := time.Since(began)
+	hostsAfter, agentsAfter := b.cpuTime()
+	if got := b.receivedMiB(b.to, "mgmt") - had; got < speedMiB {
+		b.t.Fatalf("%s sent only %d MiB", command, got)
+	}
+	b.arrived(b.to, b.guest)
+	b.from, b.to = b.to, b.from
+	return map[string]float64{
+		"time": took.Seconds(), "pause": b.pause(), "hosts": (hostsAfter - hosts).Seconds(), "agents": (agentsAfter - agents).Seconds(),
+	}
+}
+
+// compare prints the medians of each command, and its longest pause.
+func (b *speedBench) compare(rounds int) {
+	commands := []string{byVirsh, byVirsh + " --tls", byHaven}
+	results := map[[2]string][]float64{}
+	for range rounds {
+		for _, command := range commands {
+			for figure, value := range b.measure(command) {
+				key := [2]string{command, figure}
+				results[key] = append(results[key], value)
 			}
 		}
-		median := func(way string, column int) float64 {
-			slices.SortFunc(results[way], func(a, b [3]time.Duration) int { return int(a[column] - b[column]) })
-			return results[way][rounds/2][column].Seconds()
-		}
-		for _, way := range ways {
-			t.Logf("| %s | `%s` | %.1f | %.2f | %.1f | %.1f |", link, way, median(way, 0), median(way, 0)/median(plain, 0), median(way, 1), median(way, 2))
-		}
 	}
-	s.once(1, g)
+	median := func(command, figure string) float64 {
+		return slices.Sorted(slices.Values(results[[2]string{command, figure}]))[rounds/2]
+	}
+	b.t.Log("| Command | Time, s | Against virsh | Against --tls | Pause, s | Longest pause, s | CPU of both hosts, s | Of that, agents |")
+	for _, c := range commands {
+		took := median(c, "time")
+		b.t.Logf("| `%s` | %.1f | %.2f | %.2f | %.3f | %.3f | %.1f | %.1f |", c, took, took/median(commands[0], "time"), took/median(commands[1], "time"),
+			median(c, "pause"), slices.Max(results[[2]string{c, "pause"}]), median(c, "hosts"), median(c, "agents"))
+	}
 }
 
 // enableQEMUTLS sets the hosts up for "virsh migrate --tls".

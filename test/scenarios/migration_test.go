@@ -38,7 +38,7 @@ func (s *site) traveller(h *lab.Host) traveller {
 func (g traveller) setsOff(from, to *lab.Host) {
 	g.t.Helper()
 	g.speed(from, "1")
-	g.act("/v1/vms/"+g.Name+"/migrate", client.Act{To: haven.HostID(to.Name)})
+	g.act("/v1/vms/"+g.Name+"/migrate", client.Act{To: haven.HostID(to.Name), WhenPossible: true})
 	g.eventually(time.Minute, "memory on its way to "+to.Name, func() bool {
 		out, err := from.Virsh(g.t.Context(), "domjobinfo", g.Name)
 		return err == nil && strings.Contains(out, "Data processed") && !strings.Contains(out, "Data processed:   0.000")
@@ -64,30 +64,38 @@ func (g traveller) ended(limit time.Duration, but ...*lab.Host) *lab.Host {
 	return h
 }
 
-// handOver lets a shut gate hold a migration when its target has all of the guest, and
-// its source has just ended its own copy: there libvirtd runs a program.
-func (s *site) handOver() gate {
+// installHoldingHooks prepares the hosts for holdInHook.
+func (s *site) installHoldingHooks() {
 	s.t.Helper()
 	for _, h := range s.lab.Hosts() {
 		s.ok(os.MkdirAll(h.Path("/etc/libvirt/hooks"), 0o755))
 		s.ok(os.WriteFile(h.Path("/etc/libvirt/hooks/qemu"), []byte(`#!/bin/sh
-[ "$2" = stopped ] || exit 0
-while [ -e `+lab.HostConfigDir+`/gate ]; do touch `+handedOver+`; sleep 0.05; done
+[ -e /run/hold-$2 ] || exit 0
+mv /run/hold-$2 /run/held
+while [ -e /run/held ]; do sleep 0.05; done
 `), 0o755))
 		s.ok(h.Kill(s.t.Context(), "libvirtd")) // it looks for such programs when it starts
-		s.ok(h.WaitReady(s.t.Context()))
 	}
-	return gate{s}
+	s.ok(s.lab.Each(func(h *lab.Host) error { return h.WaitReady(s.t.Context()) }))
 }
 
-const handedOver = "/run/handed-over"
+// holdInHook calls begin, and returns when libvirtd on h waits in its hook for an operation.
+func (s *site) holdInHook(h *lab.Host, operation string, begin func()) (goOn func()) {
+	s.t.Helper()
+	s.ok(os.WriteFile(h.Path("/run/hold-"+operation), nil, 0o600))
+	begin()
+	s.eventually(time.Minute, "the hook for "+operation, func() bool {
+		_, err := os.Stat(h.Path("/run/held"))
+		return err == nil
+	})
+	return func() { s.ok(os.Remove(h.Path("/run/held"))) }
+}
 
 // TestMigrationFaults: one end of a live migration dies in the middle of it, or the
 // master does. One copy of the guest runs in the end, and never two (P1, P7).
 func TestMigrationFaults(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, options{})
-	gate := s.handOver()
 	from := s.slave()
 	g := s.traveller(from)
 	// The third host leads, unless the guest's own does.
@@ -144,15 +152,10 @@ func TestMigrationFaults(t *testing.T) {
 	from = s.owner(g.Guest)
 	to = next()
 	before = s.nonce(g.Guest)
-	gate.shut(from)
-	g.setsOff(from, to)
-	g.speed(from, "1000")
-	s.eventually(time.Minute, "the hand-over", func() bool { _, err := os.Stat(from.Path(handedOver)); return err == nil })
-	if state, err := g.State(t.Context(), to); err != nil || state != "paused" {
-		t.Errorf("at its target it is %s, want paused; %v", state, err)
-	}
+	goOn := (&trip{traveller: g, from: from, to: to}).holdLastAnswer()
+	s.ok(from.Pause(t.Context(), "libvirtd"))
+	goOn()
 	s.ok(from.CutPower(t.Context()))
-	gate.open(from)
 	s.elsewhere(2*time.Minute, g.Guest, before)
 	s.settled(time.Minute, from)
 	s.alone(3, g.Guest)

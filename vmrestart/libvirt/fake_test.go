@@ -44,7 +44,6 @@ const (
 	procJob          = 298
 	procMigrate      = 305
 	procRegister     = 316
-	procLifecycleEv  = 318
 	procStats        = 344
 	procDefine       = 350
 )

@@ -21,8 +21,8 @@ type MigrateOptions struct {
 	// Tunnel sends the VM's memory through that connection too. Without, the
 	// target's QEMU listens on a port for this host's.
 	Tunnel bool
-	// Data is where the target's QEMU listens, such as tcp://10.0.0.2, when not
-	// tunnelled; empty leaves it to the target's libvirtd, which names its host.
+	// Data is where the target's QEMU listens, such as tcp://10.0.0.2 or unix:///run/y.sock,
+	// when not tunnelled; empty leaves it to the target's libvirtd, which names its host.
 	Data string
 }
 
@@ -35,6 +35,13 @@ type MigrateOptions struct {
 // has another owner.
 const migrateFlags = lv.MigrateLive | lv.MigratePeer2peer | lv.MigratePersistDest |
 	lv.MigratePaused | lv.MigrateAbortOnError | lv.MigrateAutoConverge
+
+// A busy guest is slowed by these percentages, a step every second pass. QEMU's own steps take
+// twice as many passes to show whether the migration can end.
+const (
+	firstThrottle = 30
+	throttleStep  = 20
+)
 
 // recallLimit is how long a migration is waited for that was told to stop. libvirtd
 // gives up a target that has gone silent after half a minute.
@@ -142,7 +149,10 @@ func migrate(l *lv.Libvirt, id haven.VMID, o MigrateOptions, send func() bool) (
 
 func (o MigrateOptions) arguments() (lv.DomainMigrateFlags, []lv.TypedParam) {
 	flags := migrateFlags
-	var params []lv.TypedParam
+	params := []lv.TypedParam{
+		{Field: lv.MigrateParamAutoConvergeInitial, Value: *lv.NewTypedParamValueInt(firstThrottle)},
+		{Field: lv.MigrateParamAutoConvergeIncrement, Value: *lv.NewTypedParamValueInt(throttleStep)},
+	}
 	if o.Tunnel {
 		flags |= lv.MigrateTunnelled
 	} else if o.Data != "" {
@@ -186,6 +196,10 @@ func (c *Client) AbortMigration(ctx context.Context, id haven.VMID) error {
 // that Done may grow beyond Total.
 type Progress struct {
 	Total, Done, Remaining uint64 // bytes
+	// Pass counts the passes over the memory, from 1.
+	Pass int
+	// Throttle is the percentage of its CPU time that QEMU takes from the guest.
+	Throttle int
 }
 
 // MigrationProgress says how far the migration of a VM away from this host is. It
@@ -211,6 +225,7 @@ func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress
 		}
 		return Progress{
 			Total: numbers[lv.DomainJobDataTotal], Done: numbers[lv.DomainJobDataProcessed], Remaining: numbers[lv.DomainJobDataRemaining],
+			Pass: int(numbers[lv.DomainJobMemoryIteration]), Throttle: int(numbers[lv.DomainJobAutoConvergeThrottle]),
 		}, nil
 	})
 }
@@ -241,7 +256,7 @@ func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn f
 }
 
 // Resume lets a paused VM run. One that came by a migration may run only after Migrate
-// at its source has succeeded, or when the source says that it is shut off, migrated
+// at its source has succeeded or handed it over, or when the source says that it is shut off, migrated
 // (P1). That it is gone there, or that the source is dead, is not enough: after a
 // migration that failed it ran on there, and the memory of the copy is older than its
 // disks. A VM that runs already is success.

@@ -71,3 +71,14 @@ export function fromMaster(path, render) {
   if (!value(path)) return loading(path);
   return [error && el("p", { class: "note warn", "data-key": "old" }, `This is the last known state: ${error.message}`), render(value(path))];
 }
+
+/**
+ * Says how far a migration is. Only its first pass over the memory has a known size.
+ * @param {{percent?: number, pass?: number, throttle?: number}} migration
+ */
+export function migrationProgress({ percent = 0, pass = 0, throttle = 0 }) {
+  if (throttle > 0) {
+    return `pass ${pass}, the busy guest is slowed by ${throttle} %`;
+  }
+  return pass > 1 ? `pass ${pass}` : `${percent} %`;
+}

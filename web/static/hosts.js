@@ -7,7 +7,7 @@ import { paragraphs } from "./banner.js";
 import { testResult } from "./device-test.js";
 import { dim, el, facts, link, part, section, word } from "./dom.js";
 import { observations } from "./evidence.js";
-import { duration } from "./format.js";
+import { duration, migrationProgress } from "./format.js";
 import { invitedHosts } from "./invited-hosts.js";
 import { MAP, PATH_TONES, VM_TONES, hostState, pathName, urgency, vmState, vmStates } from "./map-model.js";
 import { canFail } from "./map-panel.js";
@@ -177,7 +177,7 @@ function leaving(m) {
     if (vm.unprotected) return (vm.why || "not protected") + ". Stop or move it yourself.";
     if (!move || move.cause !== "maintenance") return m.vms ? "queued" : "stays here, as requested";
     if (move.waits_for) return `waiting for its ${move.waits_for} before it migrates to ${move.to}`;
-    return move.result ? `${move.result}: ${move.detail_text || move.detail || ""}` : `migrating to ${move.to}, ${move.percent || 0} %`;
+    return move.result ? `${move.result}: ${move.detail_text || move.detail || ""}` : `migrating to ${move.to}, ${migrationProgress(move)}`;
   };
   return section("VMs still here", table("VMs on a host in maintenance", ["VM", "Progress"], left.map((vm) => ({ key: vm.vm, cells: [link("vms/" + vm.vm, vm.name), stands(vm)] }))));
 }

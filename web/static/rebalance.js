@@ -3,7 +3,7 @@
 import { button } from "./actions.js";
 import { value } from "./api.js";
 import { el, link, part, section, word } from "./dom.js";
-import { fromMaster } from "./format.js";
+import { fromMaster, migrationProgress } from "./format.js";
 import { vmPath } from "./policy.js";
 import { REBALANCE } from "./rebalance-dialogs.js";
 import { table } from "./table.js";
@@ -61,5 +61,5 @@ function progress(run, i) {
   if (i < run.done) return word("migrated", "good");
   if (run.state !== "running") return word("stopped", "none");
   const migration = i === run.done && value(vmPath(run.moves[i].vm))?.migration;
-  return migration && !migration.result ? word(`migrating, ${migration.percent || 0} %`, "busy") : word("waiting", "none");
+  return migration && !migration.result ? word(`migrating, ${migrationProgress(migration)}`, "busy") : word("waiting", "none");
 }

@@ -5,7 +5,7 @@ import { value } from "./api.js";
 import { dim, el, facts, link, section, word } from "./dom.js";
 import { downtimePath, outagesSection } from "./downtime.js";
 import { failoverText } from "./failover.js";
-import { duration, label, loading, stateWord } from "./format.js";
+import { duration, label, loading, migrationProgress, stateWord } from "./format.js";
 import { policyInForce, policyWords, unsaid, vmPath } from "./policy.js";
 import { priorityRank, sourceText } from "./policy-labels.js";
 import { vmReadiness } from "./readiness.js";
@@ -33,7 +33,7 @@ function remarks(vm) {
     vm.firmware_warning,
     vm.failback && `Failback: ${vm.failback}`,
     ...(vm.failover_problems || []).map(failoverText),
-    move && !move.result && (move.waits_for ? `Waiting for its ${move.waits_for} before it migrates to ${move.to}` : `Migrating to ${move.to}: ${move.percent || 0} %`),
+    move && !move.result && (move.waits_for ? `Waiting for its ${move.waits_for} before it migrates to ${move.to}` : `Migrating to ${move.to}: ${migrationProgress(move)}`),
     vm.backups?.needs_full && "The next backup must be full: its checkpoints were lost",
     vm.backups?.problem && `Cannot ${vm.backups.problem}`,
     vm.reason && vm.state !== "running" && `libvirt reports: ${vm.state} (${vm.reason})`,
@@ -89,7 +89,7 @@ function one(id) {
     section("Policy", table("Policy of " + vm.name, ["Setting", "Value", "Source"], policyWords(policy).map(([name, title, text]) => ({ key: name, cells: [title, text || unsaid(name), dim(sourceText((policy.from || {})[name]))] }))),
       vm.wish && el("p", { class: "dim" }, `Changed by ${vm.wish.by}, ${when(vm.wish.at)}.`)),
     move && section("Latest migration", el("p", null, `From ${move.from} to ${move.to || "another host"} at ${when(move.begun_at)}${move.cause === "operator" ? "" : ", for " + move.cause}${move.by ? ", requested by " + move.by : ""}: `,
-      move.result ? stateWord(move.result) : move.waits_for ? `waiting for its ${move.waits_for}` : `${move.percent || 0} %`, move.ended_at && ` (took ${duration(Date.parse(move.ended_at) - Date.parse(move.begun_at))})`, move.detail && move.result !== "moved" && `: ${move.detail_text || move.detail}`)),
+      move.result ? stateWord(move.result) : move.waits_for ? `waiting for its ${move.waits_for}` : migrationProgress(move), move.ended_at && ` (took ${duration(Date.parse(move.ended_at) - Date.parse(move.begun_at))})`, move.detail && move.result !== "moved" && `: ${move.detail_text || move.detail}`)),
     (vm.treated || []).length > 0 && section("Automatic repairs", table("What Haven did when the VM was paused or hung", ["When", "Action", "Cause", "Result"], vm.treated.map((t, i) => ({
       key: "t" + i, cells: [when(t.at), t.do, { "io-error": "disk I/O error", "guest-hung": "guest hung", "vm-paused": "VM paused" }[t.for] || t.for, [word(t.result), " ", t.detail_text || t.detail]], sort: { 0: Date.parse(t.at) },
     })))),

@@ -40,12 +40,12 @@ func (ac *Actions) finishMigration(ctx context.Context, m *consensus.Leadership,
 	_, d.Err = ac.d.Peers.FinishMigration.Call(ctx, act.Host, q)
 }
 
-// MigrationProgress returns how far a migration is and which job it waits for, as its source last reported.
-func (ac *Actions) MigrationProgress(vm haven.VMID, n int) (percent int, waitsFor string) {
+// MigrationProgress returns the source's last report on a migration, or an empty one.
+func (ac *Actions) MigrationProgress(vm haven.VMID, n int) haven.MigrationReport {
 	ac.progressMu.Lock()
 	defer ac.progressMu.Unlock()
 	if r := ac.progress[vm]; r.N == n {
-		return r.Percent, r.WaitsFor
+		return r
 	}
-	return 0, ""
+	return haven.MigrationReport{}
 }

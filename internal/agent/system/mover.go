@@ -15,6 +15,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -23,9 +24,12 @@ import (
 // target's libvirtd available on a local socket that only root can open.
 type libvirtMover struct {
 	*libvirt.Client
-	socket string // of this host's libvirtd
-	dir    string // for the sockets
-	log    *slog.Logger
+	socket    string // of this host's libvirtd
+	dir       string // for the sockets to other libvirtds
+	memoryDir string // for the sockets of QEMU
+	log       *slog.Logger
+
+	clearMemoryDir sync.Once // of what an earlier run left
 }
 
 const socketSuffix = ".sock"
@@ -35,7 +39,7 @@ func newMover(c *libvirt.Client, socket, dir string, log *slog.Logger) (*libvirt
 	if err := errors.Join(os.MkdirAll(dir, 0o700), clearSockets(dir)); err != nil {
 		return nil, fmt.Errorf("prepare the directory for migration sockets: %w", err)
 	}
-	return &libvirtMover{Client: c, socket: socket, dir: dir, log: log}, nil
+	return &libvirtMover{Client: c, socket: socket, dir: dir, memoryDir: memoryDir, log: log}, nil
 }
 
 // clearSockets removes only what Migrate creates: the directory is beside the local socket, which
@@ -55,11 +59,30 @@ func clearSockets(dir string) error {
 }
 
 // progressEvery is how often libvirt is asked for a migration's progress.
-const progressEvery = 2 * time.Second
+const progressEvery = time.Second
 
-// Migrate migrates a VM. It closes all connections that libvirtd opened for it before it returns.
-func (m *libvirtMover) Migrate(ctx context.Context, id haven.VMID, _ haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error {
-	path := filepath.Join(m.dir, string(id)+socketSuffix)
+// Migrate migrates a VM. It falls back to libvirt's slower tunnel if the target's agent is older,
+// or if a QEMU may not use the socket for the memory.
+func (m *libvirtMover) Migrate(ctx context.Context, job transfer.Job) error {
+	tryTunnel, direct := m.migrateDirect(ctx, job)
+	if direct == nil {
+		m.log.Info("the VM's memory was sent", "vm", job.VM, "transport", "direct")
+	}
+	if !tryTunnel || ctx.Err() != nil {
+		return direct
+	}
+	m.log.Info("a direct migration did not begin; trying libvirt's slower tunnel", "vm", job.VM, "error", direct)
+	err := m.migrate(ctx, job, libvirt.MigrateOptions{Tunnel: true}, func() {})
+	if err == nil {
+		m.log.Info("the VM's memory was sent", "vm", job.VM, "transport", "tunnel")
+	}
+	return err
+}
+
+// migrate makes one attempt. It calls disconnected when libvirtd's connection to the target ends,
+// and closes that connection before it returns.
+func (m *libvirtMover) migrate(ctx context.Context, job transfer.Job, o libvirt.MigrateOptions, disconnected func()) error {
+	path := filepath.Join(m.dir, string(job.VM)+socketSuffix)
 	ln, err := listenLocal(path)
 	if err != nil {
 		return fmt.Errorf("open the migration socket for libvirtd: %w", err)
@@ -69,15 +92,20 @@ func (m *libvirtMover) Migrate(ctx context.Context, id haven.VMID, _ haven.HostI
 	defer parts.Wait()
 	defer func() { _ = ln.Close() }()
 	defer end()
-	parts.Go(func() { m.offer(offering, ln, dial) })
-	parts.Go(func() { m.watchProgress(offering, id, progress) })
-	// The VM was running when it was asked for; the target is told to let it run.
-	_, err = m.Client.Migrate(ctx, id, libvirt.MigrateOptions{To: "qemu+unix:///system?socket=" + url.QueryEscape(path), Tunnel: true})
-	return err
+	connected := make(chan struct{})
+	markConnected := sync.OnceFunc(func() { close(connected) })
+	dial := func(ctx context.Context) (net.Conn, error) {
+		markConnected()
+		return job.DialLibvirt(ctx)
+	}
+	parts.Go(func() { m.offer(offering, ln, dial, disconnected) })
+	parts.Go(func() { m.watchProgress(offering, job.VM, job.Report) })
+	o.To = "qemu+unix:///system?socket=" + url.QueryEscape(path)
+	return m.MigrateAndHandOver(ctx, job.VM, o, connected, job.HandOver)
 }
 
 // offer forwards connections from the listener to the target.
-func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial func(context.Context) (net.Conn, error)) {
+func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial transfer.Dial, disconnected func()) {
 	var ways sync.WaitGroup
 	defer ways.Wait()
 	for {
@@ -93,11 +121,12 @@ func (m *libvirtMover) offer(ctx context.Context, ln net.Listener, dial func(con
 				return
 			}
 			vms.Carry(ctx, local, far)
+			disconnected()
 		})
 	}
 }
 
-func (m *libvirtMover) watchProgress(ctx context.Context, id haven.VMID, progress func(percent int)) {
+func (m *libvirtMover) watchProgress(ctx context.Context, id haven.VMID, report func(transfer.Progress)) {
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
 	for {
@@ -106,11 +135,11 @@ func (m *libvirtMover) watchProgress(ctx context.Context, id haven.VMID, progres
 			return
 		case <-tick.C:
 		}
-		asking, cancel := context.WithTimeout(ctx, progressEvery)
+		asking, cancel := context.WithTimeout(ctx, 2*progressEvery)
 		p, err := m.MigrationProgress(asking, id)
 		cancel()
 		if err == nil && p.Total > 0 {
-			progress(int(min(99, 100*p.Done/max(1, p.Done+p.Remaining))))
+			report(transfer.Progress{Sent: p.Done, Remaining: p.Remaining, Pass: p.Pass, Throttle: p.Throttle})
 		}
 	}
 }

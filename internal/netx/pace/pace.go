@@ -7,6 +7,7 @@
 package pace
 
 import (
+	"errors"
 	"net"
 	"sync"
 	"time"
@@ -28,13 +29,12 @@ const (
 type sendQueue interface {
 	// unacknowledged returns the bytes that were written and have not arrived yet.
 	unacknowledged() (int, error)
-	// cork holds back partial packets while it is on.
-	cork(on bool)
 }
 
 type conn struct {
 	net.Conn
 	queue  sendQueue // nil if the connection is not a kernel socket
+	batch  *batcher  // nil without Batched
 	limit  *Limit
 	closed chan struct{}
 	once   sync.Once
@@ -48,7 +48,7 @@ type conn struct {
 func New(c net.Conn, limit *Limit) net.Conn { return newConn(c, queueOf(c), limit) }
 
 func newConn(c net.Conn, queue sendQueue, limit *Limit) *conn {
-	return &conn{Conn: c, queue: queue, limit: limit, closed: make(chan struct{}), window: minWindow, since: time.Now()}
+	return &conn{Conn: c, queue: queue, batch: batcherOf(c), limit: limit, closed: make(chan struct{}), window: minWindow, since: time.Now()}
 }
 
 func (c *conn) Write(p []byte) (written int, err error) {
@@ -73,11 +73,12 @@ func (c *conn) Write(p []byte) (written int, err error) {
 
 // send passes p to the network in large packets, although TLS writes each record separately.
 func (c *conn) send(p []byte) (int, error) {
-	if c.queue != nil && len(p) > minPiece {
-		c.queue.cork(true)
-		defer c.queue.cork(false)
+	if c.batch == nil {
+		return c.Conn.Write(p)
 	}
-	return c.Conn.Write(p)
+	c.batch.hold()
+	n, err := c.Conn.Write(p)
+	return n, errors.Join(err, c.batch.flush())
 }
 
 // awaitRoom waits until the window has room, and returns how many of want bytes fit.

@@ -52,7 +52,6 @@ func (f *flow) unacknowledged() (int, error) {
 	return f.queued, nil
 }
 
-func (*flow) cork(bool)    {}
 func (*flow) Close() error { return nil }
 
 // send sends total bytes over several flows, and returns the virtual time until the link is idle.

@@ -27,12 +27,3 @@ func (s socket) unacknowledged() (n int, err error) {
 	closed := s.raw.Control(func(fd uintptr) { n, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ) })
 	return n, errors.Join(closed, err)
 }
-
-func (s socket) cork(on bool) {
-	value := 0
-	if on {
-		value = 1
-	}
-	// It only saves CPU time, so errors do not matter.
-	_ = s.raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_CORK, value) })
-}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/netx"
+	"github.com/haven-ha/haven/internal/netx/pace"
 	"github.com/haven-ha/haven/internal/pki"
 )
 
@@ -94,6 +95,9 @@ func dial(ctx context.Context, stack netx.Stack, creds *pki.Credentials, host ha
 	raw, err := stack.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, notConnected{fmt.Errorf("connect to host %s: %w", host, err)}
+	}
+	if netx.IsBulk(ctx) {
+		raw = pace.Batched(raw)
 	}
 	conn := tls.Client(raw, creds.ClientConfig(host, protos))
 	if err := conn.HandshakeContext(ctx); err != nil {

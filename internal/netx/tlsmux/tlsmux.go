@@ -15,6 +15,7 @@
 package tlsmux
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -376,6 +377,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		target = m.raft
 	case ProtoMigration:
 		target = m.move
+		counted.ahead = bufio.NewReaderSize(raw, readAhead)
 	case ProtoReport:
 		target = m.tell
 	case ProtoStanding:
@@ -395,10 +397,21 @@ func vanished(err error) bool {
 // countedConn reports once when it is closed.
 type countedConn struct {
 	net.Conn
-	guest bool         // set before anybody else has it
-	host  haven.HostID // likewise; empty for a guest
+	guest bool          // set before anybody else has it
+	host  haven.HostID  // likewise; empty for a guest
+	ahead *bufio.Reader // likewise; nil unless it carries a migration
 	once  sync.Once
 	gone  func(*countedConn)
+}
+
+// readAhead saves system calls: TLS reads about one record at a time.
+const readAhead = 256 << 10
+
+func (c *countedConn) Read(p []byte) (int, error) {
+	if c.ahead != nil {
+		return c.ahead.Read(p)
+	}
+	return c.Conn.Read(p)
 }
 
 func (c *countedConn) Close() error {

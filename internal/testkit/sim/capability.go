@@ -11,6 +11,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/hook"
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
@@ -155,8 +156,15 @@ func (h hypervisor) Resume(ctx context.Context, id haven.VMID) error {
 	return h.change(ctx, "resume", id, func() error { return h.v.Resume(ctx, id) })
 }
 
-func (h hypervisor) Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error {
-	return h.change(ctx, "migrate", id, func() error { return h.v.Migrate(ctx, id, to, dial, progress) })
+func (h hypervisor) Migrate(ctx context.Context, job transfer.Job) error {
+	return h.change(ctx, "migrate", job.VM, func() error { return h.v.Migrate(ctx, job) })
+}
+
+func (h hypervisor) ReceiveMemory(ctx context.Context, socket string) (transfer.Dial, func(), error) {
+	if err := h.l.gate(ctx); err != nil {
+		return nil, nil, err
+	}
+	return h.v.ReceiveMemory(ctx, socket)
 }
 
 func (h hypervisor) Receive(ctx context.Context) (net.Conn, error) {

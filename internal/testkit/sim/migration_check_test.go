@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -69,14 +69,14 @@ func (o obstructed) Check(ctx context.Context, needs []haven.Need, home bool) (a
 	return all
 }
 
-func (o obstructed) Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(int)) error {
+func (o obstructed) Migrate(ctx context.Context, job transfer.Job) error {
 	o.site.mu.Lock()
-	o.site.tried = append(o.site.tried, to)
+	o.site.tried = append(o.site.tried, job.To)
 	o.site.mu.Unlock()
-	if err, fails := o.site.failures.Load(to); fails {
+	if err, fails := o.site.failures.Load(job.To); fails {
 		return err.(error)
 	}
-	return o.Migrator.Migrate(ctx, id, to, dial, progress)
+	return o.Migrator.Migrate(ctx, job)
 }
 
 // wantTried checks the targets of all migrations that reached libvirt, in any order.

@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // arrived is the reason of a VM that came by a migration and waits, paused, for the
@@ -29,6 +32,35 @@ func (m *Machine) Strand(on bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	m.strands = on
+}
+
+// resumeFailed is the reason of a VM that libvirt could not resume after a failed migration.
+const resumeFailed = "api-error"
+
+// MigrationQuirks change the migrations that a machine's agent asks for.
+type MigrationQuirks struct {
+	// AnswerLost loses the target's last answer. As with libvirt 11, the source cannot resume while
+	// the target's paused copy holds the image locks.
+	AnswerLost bool
+	// BusyGuest changes all its memory in each pass.
+	BusyGuest bool
+	// UserPauses pauses the VM on its way, which libvirt's states do not show.
+	UserPauses bool
+	// CleanUp is how long the source's hooks take after its QEMU has ended.
+	CleanUp time.Duration
+}
+
+// SetMigrationQuirks also affects the migrations in progress.
+func (m *Machine) SetMigrationQuirks(q MigrationQuirks) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.quirks = q
+}
+
+func (h *Hypervisor) quirks() MigrationQuirks {
+	h.m.w.mu.Lock()
+	defer h.m.w.mu.Unlock()
+	return h.m.quirks
 }
 
 // Transient says whether a machine has a VM without its definition.
@@ -104,18 +136,37 @@ func (h *Hypervisor) lost(id haven.VMID) {
 	}
 }
 
-// Migrate brings a running VM to the VM manager that dial reaches. It arrives paused.
-func (h *Hypervisor) Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error {
-	v, takes, err := h.leave(ctx, id)
+// ReceiveMemory offers the socket of an incoming QEMU.
+func (h *Hypervisor) ReceiveMemory(ctx context.Context, _ string) (dial transfer.Dial, release func(), err error) {
+	if err := h.enter(ctx); err != nil {
+		return nil, nil, err
+	}
+	h.m.w.mu.Unlock()
+	outside, inside := net.Pipe()
+	go func() { _, _ = io.Copy(io.Discard, inside) }()
+	return func(context.Context) (net.Conn, error) { return outside, nil }, func() { _ = outside.Close() }, nil
+}
+
+// Migrate brings a running VM to the job's target. It arrives paused.
+func (h *Hypervisor) Migrate(ctx context.Context, job transfer.Job) error {
+	memory, err := job.DialMemory(ctx, "memory")
+	if err == nil {
+		defer func() { _ = memory.Close() }()
+		_, err = io.WriteString(memory, "QEVM")
+	}
+	if err != nil && !errors.Is(err, transfer.ErrRefused) {
+		return err
+	}
+	v, takes, err := h.leave(ctx, job.VM)
 	if err != nil {
 		return err
 	}
-	conn, err := dial(ctx)
+	conn, err := job.DialLibvirt(ctx)
 	if err == nil {
 		defer func() { _ = conn.Close() }()
 		// A target that dies now does not answer, and does not hang up either.
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		_, err = fmt.Fprintf(conn, "migrate %s %s\n", id, h.m.id)
+		_, err = fmt.Fprintf(conn, "migrate %s %s\n", job.VM, h.m.id)
 	}
 	in := bufio.NewReader(nil)
 	if err == nil {
@@ -126,9 +177,15 @@ func (h *Hypervisor) Migrate(ctx context.Context, id haven.VMID, to haven.HostID
 		}
 	}
 	if err == nil {
-		err = h.send(ctx, conn, in, takes, progress)
+		err = h.send(ctx, conn, in, takes, job.Report)
 	}
-	return h.handOver(v, to, err)
+	if err := h.handOver(v, job.To, err); err != nil {
+		return err
+	}
+	quirks := h.quirks()
+	job.HandOver(!quirks.UserPauses)
+	sleep.For(ctx, quirks.CleanUp)
+	return nil
 }
 
 // leave begins to move a VM.
@@ -148,18 +205,21 @@ func (h *Hypervisor) leave(ctx context.Context, id haven.VMID) (*vm, time.Durati
 }
 
 // send is the time that the memory takes, while the connection lives.
-func (h *Hypervisor) send(ctx context.Context, conn net.Conn, in *bufio.Reader, takes time.Duration, progress func(percent int)) error {
+func (h *Hypervisor) send(ctx context.Context, conn net.Conn, in *bufio.Reader, takes time.Duration, report func(transfer.Progress)) error {
 	broken := make(chan error, 1)
 	go func() {
 		_, err := in.ReadByte()
 		broken <- err
 	}()
 	const parts = 4
-	for i := range parts {
+	for i := 0; i < parts || h.quirks().BusyGuest; i++ {
 		t := time.NewTimer(takes / parts)
 		select {
 		case <-t.C:
-			progress(100 * (i + 1) / parts)
+			// QEMU raises the throttle every second pass.
+			pass := 1 + i/parts
+			throttle := []int{0, 30, 50, 70, 90, 99}[min(5, (pass-1)/2)]
+			report(transfer.Progress{Sent: uint64(i + 1), Remaining: uint64(parts - 1 - i%parts), Pass: pass, Throttle: throttle})
 		case err := <-broken:
 			t.Stop()
 			return fmt.Errorf("the connection broke: %w", err)
@@ -196,6 +256,11 @@ func (h *Hypervisor) handOver(v *vm, to haven.HostID, failed error) error {
 
 // giveAway is the source's part of the switch-over. The world is locked.
 func (m *Machine) giveAway(v *vm) error {
+	if m.quirks.AnswerLost {
+		v.info.State, v.info.Reason = haven.VMPaused, resumeFailed
+		m.tell(VMMoves, v, "", "%s cannot resume on %s", v.info.Name, m.id)
+		return errors.New("the target's last answer was lost")
+	}
 	m.tell(VMLeaves, v, "", "%s is handed over by %s", v.info.Name, m.id)
 	if m.strands {
 		v.info.State, v.info.Reason, v.stranded = haven.VMPaused, handedOver, true
@@ -222,6 +287,8 @@ func (h *Hypervisor) Resume(ctx context.Context, id haven.VMID) error {
 		return errors.New("it is not paused")
 	case v.info.Reason == handedOver && !v.stranded:
 		return errors.New("it is in a migration") // libvirt lets nobody in between
+	case v.info.Reason == resumeFailed && len(h.m.w.where(id, func(i haven.VMInfo) bool { return i.Reason == arrived })) > 0:
+		return errors.New(`failed to get "write" lock`)
 	}
 	v.info.State, v.info.Reason, v.stranded = haven.VMRunning, "unpaused", false
 	h.m.tell(VMRuns, v, ByMigration, "%s runs on %s, %s", v.info.Name, h.m.id, ByMigration)
@@ -249,12 +316,12 @@ func (h *Hypervisor) Discard(ctx context.Context, id haven.VMID) error {
 
 // MigrateStranded is a migration by hand whose source stays paused at the switch-over, as when its
 // VM manager restarts then. The VM goes on at the target, or is lost there.
-func (w *World) MigrateStranded(id haven.VMID, from, to *Machine, transfer time.Duration, arrives bool) error {
+func (w *World) MigrateStranded(id haven.VMID, from, to *Machine, takes time.Duration, arrives bool) error {
 	src, dst, err := w.beginMove(id, from, to, false)
 	if err != nil {
 		return err
 	}
-	time.Sleep(transfer) //nolint:forbidigo // the machines do this by themselves
+	time.Sleep(takes) //nolint:forbidigo // the machines do this by themselves
 	if arrives {
 		if err := w.switchOver(src, dst, from, to); err != nil {
 			return err

@@ -128,7 +128,8 @@ type Machine struct {
 	offers      haven.HostOffers             // see Offer
 	aside       []haven.VMID
 	hints       chan struct{}
-	strands     bool         // see Strand
+	strands     bool // see Strand
+	quirks      MigrationQuirks
 	cut         []string     // see CutOff
 	kept        []haven.VMID // see KeepDefinition
 	runs        int          // counts the starts of VMs

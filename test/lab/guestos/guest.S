@@ -10,7 +10,8 @@
 # nonce that is not its own, after it wrote once, means that somebody else is
 # writing to this disk, and it counts a conflict.
 #
-# PERIOD is the time between writes in BIOS ticks of 55 ms.
+# PERIOD is the time between writes in BIOS ticks of 55 ms. With BUSY, the guest
+# also changes that many pages of memory in each tick, in a ring from 16 to 80 MiB.
 
     .code16
     .ifndef PERIOD
@@ -84,6 +85,9 @@ tick:
     cmpl %ebx, %eax
     je tick
     movl %eax, %ebx
+    .ifdef BUSY
+    call change_memory
+    .endif
     decl %ecx
     jnz tick
 
@@ -158,6 +162,19 @@ transfer:
     movw $packet, %si
     int $0x13
     ret
+
+    .ifdef BUSY
+    # The emulator does not check segment limits, so real mode reaches all memory.
+change_memory:
+    movw $BUSY, %dx
+next_page:
+    addl $4096, %ebp
+    andl $0x3fff000, %ebp
+    orb $1, 0x1000000(%ebp)
+    decw %dx
+    jnz next_page
+    ret
+    .endif
 
     .align 4
 packet: .byte 16, 0                # INT 13h disk address packet

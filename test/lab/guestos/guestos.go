@@ -5,7 +5,7 @@ package guestos
 
 import (
 	"bytes"
-	_ "embed" // the two boot sectors
+	_ "embed" // the boot sectors
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -31,6 +31,11 @@ var Fast []byte
 //
 //go:embed slow.bin
 var Slow []byte
+
+// Busy is like Slow, and also changes 73 MiB of memory a second, between 16 and 80 MiB.
+//
+//go:embed busy.bin
+var Busy []byte
 
 // ErrNeverWrote is returned when no guest has written to the disk yet.
 var ErrNeverWrote = errors.New("no guest has written to this disk")

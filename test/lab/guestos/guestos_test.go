@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -15,12 +16,13 @@ import (
 // is what guest.S says.
 func TestBinariesMatchSource(t *testing.T) {
 	for _, tc := range []struct {
-		name   string
-		period string
-		want   []byte
+		name    string
+		symbols string
+		want    []byte
 	}{
-		{"fast", "2", Fast},
-		{"slow", "18", Slow},
+		{"fast", "PERIOD=2", Fast},
+		{"slow", "PERIOD=18", Slow},
+		{"busy", "PERIOD=18 BUSY=1024", Busy},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if len(tc.want) != SectorSize || !bytes.HasSuffix(tc.want, []byte{0x55, 0xaa}) {
@@ -31,7 +33,11 @@ func TestBinariesMatchSource(t *testing.T) {
 			}
 			dir := t.TempDir()
 			object, image := filepath.Join(dir, "guest.o"), filepath.Join(dir, "guest.bin")
-			run(t, "as", "--32", "--defsym", "PERIOD="+tc.period, "guest.S", "-o", object)
+			args := []string{"--32", "guest.S", "-o", object}
+			for symbol := range strings.FieldsSeq(tc.symbols) {
+				args = append(args, "--defsym", symbol)
+			}
+			run(t, "as", args...)
 			run(t, "ld", "-m", "elf_i386", "-Ttext", "0x7c00", "--oformat", "binary", "-o", image, object)
 			got, err := os.ReadFile(image)
 			if err != nil {

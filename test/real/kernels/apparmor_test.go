@@ -26,6 +26,7 @@ func TestMigrationAndFailoverUnderAppArmor(t *testing.T) {
 	g.checkConfined(t, source)
 
 	g.migrate(t, target)
+	t.Log(source.run(t, "journalctl -u havend -o cat | sed -n '/transport/p; /slower tunnel/p'"))
 	g.checkConfined(t, target)
 	g.awaitWrite(t, 1)
 

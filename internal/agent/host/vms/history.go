@@ -119,7 +119,7 @@ func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
 	if waited == nil {
 		return nil
 	}
-	// The target resumes what arrives, so a VM that was paused meanwhile must stay.
+	// An older master resumes what arrives, so a VM that was paused meanwhile must stay.
 	if info, _ := mg.d.Inventory.Refresh(ctx).Find(l.request.VM); info.State != haven.VMRunning {
 		return fmt.Errorf("%w, and is no longer running", waited)
 	}

@@ -1,6 +1,7 @@
 package vms
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -17,12 +19,14 @@ import (
 
 // Migrator live-migrates VMs between this host's libvirt and that of other hosts.
 type Migrator interface {
-	// Migrate live-migrates a VM over connections that dial opens to the target's libvirt. It
-	// reports progress, and blocks until the migration ends. On success the VM is gone from this
-	// host and paused on the target. The migration is aborted when ctx ends.
-	Migrate(ctx context.Context, id haven.VMID, to haven.HostID, dial func(context.Context) (net.Conn, error), progress func(percent int)) error
+	// Migrate live-migrates a VM, and blocks until the migration ends. On success the VM is gone from
+	// this host, and was handed over paused. The migration is aborted when ctx ends.
+	Migrate(ctx context.Context, job transfer.Job) error
 	// Receive connects to this host's libvirt for an incoming migration.
 	Receive(ctx context.Context) (net.Conn, error)
+	// ReceiveMemory lets an incoming QEMU create the named socket, until release is called. dial
+	// connects to that socket.
+	ReceiveMemory(ctx context.Context, socket string) (dial transfer.Dial, release func(), err error)
 	// Resume resumes a paused VM. Discard destroys a VM that is not running.
 	Resume(ctx context.Context, id haven.VMID) error
 	Discard(ctx context.Context, id haven.VMID) error
@@ -211,12 +215,36 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 	}
 	log.Info("migration started")
 	mg.moves.change(l, func(l *migration) { l.Report.State, l.Report.Detail = haven.MigrationRunning, "" })
-	err = mg.d.Migrator.Migrate(ctx, q.VM, q.To, func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q) },
-		func(percent int) {
-			mg.moves.change(l, func(l *migration) { l.Report.Percent = percent })
-		})
-	if err == nil {
-		mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
+	var convergence transfer.Convergence
+	err = mg.d.Migrator.Migrate(ctx, transfer.Job{
+		VM: q.VM, To: q.To,
+		DialLibvirt: func(ctx context.Context) (net.Conn, error) { return mg.dialTarget(ctx, q, "") },
+		DialMemory:  func(ctx context.Context, socket string) (net.Conn, error) { return mg.dialTarget(ctx, q, socket) },
+		Report: func(p transfer.Progress) {
+			mg.moves.change(l, func(l *migration) {
+				l.Report.Percent, l.Report.Pass, l.Report.Throttle = p.Percent(), p.Pass, p.Throttle
+			})
+			if err := convergence.Observe(p, time.Now()); err != nil {
+				giveUp(err)
+			}
+		},
+		HandOver: func(resume bool) {
+			mg.moves.change(l, func(l *migration) { l.Report.Paused = !resume })
+			if resume {
+				mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
+			} else {
+				log.Info("the VM was paused during its migration, and stays paused")
+			}
+		},
+	})
+	switch {
+	case err == nil:
+	case errors.Is(context.Cause(ctx), transfer.ErrNotConverging):
+		return context.Cause(ctx)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+		return cmp.Or(convergence.Err(), err)
 	}
 	return err
 }

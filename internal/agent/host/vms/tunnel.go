@@ -1,7 +1,6 @@
 package vms
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,10 +8,12 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/netx/pace"
 )
@@ -23,7 +24,7 @@ import (
 
 // Limits of tunnels.
 const (
-	arrivalsAtOnce = 16
+	arrivalsAtOnce = 32 // connections; a migration has two
 	helloTimeout   = 10 * time.Second
 	maxHello       = 1 << 10
 	// confirmInterval is how often the target confirms that a migration is still valid. A source
@@ -36,6 +37,8 @@ const (
 type hello struct {
 	VM haven.VMID `json:"vm"`
 	N  int        `json:"n"`
+	// Socket asks for the incoming QEMU instead of libvirt. The reply is then memoryAccepted.
+	Socket string `json:"socket,omitempty"`
 }
 
 // arrivals tracks recent and ongoing incoming migrations.
@@ -71,13 +74,13 @@ func (r *arrivals) from(vm haven.VMID, n int, host haven.HostID) bool {
 	return ok && known.n == n && known.from == host
 }
 
-// dialTarget opens a tunnel to the target's libvirt.
-func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest) (net.Conn, error) {
+// dialTarget opens a tunnel to the target's libvirt or, if socket is set, to its QEMU.
+func (mg *Migrations) dialTarget(ctx context.Context, q peer.MigrateRequest, socket string) (net.Conn, error) {
 	conn, err := mg.connect(ctx, q.To)
 	if err != nil {
 		return nil, err
 	}
-	if err := sendHello(conn, hello{q.VM, q.N}); err != nil {
+	if err := sendHello(conn, hello{VM: q.VM, N: q.N, Socket: socket}); err != nil {
 		return nil, errors.Join(fmt.Errorf("reach libvirt on %s: %w", q.To, err), conn.Close())
 	}
 	return pace.New(conn, mg.bandwidth), nil
@@ -119,10 +122,25 @@ func sendHello(conn net.Conn, h hello) error {
 	if err != nil {
 		return err
 	}
-	if answer != "" {
-		return errors.New(answer)
+	switch {
+	case h.Socket == "" && answer == "", h.Socket != "" && answer == memoryAccepted:
+		return conn.SetDeadline(time.Time{})
+	case answer == "":
+		answer = "its agent is older"
 	}
-	return conn.SetDeadline(time.Time{})
+	return fmt.Errorf("%w: %s", transfer.ErrRefused, answer)
+}
+
+// answerHello sends one line, and removes the connection's deadline.
+func answerHello(conn net.Conn, answer string) error {
+	answer = strings.ReplaceAll(answer, "\n", "; ")
+	_, err := fmt.Fprintln(conn, answer[:min(len(answer), maxHello/2)])
+	return errors.Join(err, conn.SetDeadline(time.Time{}))
+}
+
+// refuse sends the reason for a refusal, and returns it.
+func refuse(conn net.Conn, reason error) error {
+	return errors.Join(reason, answerHello(conn, reason.Error()))
 }
 
 // readLine reads one line, without consuming anything after it.
@@ -178,17 +196,16 @@ func (mg *Migrations) receive(ctx context.Context, conn net.Conn, from haven.Hos
 	if err := json.Unmarshal([]byte(line), &h); err != nil {
 		return fmt.Errorf("read migration header: %w", err)
 	}
-	manager, err := mg.dialLibvirt(ctx, h, from)
-	answer := ""
-	if err != nil {
-		answer = err.Error()
-	} else {
-		defer func() { _ = manager.Close() }()
-		mg.arrivals.note(h.VM, h.N, from)
+	if h.Socket != "" {
+		return mg.receiveMemory(ctx, conn, h, from)
 	}
-	w := bufio.NewWriter(conn)
-	fmt.Fprintln(w, answer[:min(len(answer), maxHello/2)])
-	if err := errors.Join(err, w.Flush(), conn.SetDeadline(time.Time{})); err != nil {
+	manager, err := mg.dialLibvirt(ctx, h, from)
+	if err != nil {
+		return refuse(conn, err)
+	}
+	defer func() { _ = manager.Close() }()
+	mg.arrivals.note(h.VM, h.N, from)
+	if err := answerHello(conn, ""); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -248,7 +265,7 @@ func Carry(ctx context.Context, a, b net.Conn) {
 	both.Wait()
 }
 
-// forward copies src to dst. TLS returns one record for each read, and each write wakes libvirtd, so
+// forward copies src to dst. TLS returns one record for each read, and each write wakes the reader, so
 // bulk data is gathered first.
 func forward(dst, src net.Conn) {
 	const record, gatherFor = 16 << 10, time.Millisecond

@@ -237,7 +237,8 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 	}
 	v.NeedsFix = m.Waits == recovery.WaitsForFix
 	if m.Result == "" {
-		v.Percent, v.WaitsFor = vw.d.Actions.MigrationProgress(vm.ID, m.N)
+		r := vw.d.Actions.MigrationProgress(vm.ID, m.N)
+		v.Percent, v.WaitsFor, v.Pass, v.Throttle = r.Percent, r.WaitsFor, r.Pass, r.Throttle
 	}
 	return v
 }

@@ -1,0 +1,64 @@
+package libvirt
+
+import (
+	"sync"
+
+	lv "github.com/digitalocean/go-libvirt"
+)
+
+// Events, as numbered in libvirt's remote_protocol.x.
+const (
+	procLifecycleEv = 318
+	procIterationEv = 359
+)
+
+// pauseWatch finds out whether a user has paused a VM that migrates. libvirt gives that pause the
+// same state, reason and event as the one for the switch-over. But after QEMU has paused a guest
+// itself, it begins exactly one more pass. After a user's pause it needs another to decide on that.
+type pauseWatch struct {
+	mu     sync.Mutex
+	paused bool
+	passes int // since the pause
+}
+
+// subscribe asks for the events of a domain. The connection must pass them to record.
+func (w *pauseWatch) subscribe(l *lv.Libvirt, d lv.Domain) error {
+	for _, id := range []lv.DomainEventID{lv.DomainEventIDLifecycle, lv.DomainEventIDMigrationIteration} {
+		if _, err := l.ConnectDomainEventCallbackRegisterAny(int32(id), lv.OptDomain{d}); err != nil {
+			return err
+		}
+	}
+	state, _, err := l.DomainGetState(d, 0)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.paused = w.paused || lv.DomainState(state) == lv.DomainPaused
+	return err
+}
+
+func (w *pauseWatch) record(procedure uint32, body []byte) {
+	r := xdrReader{rest: body}
+	r.number() // the callback's ID
+	r.text()   // the domain's name
+	r.take(len(lv.UUID{}))
+	r.number() // the domain's ID
+	event, detail := lv.DomainEventType(r.number()), lv.DomainEventSuspendedDetailType(r.number())
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case procedure == procIterationEv && w.paused:
+		w.passes++
+	case procedure != procLifecycleEv || r.short:
+	case event == lv.DomainEventSuspended:
+		w.paused, w.passes = detail == lv.DomainEventSuspendedPaused || detail == lv.DomainEventSuspendedMigrated, 0
+	case event == lv.DomainEventResumed:
+		w.paused, w.passes = false, 0
+	}
+}
+
+// byUser is valid once the migration has completed.
+func (w *pauseWatch) byUser() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.passes > 1
+}
