@@ -64,6 +64,10 @@ func TestEndlessMigrationIsGivenUpEarly(t *testing.T) {
 		d.expect("haven vms {vm}", cli.ExitOK, `pass \d+; the guest changes its memory too fast, and is slowed by \d+ %`)
 		d.Until("the end of the migration", time.Minute, func() bool { return vm().Migration.Result != "" })
 		d.expect("haven vms {vm}", cli.ExitOK, "faster than the network copies it", "slowed by 99 %", "less busy")
+		d.Sleep(10 * time.Minute)
+		if tries := vm().Migration.Tries; tries != 1 {
+			d.Broken("the migration was tried %d times", tries)
+		}
 		d.expect("haven maintenance off {host}", cli.ExitOK)
 	})
 }

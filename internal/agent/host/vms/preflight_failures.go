@@ -1,11 +1,13 @@
 package vms
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/host/vms/transfer"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
@@ -46,6 +48,9 @@ func (fl *failureLog) record(q peer.MigrateRequest, definition string, err error
 	}
 	failure := peer.MigrationFailure{To: q.To, Epoch: q.Epoch, Detail: plain.Abbreviate(plain.Error(err), maxFailureDetail)}
 	failure.Repeats, failure.AnyTarget = libvirt.WillRepeat(err)
+	if errors.Is(err, transfer.ErrNotConverging) {
+		failure.Repeats, failure.AnyTarget = true, true
+	}
 	fl.all = slices.DeleteFunc(fl.all, func(f loggedFailure) bool { return f.vm == q.VM && f.To == q.To || now.Sub(f.at) >= keepFailures })
 	fl.all = append(fl.all[max(0, len(fl.all)+1-maxFailures):], loggedFailure{failure, q.VM, definition, now})
 }
