@@ -106,10 +106,14 @@ func (rn *Reconciler) endTerm() {
 	rn.Boots.forgetClaims()
 }
 
+// collectReportsFor allows for lost packets. They may have caused the election, and a new master does not
+// know yet which connections are unreliable.
+const collectReportsFor = 7 * time.Second
+
 // CollectsReports reports whether the term has just begun, and in still lacks the report of a live host.
 func (rn *Reconciler) CollectsReports(m *Term, in recovery.Input) bool {
 	unheard := func(id haven.HostID) bool { return !in.Hosts[id].Connected }
-	return in.Now.Sub(m.ReadyAt) < rn.d.Hosts.ConnectedFor() && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
+	return in.Now.Sub(m.ReadyAt) < max(rn.d.Hosts.ConnectedFor(), collectReportsFor) && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
 }
 
 // CurrentTerm returns the state of the current term if this agent is the master and ready, or nil.
