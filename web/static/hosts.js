@@ -53,6 +53,7 @@ export function remarks(host) {
 // watchdogNote is what a host promises about its watchdog, and, while it is silent, how
 // far the proof by time is.
 function watchdogNote(w) {
+  if (w.stopped) return "Watchdog stopped: it does not reset the host.";
   const left = w.left_ms ? ` (at least ${age(w.left_ms)} left)` : "";
   return `Watchdog ${w.state}: resets the host within ${age(w.bound_ms)} of its last heartbeat on ${(w.stores || []).join(", ")}${w.why ? ": " + (w.why_text || w.why) + left : left}`;
 }
@@ -123,7 +124,7 @@ function one(id) {
       ["Guest networks", (host.guest_networks || []).map((n) => `${n.name} is ${n.state} (${n.detail})`).join("; ")],
       ["Memory", host.connected && host.load.memory_mib > 0 && `${memory(host.load.memory_free_mib)} of ${memory(host.load.memory_mib)} free`],
       ["CPUs", host.connected && host.load.cpus > 0 && `${host.load.cpus}, with ${plural(host.load.vcpus_running, "vCPU")} in use`],
-      ["Watchdog", host.watchdog && watchdogNote(host.watchdog)], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
+      ["Watchdog", host.watchdog ? watchdogNote(host.watchdog) : host.watchdog_standby && "On standby: " + host.watchdog_standby], ["Incident", host.incident && link("incidents/" + host.incident, host.incident)]),
     host.maintenance && leaving(host.maintenance),
     (host.devices || []).length > 0 && section("Fence devices", deviceTable([host])),
     host.role !== "witness" && vmSection(id),
