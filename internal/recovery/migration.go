@@ -97,11 +97,12 @@ type migrationProgress struct {
 	detail     string
 
 	// Requests to resume or discard a paused copy.
-	landFirstAt time.Time
-	landAskedAt time.Time
-	landDoneAt  time.Time // inventories from before this are outdated
-	landError   string
-	retriedAt   time.Time // when the source was last asked to repeat a failed resume
+	landFirstAt  time.Time
+	landAskedAt  time.Time
+	landDoneAt   time.Time // inventories from before this are outdated
+	landError    string
+	notResumedAt time.Time // when the target's copy was last known not to have run
+	retriedAt    time.Time // when the source was last asked to repeat a failed resume
 
 	ran          bool      // the target was seen running the VM, so the source's copy is older than the disks
 	unclearSince time.Time // since when one end has not reported whether it has the VM
@@ -127,6 +128,9 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	seen := mg.progressOf(vm)
 	seen.answeredAt, seen.detail = mg.now, d.Migration.Detail
 	seen.ran = seen.ran || d.Migration.Paused // The paused VM on the target is no copy to resume or discard.
+	if d.Migration.State != haven.MigrationOver {
+		seen.notResumedAt = mg.now
+	}
 	if d.Migration.State == haven.MigrationOver && seen.overAt.IsZero() {
 		seen.overAt, seen.arrived = mg.now, d.Migration.Arrived
 		mg.wake(time.Millisecond)

@@ -135,6 +135,10 @@ func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act Land
 	}
 }
 
+// retryResumeFor is how long the source is resumed without an answer from the target. That outlasts an NFS
+// lease. Later, an operator may have resumed the target, which outdates the source's memory (P1).
+const retryResumeFor = 2 * time.Minute
+
 // retryResume repeats libvirt's own attempt to resume the source. It works as soon as the target's
 // locks are gone, which can be long before the target reports that.
 func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
@@ -161,8 +165,12 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 	}
 	gaveAway := from.has == haven.No && (seen.arrived || from.info.Standing() == haven.StandingMoved)
 	stays := from.stranded() && !seen.arrived && !seen.ran
-	neverRanOnTarget := to.info.Reason != "shutdown" && (from.resumeFailed() || s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "crashed")
-	if stays && from.resumeFailed() && (!to.known || to.copied()) {
+	if to.copied() {
+		seen.notResumedAt = mg.now
+	}
+	mayRetry := from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor
+	neverRanOnTarget := to.info.Reason != "shutdown" && (mayRetry || s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "crashed")
+	if stays && mayRetry && (!to.known || to.copied()) {
 		mg.retryResume(vm, seen)
 	}
 	switch {

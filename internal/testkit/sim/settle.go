@@ -146,7 +146,7 @@ func (c *Cluster) resumeStranded() {
 			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && paused && vm.Owner == m.From {
 				left[id] = *m
 			}
-			if m := vm.Moving(); m != nil && !s.Boots(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (migration)") {
+			if m := vm.Moving(); m != nil && !s.Boots(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (") {
 				left[id] = *m
 			}
 		}

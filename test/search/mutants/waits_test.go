@@ -24,6 +24,10 @@ func waitMutants() []mutant {
 			old: "(writes || h.Storeless)", new: "(writes || true)", tests: "internal/testkit/sim", only: "TestOldGossipDoesNotEndTheGrace",
 		},
 		{
+			name: "a source resumes long after its target fell silent", promise: "P1", file: "internal/recovery/migration_outcome.go",
+			old: "< retryResumeFor", new: "< 100*retryResumeFor", tests: "internal/recovery", only: "TestScenarios",
+		},
+		{
 			name: "a shutdown is fenced before its delay is over", promise: "P4", file: "internal/recovery/shutdown_stranded.go",
 			old: "runs && now.After(end)", new: "runs && !end.IsZero()", tests: "internal/testkit/sim", only: "TestShutdownThatDoesNotEnd",
 		},
