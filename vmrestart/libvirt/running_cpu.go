@@ -20,7 +20,8 @@ type hostCPU struct {
 	models   []string // all that it knows, usable or not
 }
 
-// guestCPU lists the needs of a running x86 guest's CPU. There are none if libvirt cannot describe it.
+// guestCPU lists the needs of a running x86 guest's CPU. If libvirt cannot describe a named model,
+// there are none, because it compares such a CPU itself during the migration.
 func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, error) {
 	live, err := c.activeDefinition(ctx, id)
 	if err != nil || live == nil || live.CPU == nil {
@@ -30,13 +31,14 @@ func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, err
 	if e.machine = ""; e.arch != "x86_64" && e.arch != "i686" {
 		return nil, nil
 	}
+	passthrough := live.CPU.Mode == "host-passthrough" || live.CPU.Mode == "maximum"
 	const op = "read the guest's CPU"
 	needs, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) ([]haven.Need, error) {
 		host, err := readHostCPU(l, e)
 		if err != nil {
 			return nil, err
 		}
-		if live.CPU.Mode == "host-passthrough" || live.CPU.Mode == "maximum" {
+		if passthrough {
 			return passedThrough(e, live.CPU, host), nil
 		}
 		if live.CPU.Model == nil {
@@ -50,7 +52,7 @@ func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, err
 		}
 		return []haven.Need{{Kind: haven.NeedGuestCPU, Name: e.name(), Value: needQuery(want)}}, err
 	})
-	if fromLibvirt(err) {
+	if fromLibvirt(err) && !passthrough {
 		c.opts.Log.Warn("libvirt cannot describe a guest's CPU, so it is not compared before a migration", "vm", live.Name, "error", err)
 		return nil, nil
 	}
@@ -85,6 +87,11 @@ func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	const named = 5
 	const remedy = "set a CPU model that all hosts have (see 'virsh hypervisor-cpu-baseline')" + afterEdit
 	features := strings.Fields(want.Get("features"))
+	// Older versions of libvirt list vmx without its details.
+	if !slices.ContainsFunc(features, isVMXDetail) || !slices.ContainsFunc(h.features, isVMXDetail) {
+		features = slices.DeleteFunc(features, isVMXDetail)
+		h.features = slices.DeleteFunc(slices.Clone(h.features), isVMXDetail)
+	}
 	if kind == haven.NeedWayBack {
 		if gained := featuresExcept(h.features, append(features, want["hidden"]...)); len(gained) > 0 {
 			return needUnmet("the guest would gain the CPU features "+plain.JoinSome(gained, named)+", and could not migrate back", remedy)
@@ -99,6 +106,8 @@ func (h hostCPU) check(kind haven.NeedKind, want url.Values) haven.NeedCheck {
 	}
 	return needMet()
 }
+
+func isVMXDetail(feature string) bool { return strings.HasPrefix(feature, "vmx-") }
 
 func readHostCPU(l *lv.Libvirt, e emulator) (host hostCPU, err error) {
 	text, err := l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), nil, optString(e.virt), 0)
