@@ -67,7 +67,7 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 	}
 	start, err := n.Of(ctx, []byte(s.result()))
 	if err != nil {
-		return haven.VMNeeds{}, err
+		return haven.VMNeeds{Host: cpu}, err
 	}
 	return haven.VMNeeds{MachineType: p.Needs.MachineType, Networks: p.Needs.Networks, Host: slices.Concat(start, media, resources.needs, cpu)}, nil
 }

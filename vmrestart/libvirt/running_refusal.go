@@ -18,7 +18,7 @@ func WillRepeat(err error) (repeats, anyTarget bool) {
 		return slices.ContainsFunc(words, func(w string) bool { return strings.Contains(cause.Message, w) })
 	}
 	switch {
-	case errors.Is(err, ErrOutcomeUnknown):
+	case errors.Is(err, ErrOutcomeUnknown), has("Haven refuses to start"): // The guard refuses a migration that begins late.
 		return false, false
 	case errors.Is(err, ErrUnsafe), has("cannot migrate domain: ", "non-migratable device", "virtiofs device is not supported"):
 		return true, true

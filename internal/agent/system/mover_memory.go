@@ -76,6 +76,10 @@ func (m *libvirtMover) migrateDirect(ctx context.Context, job transfer.Job) (try
 	_ = ln.Close()
 	carrier.Wait()
 	final := errors.Is(err, libvirt.ErrOutcomeUnknown) || errors.Is(err, libvirt.ErrAborted) || errors.Is(err, libvirt.ErrUnsafe)
+	// A socket that is refused can look like a missing file, or like an unsupported setting.
+	if repeats, _ := libvirt.WillRepeat(err); repeats && !errors.Is(err, libvirt.ErrNoDisk) && !errors.Is(err, libvirt.ErrUnsuitable) {
+		final = true
+	}
 	return err != nil && !reached && !final, err
 }
 

@@ -11,13 +11,14 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // RunningNeeds finds out what a live migration requires, and prepares its target.
 type RunningNeeds interface {
 	// CanLeave checks whether a running VM of this host can migrate at all.
 	CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error)
-	// OfRunning lists what it requires of the target.
+	// OfRunning lists what it requires of the target. If its storage fails, the CPU's needs come with the error.
 	OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, error)
 	// Prepare starts and refreshes the storage pools that the needs use.
 	Prepare(ctx context.Context, needs []haven.Need) error
@@ -64,7 +65,7 @@ func (mg *Migrations) prepareTarget(ctx context.Context, q peer.MigrateRequest) 
 	defer cancel()
 	defer mg.d.DiskProbe.Reads.Used()
 	needs, err := mg.d.Needs.OfRunning(listing, q.VM)
-	if err != nil {
+	if err != nil && !errors.Is(err, storagebeat.ErrTimeout) { // On slow storage, the disks are left to libvirt.
 		return err
 	}
 	ctx, cancel = context.WithTimeout(ctx, prepareTimeout)

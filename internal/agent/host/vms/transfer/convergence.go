@@ -50,7 +50,11 @@ func (c *Convergence) Err() error {
 	if c.latest.Throttle == 0 {
 		return nil
 	}
+	cause := ErrNotConverging
+	if c.latest.Throttle < fullThrottle { // The link to another host may be faster.
+		cause = errors.New("the guest's memory was not copied within migration.timeout")
+	}
 	return fmt.Errorf("%w, even after %d passes and slowed by %d %%. Migrate it when it is less busy, "+
 		"use a faster migration.network or a higher migration.bandwidth, or allow a longer pause with 'virsh migrate-setmaxdowntime'",
-		ErrNotConverging, c.latest.Pass, c.latest.Throttle)
+		cause, c.latest.Pass, c.latest.Throttle)
 }
