@@ -20,10 +20,12 @@ func listenLocal(path string) (net.Listener, error) {
 	if err := removeSocket(path); err != nil {
 		return nil, fmt.Errorf("open local socket: %w", err)
 	}
-	old := unix.Umask(0o177)
 	l, err := net.Listen("unix", path) //nolint:forbidigo // a socket of this host, not of the network
-	unix.Umask(old)
 	if err != nil {
+		return nil, fmt.Errorf("open local socket: %w", err)
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		_ = l.Close()
 		return nil, fmt.Errorf("open local socket: %w", err)
 	}
 	return ownersOnly{l}, nil
