@@ -32,3 +32,21 @@ func TestSingleHangIsRecoveredAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// Storage that runs on the hypervisors stalls when one of them hangs. That is no outage of the site.
+func TestHangThatStallsTheStoreIsNotAwaited(t *testing.T) {
+	for _, master := range []bool{false, true} {
+		t.Run(fmt.Sprint("master ", master), func(t *testing.T) {
+			whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+				if master {
+					d.h = d.Master()
+				}
+				d.h.Freeze(true)
+				d.AllStores(sim.StoreHangs)
+				d.Sleep(25 * time.Second)
+				d.AllStores("")
+				d.Recovered(25*time.Second, d.h.N())
+			})
+		})
+	}
+}

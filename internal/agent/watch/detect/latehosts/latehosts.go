@@ -13,6 +13,9 @@ import (
 const (
 	// minLoss is how long a loss must last to count. An election can hide the majority for a moment.
 	minLoss = time.Second
+	// minStoreLoss applies instead to an agent that keeps its majority. Clustered storage stalls for a
+	// while when one of its hosts hangs, and that host must be fenced at once.
+	minStoreLoss = 40 * time.Second
 	// noticeDelay is the longest time that an agent needs to notice a loss. A host that has been silent
 	// for longer did not fail with it.
 	noticeDelay = 30 * time.Second
@@ -49,12 +52,12 @@ type loss struct {
 	since         time.Duration
 }
 
-// begins reports true once for each loss, when it has lasted for minLoss.
-func (l *loss) begins(now time.Duration, lost bool) bool {
+// begins reports true once for each loss, when it has lasted long enough.
+func (l *loss) begins(now time.Duration, lost bool, least time.Duration) bool {
 	if lost != l.lost {
 		*l = loss{lost: lost, since: now}
 	}
-	if !lost || l.counted || now-l.since < minLoss {
+	if !lost || l.counted || now-l.since < least {
 		return false
 	}
 	l.counted = true
@@ -78,10 +81,20 @@ func (t *Tracker) Step(now time.Duration, in Input) {
 		}
 		return h.returned(in.Active[id]) || h.left(in.Wait) <= 0
 	})
-	majority, store := t.majority.begins(now, in.NoMajority), t.store.begins(now, in.NoStore)
-	if !majority && !store {
-		return
+	if t.majority.begins(now, in.NoMajority, minLoss) {
+		t.await(t.majority.since, in)
 	}
+	least := minStoreLoss
+	if t.majority.counted {
+		least = minLoss
+	}
+	if t.store.begins(now, in.NoStore, least) {
+		t.await(t.store.since, in)
+	}
+}
+
+// await starts the wait for all hosts that were active when a loss began.
+func (t *Tracker) await(began time.Duration, in Input) {
 	if t.late == nil {
 		t.late = map[haven.HostID]*lateHost{}
 	}
@@ -89,8 +102,8 @@ func (t *Tracker) Step(now time.Duration, in Input) {
 		h.waited = 0
 	}
 	for id, at := range in.Active {
-		if now-at <= noticeDelay && in.Wait > 0 {
-			t.late[id] = &lateHost{first: now, last: now}
+		if began-at <= noticeDelay && in.Wait > 0 {
+			t.late[id] = &lateHost{first: t.now, last: t.now}
 		}
 	}
 }

@@ -26,6 +26,8 @@ func TestWaitForLateHost(t *testing.T) {
 		"it fails alone":                  {[]phase{{seconds: 10}}, 0},
 		"an election":                     {[]phase{{seconds: 1, in: down}, {seconds: 5}}, 0},
 		"the outage does not count":       {[]phase{reboot, {seconds: 20}}, 100 * time.Second},
+		"its hang stalls the store":       {[]phase{{seconds: 30, in: ownStore}}, 0},
+		"it shares the NAS's switch":      {[]phase{{seconds: 90, in: Input{NoStore: true, Blind: true}}}, wait},
 		"the wait ends":                   {[]phase{reboot, {seconds: 120}}, 0},
 		"it returns and fails":            {[]phase{reboot, {seconds: 11, active: true}, {seconds: 10}}, 0},
 		"its port forwards for a moment":  {[]phase{reboot, {seconds: 3, active: true}, {seconds: 15}, {seconds: 2, active: true}}, 100 * time.Second},
