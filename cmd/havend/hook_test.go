@@ -18,16 +18,21 @@ func TestHookRefusesWithBrokenConfig(t *testing.T) {
 	const db = "11111111-2222-4333-8444-555555555555"
 	const xml = `<domain type='kvm'><name>db</name><uuid>` + db + `</uuid><memory>1024</memory><os><type>hvm</type></os></domain>`
 	data := t.TempDir()
+	old := t.TempDir()
+	if err := hook.DirIn(old).Save(hook.Saved{Mode: config.GuardOff}); err != nil {
+		t.Fatal(err)
+	}
 	write := func(text string) func(string) error {
 		return func(path string) error { return os.WriteFile(path, []byte(text), 0o600) }
 	}
 	for name, breakFile := range map[string]func(path string) error{
-		"no YAML":      write("a: [\ndata_dir: " + data + " # here\n"),
-		"misspelt key": write("data_dri: " + data),
-		"wrong value":  write("data_dir: " + data + "x"),
-		"empty":        write(""),
-		"missing":      os.Remove,
-		"unreadable":   func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
+		"no YAML":       write("a: [\ndata_dir: " + data + " # here\n"),
+		"misspelt key":  write("data_dri: " + data),
+		"wrong value":   write("data_dir: " + data + "x"),
+		"old directory": write("data_dir: " + old),
+		"empty":         write(""),
+		"missing":       os.Remove,
+		"unreadable":    func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
 	} {
 		path := filepath.Join(t.TempDir(), "haven.yaml")
 		saved := hook.Saved{Socket: filepath.Join(data, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{db}}

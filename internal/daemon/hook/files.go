@@ -51,6 +51,10 @@ func DirIn(dataDir string) Dir { return Dir(filepath.Join(dataDir, "start-guard"
 // FindDataDir returns the data directory that has the guard's state. The configuration file may be
 // missing, unreadable or wrong: other hosts rely on the guard of a host whose agent cannot start (P1).
 func FindDataDir(configFile string) string {
+	// A broken file gives the default directory, which may hold old state.
+	if _, err := os.Stat(config.LastDataDirPath(configFile)); err == nil {
+		return config.LastDataDir(configFile)
+	}
 	if dir, err := config.DataDir(configFile); err == nil && filepath.IsAbs(dir) {
 		if _, err := os.Stat(DirIn(dir).path(savedName)); err == nil {
 			return dir
