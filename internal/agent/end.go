@@ -41,8 +41,8 @@ func (a *Agent) disarmBeforeEnd(ctx context.Context) error {
 	return err
 }
 
-// canStartAgain reports whether the data directory takes a write, which every start needs.
+// canStartAgain reports whether the configuration is valid and the data directory takes a write.
 func (a *Agent) canStartAgain() bool {
 	written := make(chan error, 1)
-	return within(time.Second, func() { written <- a.d.Room() }) && <-written == nil
+	return a.settings.State().BadFile == "" && within(time.Second, func() { written <- a.d.Room() }) && <-written == nil
 }

@@ -96,7 +96,9 @@ func (r *reading) host(id haven.HostID) client.Host {
 			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
 			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
 			if rep.Boot == h.Boot && !h.Over() {
-				v.WatchdogMayRun, v.WatchdogStandby = rep.WatchdogRuns && v.Connected, rep.WatchdogStandby
+				// A host that is silent on every path cannot have finished its withdrawal.
+				silent := v.Verdict == haven.VerdictSuspect || v.Verdict == haven.VerdictFailed
+				v.WatchdogMayRun, v.WatchdogStandby = rep.WatchdogRuns && (v.Connected || silent), rep.WatchdogStandby
 			}
 		}
 	}
