@@ -138,8 +138,11 @@ func (v *storeVoter) test(id ServerID, write bool) {
 	lead := v.n.Leader()
 	_, _ = v.use(id, func(ctx context.Context, seat *storevote.Seat) (err error) { // The view keeps the error.
 		begun := time.Now()
-		if write {
-			err = seat.Rewrite(ctx, v.leadsOnSlowStore())
+		switch {
+		case write && v.leadsOnSlowStore():
+			err = seat.Pulse(ctx)
+		case write:
+			err = seat.TestWrite(ctx)
 		}
 		readFrom := time.Now()
 		if err == nil {

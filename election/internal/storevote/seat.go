@@ -122,14 +122,19 @@ func (s *Seat) exchange(ctx context.Context, term uint64, next stored) error {
 	return s.Read(ctx)
 }
 
-// Rewrite writes this server's record again, with the same term and entries. With pulse, it shows that this server leads.
-func (s *Seat) Rewrite(ctx context.Context, pulse bool) error {
+// TestWrite writes this server's record again, unchanged.
+func (s *Seat) TestWrite(ctx context.Context) error { return s.rewrite(ctx, s.writer.own) }
+
+// Pulse is TestWrite, but also shows that this server leads.
+func (s *Seat) Pulse(ctx context.Context) error {
+	next := s.writer.own
+	next.Pulse++
+	return s.rewrite(ctx, next)
+}
+
+func (s *Seat) rewrite(ctx context.Context, next stored) error {
 	if err := s.checkBeforeWrite(ctx); err != nil {
 		return err
-	}
-	next := s.writer.own
-	if pulse {
-		next.Pulse++
 	}
 	return s.writer.write(ctx, next)
 }
