@@ -63,6 +63,7 @@ func exists(words []string) error {
 		return fmt.Errorf("%s has no command %s", found.CommandPath(), rest[0])
 	}
 	for _, word := range rest {
+		word, _, _ = strings.Cut(word, "=")
 		if name, ok := strings.CutPrefix(word, "--"); ok && name != "help" && found.Flag(name) == nil {
 			return fmt.Errorf("%s has no flag %s", found.CommandPath(), word)
 		}

@@ -29,7 +29,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a broken configuration turns the hook off", promise: "P1", file: "internal/daemon/hook/files.go",
-			old: `return config.LastDataDir(configFile)`, new: "return configFile", tests: "cmd/havend", only: "TestHookRefusesWithBrokenConfig",
+			old: "{\n\t\treturn config.LastDataDir(configFile)", new: "{\nreturn configFile", tests: "cmd/havend", only: "TestHookRefusesWithBrokenConfig",
 		},
 	}
 }
