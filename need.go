@@ -90,7 +90,7 @@ const (
 // HoldsData reports whether the need is for the VM's own data. A start without it may do harm,
 // because libvirt would use whatever is there. Without any other need a start merely fails.
 func (n Need) HoldsData() bool {
-	switch n.Kind {
+	switch n.Kind { //nolint:exhaustive // Each hypervisor adapter adds kinds of its own.
 	case NeedDisk, NeedMedium, "optional-disk", "directory", "volume", "local-export":
 		return true
 	}

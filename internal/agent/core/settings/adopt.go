@@ -144,7 +144,7 @@ func (st *Store) compareFiles(ctx context.Context, cfg *config.Config, files sec
 		case err != nil:
 			return "no answer; start its agent, or remove the host"
 		case f.Problem != "":
-			return clip(f.Problem, maxProblem)
+			return clip(f.Problem)
 		case len(sections) > 0:
 			return "its file differs in " + plain.JoinSome(sections, maxNamed)
 		case f.Secrets != nil:

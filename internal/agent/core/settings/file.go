@@ -32,7 +32,7 @@ func (st *Store) checkFile() {
 	case errors.Is(err, errDiskHangs):
 		return // The last result stays (P5).
 	case err != nil:
-		problem = clip(brief(err), maxProblem)
+		problem = clip(brief(err))
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -284,7 +284,7 @@ func (st *Store) repair(ctx context.Context) {
 func (st *Store) setProblem(field *string, err error) {
 	text := ""
 	if err != nil {
-		text = clip(err.Error(), maxProblem)
+		text = clip(err.Error())
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -35,7 +35,7 @@ func (st *Store) askHosts(ctx context.Context, p *Proposal) error {
 		if err != nil {
 			return unanswered
 		}
-		return clip(v.Refusal, maxProblem)
+		return clip(v.Refusal)
 	})
 	if silent := found[unanswered]; len(silent) > 0 {
 		p.Warnings = append(p.Warnings, "these hosts could not check the change: "+plain.JoinSome(silent, maxNamed))

@@ -39,7 +39,7 @@ func problemText(p config.Problem) string {
 	return text
 }
 
-// clip shortens a text to one line of at most limit bytes.
-func clip(text string, limit int) string {
-	return strings.ReplaceAll(plain.Clip(text, limit), "\n", " ")
+// clip shortens a text to one line of at most maxProblem bytes.
+func clip(text string) string {
+	return strings.ReplaceAll(plain.Clip(text, maxProblem), "\n", " ")
 }
