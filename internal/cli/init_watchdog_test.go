@@ -9,8 +9,9 @@ import (
 
 func TestWatchdogFlagTakesBooleansAndTimings(t *testing.T) {
 	for suffix, want := range map[string]string{"": "true", "=true": "true", "=fast": "true", "=false": "false", "=patient": "patient", "=slow": "use patient, fast"} {
-		flags := (&app{Env: Env{Getenv: func(string) string { return "" }}}).initCluster().Flags()
-		err := flags.Parse([]string{"--watchdog" + suffix})
+		cmd := (&app{Env: Env{Getenv: func(string) string { return "" }}}).initCluster()
+		flags := cmd.Flags()
+		err := explainFlag(cmd, flags.Parse([]string{"--watchdog" + suffix}))
 		got := flags.Lookup("watchdog").Value.String()
 		if got != want && (err == nil || !strings.HasPrefix(want, "use") || !strings.Contains(err.Error(), want)) {
 			t.Errorf("--watchdog%s: %s, %v", suffix, got, err)

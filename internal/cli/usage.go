@@ -155,6 +155,8 @@ func explainFlag(c *cobra.Command, err error) error {
 		switch {
 		case kind == "duration":
 			return usagef("--%s: %q is not a duration, such as 30s, 5m or 2h", e.GetFlag().Name, e.GetValue())
+		case kind == "bool" && !errors.Is(err, strconv.ErrSyntax): // It also takes other words.
+			return usagef("--%s: %q is not known; %v", e.GetFlag().Name, e.GetValue(), e.Unwrap())
 		case kind == "bool":
 			return usagef("--%s: %q is not true or false", e.GetFlag().Name, e.GetValue())
 		case errors.Is(err, strconv.ErrRange):
