@@ -176,6 +176,7 @@ func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	rs.placement.tryAnyway(vm, &want)
 	rs.placement.avoidFaultyStorage(vm, &want)
 	rs.placement.avoidLostNetworks(s, vm, &want)
+	rs.avoidStrandingGroup(s, vm, &want)
 	return want
 }
 
