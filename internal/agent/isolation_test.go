@@ -53,16 +53,15 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 	d.Echo = g
 	a := run(t, d)
 	st := until(t, a, isolation.Isolated)
-	if !a.beat().Isolated || st.Healthy || !strings.Contains(st.Sentence, "isolated since") || !strings.Contains(st.Sentence, "192.0.2.1") ||
-		!strings.Contains(st.Sentence, "VMs keep running") {
-		t.Errorf("beat says isolated: %t; status: %s", a.beat().Isolated, st.Sentence)
+	if text := st.Summaries[0].Happened; !a.beat().Isolated || st.Healthy || !strings.Contains(text, "as isolated") || !strings.Contains(text, "192.0.2.1") {
+		t.Errorf("beat says isolated: %t; status: %s", a.beat().Isolated, text)
 	}
 	if l := st.Local; l.Majority != haven.No || l.Reached != 1 || l.Hosts != 2 {
 		t.Errorf("it reaches %d of %d, majority %s", l.Reached, l.Hosts, l.Majority)
 	}
 	g.says.Store(&yes)
 	st = until(t, a, isolation.Partitioned)
-	if a.beat().Isolated || strings.Contains(st.Sentence, "isolated since") || !strings.Contains(st.Sentence, "cut off") {
+	if a.beat().Isolated || strings.Contains(st.Summaries[0].Happened, "isolated") || !strings.Contains(st.Sentence, "cannot reach a master") {
 		t.Errorf("beat says isolated: %t; status: %s", a.beat().Isolated, st.Sentence)
 	}
 
@@ -82,7 +81,7 @@ func TestAgentKnowsThatItIsIsolated(t *testing.T) {
 // TestNoMeansToPing (P5): without them the old rule stands, and it is told why.
 func TestNoMeansToPing(t *testing.T) {
 	a := run(t, partsWith(t, 71, 2))
-	if st := until(t, a, isolation.Isolated); !strings.Contains(st.Sentence, "cannot send pings") {
+	if st := until(t, a, isolation.Isolated); !strings.Contains(st.Summaries[0].Happened, "cannot send pings") {
 		t.Errorf("status: %s", st.Sentence)
 	}
 }

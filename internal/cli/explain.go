@@ -197,7 +197,7 @@ func (a *app) showDecisions(decisions []client.Decision, names plain.Names) {
 	}
 	for _, d := range decisions {
 		from, why := cmp.Or(string(d.From), "no verdict"), d.Why
-		a.hanging("  "+d.At.UTC().Format(clock)+"  ", fmt.Sprintf("%s → %s, by %s in term %s: %s", from, d.To, d.By, d.Term, orDash(why)))
+		a.hanging("  "+d.At.UTC().Format(clock)+"  ", fmt.Sprintf("%s → %s, by %s: %s", from, d.To, d.By, orDash(why)))
 		if d.LeftOut > 0 {
 			a.wrapped("      ", "Not recorded: "+plain.Count(d.LeftOut, "earlier change"))
 		}

@@ -128,7 +128,7 @@ func (a *app) showIncidentVMs(in client.Incident, zero time.Time) {
 	t := newTable(head...)
 	for _, v := range in.VMs {
 		cells := []string{
-			v.Name, v.Phase, string(v.Owner), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
+			v.Name, phaseWord(v.Phase), string(cmp.Or(v.Target, v.Owner)), fmt.Sprint(v.Epoch), since(zero, v.OrderedAt), since(zero, v.ReportedAt), string(v.Status),
 		}
 		if a.wide {
 			cells = append(cells, string(v.VM))

@@ -148,11 +148,11 @@ func fencingText(r setup.Result) string {
 	case r.Role == haven.RoleWitness:
 		return ""
 	case r.Action == haven.ActionNone || r.Action == haven.ActionBlink:
-		return fmt.Sprintf("action %s: this host is never powered off, so its VMs may wait for an operator", r.Action)
+		return fmt.Sprintf("disabled (fencing.action is %s): this host is never powered off, so its VMs may wait for an operator", r.Action)
 	case r.BMC == "":
-		return fmt.Sprintf("action %s, but no BMC is set for this host; see docs/fencing.md", r.Action)
+		return "not possible yet: no BMC is set for this host; see docs/fencing.md"
 	}
-	return fmt.Sprintf("action %s: if this host fails, it is POWERED OFF through its BMC at %s, and its VMs restart elsewhere", r.Action, r.BMC)
+	return fmt.Sprintf("enabled: if this host fails, it is POWERED OFF through its BMC at %s, and its VMs restart elsewhere", r.BMC)
 }
 
 func (a *app) showInit(r setup.Result) {

@@ -24,7 +24,7 @@ all versions.`,
 }
 
 func (a *app) showMembers(m client.Members) {
-	a.wrapped("", "Cluster "+m.Cluster+" as "+string(m.Self)+" sees it. "+masterSentence(m.Master, m.Term))
+	a.wrapped("", "Cluster "+m.Cluster+" as "+string(m.Self)+" sees it. "+masterSentence(m.Master))
 	if m.HealthScore > 0 {
 		a.wrapped("", "This agent is slow, so its view of the other hosts is less reliable.")
 	}
@@ -61,9 +61,9 @@ func (a *app) showMembers(m client.Members) {
 	a.show(t.byName())
 }
 
-func masterSentence(master haven.HostID, term haven.Term) string {
+func masterSentence(master haven.HostID) string {
 	if master == "" {
-		return "There is no master; the term is " + term.String() + "."
+		return "There is no master."
 	}
-	return "Master is " + string(master) + ", term " + term.String() + "."
+	return "The master is " + string(master) + "."
 }

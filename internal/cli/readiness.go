@@ -21,6 +21,8 @@ func recoveryText(st client.Status) string {
 		return "armed, for hangs only: a total power loss needs an operator"
 	case r.State == client.ReadinessReady:
 		return "armed and ready"
+	case len(r.Problems) > 0 && r.Problems[0].Cause == client.CauseShutdown:
+		return "paused until the cluster shutdown is over"
 	case r.State == client.ReadinessUnknown:
 		return "readiness is not known"
 	}
@@ -42,14 +44,18 @@ func recoveryText(st client.Status) string {
 	return "NOT READY for the failure of " + strings.Join(hosts, ", ")
 }
 
-// showReadiness lists the problems, each with its fix.
+// showReadiness lists the problems, if there are any, after an empty line.
 func (a *app) showReadiness(r *client.Readiness) {
-	if r == nil || len(r.Problems) == 0 {
-		return
+	if r != nil && len(r.Problems) > 0 {
+		a.printf("\n")
+		a.showProblems(r.Problems)
 	}
-	a.printf("\n")
+}
+
+// showProblems lists readiness problems, each with its fix.
+func (a *app) showProblems(problems []client.ReadinessProblem) {
 	labels := map[client.ProblemLevel]string{client.LevelBlocking: "PROBLEM", client.LevelPending: "Pending", client.LevelWarning: "Warning"}
-	for _, p := range r.Problems {
+	for _, p := range problems {
 		text := p.Text()
 		if len(p.Hosts) > 0 { // Text names only the first hosts.
 			text = plain.Join(p.Hosts) + ": " + p.Detail

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
 )
 
@@ -63,10 +65,35 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	a.wrapped("", st.Sentence)
 	a.printf("\n")
 	a.showSummaries(st)
-	master := "none"
-	if st.Master != "" {
-		master = fmt.Sprintf("%s, term %s", st.Master, st.Term)
+	problems, left := problemsToShow(st, verbose)
+	urgent := 0
+	for urgent < len(problems) && problems[urgent].Level == client.LevelBlocking {
+		urgent++
 	}
+	if urgent > 0 {
+		a.showProblems(problems[:urgent])
+		a.printf("\n")
+	}
+	if left > 0 {
+		st.Capacity = nil // It is about a further failure too.
+	}
+	a.showFacts(st, verbose)
+	switch {
+	case left > 0 && st.Stale:
+		a.field("Details", "'haven status --verbose' also says what to do if hosts are gone for good")
+	case left > 0:
+		a.field("Risks", plain.Count(left, "finding")+" about further failures ('haven status --verbose')")
+	}
+	if urgent < len(problems) {
+		a.printf("\n")
+		a.showProblems(problems[urgent:])
+	}
+	a.showResolved(st)
+}
+
+// showFacts prints the table of the status.
+func (a *app) showFacts(st client.Status, verbose bool) {
+	master := cmp.Or(string(st.Master), "none")
 	incidents := "none open"
 	if st.Incidents > 0 {
 		incidents = fmt.Sprintf("%d open ('haven incidents')", st.Incidents)
@@ -75,7 +102,9 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	a.field("Master", master)
 	a.field("Recovery", recoveryText(st))
 	a.showCounts(st)
-	a.field("Incidents", incidents)
+	if !st.Stale {
+		a.field("Incidents", incidents)
+	}
 	if c := st.Capacity; c != nil {
 		a.field("Capacity", c.Sentence)
 	}
@@ -85,7 +114,8 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	if p := st.PowerDowns; p.Used > 0 {
 		a.field("Fencing", fmt.Sprintf("%s used, of %d allowed within %s", plain.Count(p.Used, "power-off"), p.Limit, plain.Duration(p.Window.Duration())))
 	}
-	if st.PlannedWork != "" {
+	planned := slices.ContainsFunc(st.Summaries, func(s client.Summary) bool { return s.Of == summary.OfPlanned })
+	if st.PlannedWork != "" && !planned && !st.Stale {
 		a.field("Planned", st.PlannedWork)
 	}
 	if st.Upgrade != "" {
@@ -98,7 +128,8 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 		a.field("Policy", p)
 	}
 	for _, h := range heldOf(st) {
-		if !st.Stale || h.Hold.Reason != haven.HoldObserver { // That one is about a master.
+		outdated := st.Stale && (len(st.Summaries) > 0 || h.Hold.Reason == haven.HoldObserver)
+		if !outdated && (!planned || h.Hold.Reason != haven.HoldMaintenance) {
 			a.field("Held", a.held(h, len(st.Summaries) > 0))
 		}
 	}
@@ -108,7 +139,7 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	for _, c := range st.Certificates {
 		a.field("Expires", c)
 	}
-	if l := st.Local; l.State != "" && (verbose || l.Reached < l.Hosts || l.State != "connected") {
+	if l := st.Local; l.State != "" && (verbose || st.Stale) {
 		part := "a majority"
 		if l.Majority != haven.Yes {
 			part = "no majority"
@@ -119,22 +150,36 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 		a.field("Watchdog", watchdogText(st.Self, *w))
 	}
 	a.field("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
-	if verbose || !a.showRisks(st) {
-		a.showReadiness(st.Readiness)
-	}
 }
 
-// showRisks abridges the readiness problems during an incident, and reports whether it did.
-// They are then mostly about a further failure, and their fixes would compete with the next step.
-func (a *app) showRisks(st client.Status) bool {
-	wrong := func(s client.Summary) bool {
-		return s.Severity == client.SeverityCritical || s.Of == "incident" && s.Severity != client.SeverityOK
+// problemsToShow leaves out the readiness problems that a summary explains, and counts them. During
+// an incident that is all of them, because their fixes would compete with the next step.
+func problemsToShow(st client.Status, verbose bool) (shown []client.ReadinessProblem, left int) {
+	if st.Readiness == nil {
+		return nil, 0
 	}
-	if st.Stale || st.Readiness == nil || len(st.Readiness.Problems) == 0 || !slices.ContainsFunc(st.Summaries, wrong) {
-		return false
+	incident, away := false, false
+	var hosts []haven.HostID
+	for _, s := range st.Summaries {
+		if s.Severity != client.SeverityOK && s.Of != "readiness" {
+			hosts = append(hosts, s.Host)
+			incident = incident || s.Severity == client.SeverityCritical || s.Of == "incident"
+			away = away || s.Of == summary.OfPlanned || s.Of == "host" && st.HostsUp < st.Hosts
+		}
 	}
-	a.field("Risks", plain.Count(len(st.Readiness.Problems), "finding")+" about further failures ('haven status --verbose')")
-	return true
+	for _, p := range st.Readiness.Problems {
+		switch {
+		case verbose:
+		case p.Cause == client.CauseShutdown, p.Cause == client.CauseDisarmed && len(st.Summaries) > 0:
+			continue
+		case st.Stale && incident && p.Cause == client.CauseNoQuorum, !st.Stale && incident, away && summary.FollowsFromAbsence(p),
+			p.Cause == client.CauseUnreliable && len(p.Hosts) == 1 && slices.Contains(hosts, p.Hosts[0]):
+			left++
+			continue
+		}
+		shown = append(shown, p)
+	}
+	return shown, left
 }
 
 // showCounts prints how many hosts and VMs are up. Only the master knows that.
@@ -144,6 +189,9 @@ func (a *app) showCounts(st client.Status) {
 	switch {
 	case st.Stale:
 		hosts, vms = fmt.Sprintf("%d, health unknown without a master", st.Hosts), fmt.Sprintf("%d protected, state unknown without a master", st.VMs)
+		if st.VMs == 0 { // After a restart it has no ledger to count in.
+			vms = "unknown without a master"
+		}
 	case st.VMs == 0:
 		vms = "none is protected yet"
 	case st.VMs == st.VMsUp:
@@ -192,7 +240,7 @@ func (a *app) held(h client.Held, summarised bool) string {
 		what = strings.Join(h.VMs, ", ") + ": "
 	}
 	switch reason := h.Hold.Reason; {
-	case reason == haven.HoldMaintenance && h.Of == "host": // A healthy host has no summary.
+	case reason == haven.HoldMaintenance && h.Of == "host": // An older master has no summary for it.
 	case summarised && reason != haven.HoldFlapping:
 		return what + a.hold(h.Hold, plain.HoldTitle(reason))
 	case summarised || h.Host == "" && len(h.VMs) == 0:

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
 )
 
 // showSummary prints a summary. If room is not 0, what happened and the VMs are shortened so that
@@ -45,6 +46,9 @@ func severityLabel(s client.Summary) string {
 	case client.SeverityCritical:
 		return "ACTION REQUIRED: "
 	case client.SeverityWorking:
+		if s.Of == summary.OfPlanned {
+			return "PLANNED: "
+		}
 		return "IN PROGRESS: "
 	case client.SeverityWarning:
 		return "WARNING: "
@@ -62,17 +66,30 @@ func (a *app) showSummaries(st client.Status) {
 		a.showActionsRequired(st.ActionRequired)
 	}
 	for _, s := range st.Summaries {
-		if s.Of == "readiness" {
-			continue
+		if s.Of != "readiness" && s.Severity != client.SeverityOK {
+			a.showBlock(s)
+			a.printf("\n")
 		}
-		a.showSummary(s, 0)
-		if s.Incident != "" {
-			a.field("Details", fmt.Sprintf("haven explain %s --verbose", s.Incident))
-		}
-		a.printf("\n")
 	}
 	if n := st.SummariesOmitted; n > 0 {
 		a.wrapped("", fmt.Sprintf("%d more %s not shown: see 'haven incidents', 'haven hosts' and 'haven vms'.", n, map[bool]string{true: "is", false: "are"}[n == 1]))
 		a.printf("\n")
+	}
+}
+
+// showResolved prints what ended recently.
+func (a *app) showResolved(st client.Status) {
+	for _, s := range st.Summaries {
+		if s.Severity == client.SeverityOK {
+			a.printf("\n")
+			a.showBlock(s)
+		}
+	}
+}
+
+func (a *app) showBlock(s client.Summary) {
+	a.showSummary(s, 0)
+	if s.Incident != "" {
+		a.field("Details", fmt.Sprintf("haven explain %s --verbose", s.Incident))
 	}
 }

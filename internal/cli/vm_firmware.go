@@ -118,7 +118,7 @@ func (t *target) waitFirmware(ctx context.Context, name string) (client.VMDetail
 }
 
 func hostIsAway(v client.VM) bool {
-	return v.State == haven.VMUnknown || v.Reason == client.ReasonHostOff
+	return v.State == haven.VMUnknown || v.Reason == client.ReasonHostOff || v.Reason == client.ReasonHeartbeat
 }
 
 // showRestored says how to start a VM with its restored state.

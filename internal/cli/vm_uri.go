@@ -100,7 +100,7 @@ func locateVM(s *session, name string) (v client.VM, host client.Host, err error
 		why = "it is migrating"
 	case v.Owner == "":
 		why = "no host reports it"
-	case v.State == haven.VMUnknown, v.State == haven.VMShutOff && (v.Reason == "" || v.Reason == "migrated"):
+	case v.State == haven.VMUnknown, v.Reason == client.ReasonHeartbeat, v.State == haven.VMShutOff && (v.Reason == "" || v.Reason == "migrated"):
 	default:
 		if host, err = getAs[client.Host](s, "/v1/hosts/"+url.PathEscape(string(v.Owner))); err != nil || host.Connected {
 			return v, host, err

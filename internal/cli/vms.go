@@ -20,8 +20,8 @@ func (a *app) vms() *cobra.Command {
 waits, is not protected or could not fail over. Give a name or UUID for one VM.
 --wide adds the UUIDs.
 
-PHASE is owned while a host has the VM, freed while it waits for a new host,
-and ordered while that host starts it.`,
+PHASE is placed while a host has the VM, waiting while it needs a new host,
+and starting while that host starts it.`,
 		Example: "  haven vms\n  haven vms --wide\n  haven vms web-1",
 	}
 	to := a.target(cmd)
@@ -76,7 +76,7 @@ func vmState(v client.VM) string {
 	if v.NetworkProblem != "" && v.State == haven.VMRunning {
 		return "running (network down)"
 	}
-	if v.Reason == "" || v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed {
+	if v.Reason == "" || v.Reason != client.ReasonHeartbeat && v.State != haven.VMPaused && v.State != haven.VMShutOff && v.State != haven.VMCrashed {
 		return string(v.State)
 	}
 	return fmt.Sprintf("%s (%s)", v.State, v.Reason)
@@ -84,9 +84,17 @@ func vmState(v client.VM) string {
 
 func phase(v client.VM) string {
 	if v.Phase == "ordered" && v.Order != haven.OrderNone {
-		return "ordered (" + string(v.Order) + ")"
+		return "starting (" + string(v.Order) + ")"
 	}
-	return v.Phase
+	return phaseWord(v.Phase)
+}
+
+// phaseWord replaces the ledger's names for the phases of a VM.
+func phaseWord(phase string) string {
+	if word, known := map[string]string{"owned": "placed", "freed": "waiting", "ordered": "starting"}[phase]; known {
+		return word
+	}
+	return phase
 }
 
 // obstacles lists what ties a VM to its host.

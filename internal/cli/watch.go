@@ -132,7 +132,7 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 	now := v.a.Now().UTC().Format(clock)
 	if !v.screen {
 		line := st.Sentence
-		if len(st.Summaries) > 0 && st.Summaries[0].Of != "readiness" {
+		if len(st.Summaries) > 0 && st.Summaries[0].Of != "readiness" && !strings.Contains(line, st.Summaries[0].Title) {
 			line += " " + severityLabel(st.Summaries[0]) + st.Summaries[0].Title + "."
 		}
 		if line != v.said {

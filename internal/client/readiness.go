@@ -88,6 +88,7 @@ type Cause string
 const (
 	CauseNoMaster           Cause = "no-master"
 	CauseStarting           Cause = "starting"
+	CauseShutdown           Cause = "cluster-shutdown"
 	CauseDisarmed           Cause = "disarmed"
 	CauseSafetyLimit        Cause = "safety-limit"
 	CauseNoQuorum           Cause = "no-quorum"

@@ -8,7 +8,7 @@ import (
 
 // Summary describes an incident, a host, a VM or a problem of the cluster in plain sentences.
 type Summary struct {
-	// Of is cluster, incident, host, vm or readiness.
+	// Of is cluster, incident, host, vm, planned or readiness.
 	Of       string   `json:"of"`
 	Severity Severity `json:"severity"`
 	// Title is a few words for a list, without a full stop.

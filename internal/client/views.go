@@ -144,6 +144,9 @@ type HostWatchdog struct {
 // ReasonHostOff is the Reason of a VM whose host is off. Clients compare it, so it must not change.
 const ReasonHostOff = "host is off"
 
+// ReasonHeartbeat is the Reason of a VM whose state is known only from its host's storage heartbeat.
+const ReasonHeartbeat = "by heartbeat"
+
 // VM is one VM as the ledger has it.
 type VM struct {
 	VM        haven.VMID        `json:"vm"`

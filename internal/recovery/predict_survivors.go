@@ -186,7 +186,7 @@ func (f *failure) detectByStorage(left survivors) {
 	case d.Stores > 0 && works != haven.Yes:
 		o := obstacle(f.h.ID, haven.HoldStorageOutage, "")
 		o.Pending = works == haven.Unknown
-		if !o.Pending && slices.Contains(slices.Collect(maps.Values(left.working)), 1) {
+		if !o.Pending && (left.readers == 0 || slices.Contains(slices.Collect(maps.Values(left.working)), 1)) {
 			o.Fault = FaultLoneReader
 		}
 		f.noStore = f.doubted(Obstacles{o})

@@ -109,7 +109,7 @@ function renderHead(s) {
   const problem = firstProblem(s);
   const tone = s.healthy ? "good" : (!s.stale && s.vms_up < s.vms) || problem?.severity === "critical" ? "bad" : "warn";
   $("health").className = tone;
-  show($("sentence"), el("span", { class: "word " + tone }, problem && !s.sentence.startsWith(problem.title + " ") && [el("b", null, problem.title + "."), " "], s.sentence));
+  show($("sentence"), el("span", { class: "word " + tone }, problem && !s.sentence.includes(problem.title) && [el("b", null, problem.title + "."), " "], s.sentence));
   show($("next"), nextStep(s));
   show($("planned"), plannedWork(s, here().name));
   show($("about"), about(s));

@@ -11,7 +11,10 @@ import { plural, when } from "./words.js";
 /** @typedef {import("./banner.js").Status} Status */
 /** @typedef {import("./map-model.js").MapHost} MapHost */
 
+/** @typedef {{id?: string, at?: string, kind: string, host?: string, message?: string, text?: string}} ClusterEvent */
+
 const MOST_EVENTS = 6;
+const SAME_MOMENT_MS = 5000; // An incident opens some seconds after the first verdict.
 
 /** @type {(host: string) => string} */
 export const hostPath = (host) => "/v1/hosts/" + encodeURIComponent(host);
@@ -53,9 +56,20 @@ export function newsPanel(status) {
       el("p", { class: "dim" }, "Select a host to see where its VMs would restart, and how soon. Nothing is changed.")),
     status.no_notifications && el("p", { class: "dim", "data-key": "notify" }, "Nobody is notified of failures. ", link("settings", "Add a recipient")),
     live.events.length > 0 && el("div", { class: "card recent", "data-key": "events" }, el("h3", null, "Recent events"),
-      el("ol", { class: "events" }, live.events.slice(0, MOST_EVENTS).map(eventLine))));
+      el("ol", { class: "events" }, withoutRepeats(live.events).slice(0, MOST_EVENTS).map(eventLine))));
 }
 
-/** @type {(event: {id?: string, at?: string, kind: string, message?: string, text?: string}) => HTMLElement} */
+/**
+ * A host's new state is recorded twice: as a verdict, and in the time line of its incident.
+ * @param {ClusterEvent[]} events
+ * @returns {ClusterEvent[]} the events without those verdicts
+ */
+function withoutRepeats(events) {
+  const ofIncidents = events.filter(({ kind }) => kind === "incident-opened" || kind === "incident-goes-on");
+  return events.filter(({ kind, host, at = "" }) => kind !== "verdict-changed"
+    || !ofIncidents.some((other) => other.host === host && Math.abs(Date.parse(other.at || "") - Date.parse(at)) < SAME_MOMENT_MS));
+}
+
+/** @type {(event: ClusterEvent) => HTMLElement} */
 const eventLine = (event) => el("li", { "data-key": event.id || `${event.at} ${event.text}` },
   el("span", { class: "mono dim" }, event.at ? when(event.at) : ""), " ", el("span", null, event.message || event.text || event.kind));

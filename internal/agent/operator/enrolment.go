@@ -21,7 +21,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 	}
 	info, listed := cm.d.Evidence.InventoryOf(vm.Owner).Find(vm.VM)
 	why := "it is not on any reachable host"
-	if listed && vm.State == haven.VMUnknown {
+	if listed && (vm.State == haven.VMUnknown || vm.Reason == client.ReasonHeartbeat) {
 		why = string(vm.Owner) + " does not report its state"
 	} else if listed {
 		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })

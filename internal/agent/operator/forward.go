@@ -48,16 +48,14 @@ func (au *Audit) atMasterWithin(timeout time.Duration, serve func(stale bool) (a
 
 // noLedger returns the error for a read that neither a master nor a local copy can answer.
 func (au *Audit) noLedger() error {
-	own := ""
-	if h, ok := au.d.SelfCheck.SelfHold(); ok {
-		own = "; " + h.Detail
-	} else if said := au.d.SelfCheck.SelfSummary(au.d.SelfCheck.ViewSelf()); said != "" {
-		own = "; " + strings.TrimSuffix(said, ".")
-	}
+	why := ""
 	for _, p := range au.d.Planner.MasterProblems() {
-		own += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
+		why += fmt.Sprintf(". %s. %s", p.Text(), p.Fix)
 	}
-	return fmt.Errorf("no master can be reached, and this agent has no copy of the ledger%s: %w", own, haven.ErrUnavailable)
+	if self := au.d.SelfCheck.ViewSelf(); why == "" && self.Reached < self.Hosts {
+		why = fmt.Sprintf(". It reaches %d of %d hosts: %s", self.Reached, self.Hosts, self.Why)
+	}
+	return fmt.Errorf("no master can be reached, and %s cannot answer without one%s: %w", au.d.Host, why, haven.ErrUnavailable)
 }
 
 // Length limits of an operator's name and reason, which are stored in the ledger.

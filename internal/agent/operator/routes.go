@@ -72,6 +72,11 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		timeout += predict.RefreshTimeout
 	}
 	answer, err := ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
+	// After a restart, a member has no ledger until there is a master. It still knows whom it waits for.
+	member := ap.d.Ledger.Generation() > 0 || ap.d.Consensus.NewestGeneration() > 0 || len(ap.d.Consensus.KnownVoters()) > 1
+	if err != nil && member {
+		return ap.d.Views.Status(), nil
+	}
 	forwarded, ok := answer.(json.RawMessage)
 	if !ok {
 		return answer, err
@@ -80,7 +85,7 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	if err := json.Unmarshal(forwarded, &st); err != nil {
 		return nil, fmt.Errorf("read the master's status: %w", err)
 	}
-	if st.Stale && ap.d.Ledger.Generation() > 0 { // It is no longer the master, and describes its own side.
+	if st.Stale && member { // It is no longer the master, and describes its own side.
 		return ap.d.Views.Status(), nil
 	}
 	return ap.d.Views.AsOwn(st), nil

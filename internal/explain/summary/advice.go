@@ -11,6 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
+const startAgent = "systemctl start havend"
+
 // advice is the last third of a summary.
 type advice struct {
 	severity            client.Severity
@@ -21,6 +23,8 @@ func (a advice) into(s client.Summary) client.Summary {
 	s.Severity, s.Next, s.Command, s.Step = a.severity, a.next, a.command, a.step
 	return s
 }
+
+func adviceOf(s client.Summary) advice { return advice{s.Severity, s.Next, s.Command, s.Step} }
 
 func advise(severity client.Severity, format string, args ...any) advice {
 	return advice{severity: severity, next: fmt.Sprintf(format, args...)}
@@ -76,7 +80,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	default:
 		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
 	}
-	return out
+	return f.withWorkingAdvice(out, a.Host)
 }
 
 // checkOff leads up to a command that declares a host off.
@@ -98,7 +102,7 @@ func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	if hold.Reason == "" {
 		return waitFor("Haven is restarting the VMs.")
 	}
-	return forHold(client.SeverityWarning, hold.Reason, host, vm)
+	return f.withWorkingAdvice(forHold(client.SeverityWarning, hold.Reason, host, vm), host)
 }
 
 // kernelAnswers reports whether evidence is a recent answer to a TCP probe.
@@ -109,6 +113,9 @@ func kernelAnswers(e haven.Evidence) bool {
 // forSilentHost returns the advice for a silent host about which no operator has been called.
 func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	id := h.Host
+	if f.holds(haven.HoldGrace) && (hold.Reason == "" || hold.Reason == haven.HoldGrace) && h.Power.State != string(haven.PowerOn) && !showsLife(h) {
+		return advise(client.SeverityWarning, "Check that %s has power. It may still be booting, so Haven waits for it until the start-up grace period ends.", id)
+	}
 	switch hold.Reason {
 	case haven.HoldContradiction, haven.HoldIdentity:
 		return forHold(client.SeverityCritical, haven.HoldContradiction, id, "")
@@ -122,7 +129,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 		return advise(client.SeverityWarning, "Check the power, console and network of %s: the cluster is one vote short without it.", id)
 	case verdict == haven.VerdictUnknown && slices.ContainsFunc(h.Evidence, kernelAnswers):
 		return advice{
-			severity: client.SeverityWarning, command: "systemctl start havend",
+			severity: client.SeverityWarning, command: startAgent,
 			next: fmt.Sprintf("%s answers on the network, but its agent does not. If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", id),
 		}
 	case w != nil && w.State == "waiting":
@@ -147,6 +154,7 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	case MayStillRun(h):
 		return advise(client.SeverityWarning, "%s is cut off from its storage, but may still be running. Power-cycle it; it rejoins by itself.", id)
 	case proof == haven.ProofDevice: // 'haven fence on' is refused after it.
+	case h.WrongDevice != "":
 	case h.Power.State == string(haven.PowerOff):
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
 			run(`haven fence on %s`, id)

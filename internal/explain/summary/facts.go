@@ -31,6 +31,13 @@ type Facts struct {
 	Host func(haven.HostID) client.Host
 	// VMs returns the names of the VMs that were last known to run on a host.
 	VMs func(haven.HostID) (protected, unprotected []string)
+	// Protected returns the protected VMs that should run, by the host on which they last did.
+	Protected func() map[haven.HostID][]ProtectedVM
+	// Lone is the master, if it reaches no other host. Its own network may then be at fault.
+	Lone haven.HostID
+	// Own is needed only without a master.
+	Own  OwnHost
+	Work Work
 }
 
 func (f Facts) host(id haven.HostID) (h client.Host) {
@@ -88,7 +95,7 @@ func showsLife(h client.Host) bool {
 	if h.Connected || responds(h.Verdict) || h.Hold.Reason == haven.HoldContradiction {
 		return true
 	}
-	if h.Storage.State == "alive" || h.Helper.State == "alive" {
+	if writesHeartbeats(h) {
 		return true
 	}
 	return slices.ContainsFunc(h.Evidence, func(e haven.Evidence) bool {

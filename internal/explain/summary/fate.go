@@ -113,11 +113,15 @@ func (f Facts) affected(in client.Incident, t trouble) string {
 		if len(vms) == 0 {
 			continue
 		}
-		one, many := predicate(in, fate(k), vms, t)
 		var names []string
 		for _, v := range vms {
 			names = append(names, v.Name)
 		}
+		if fate(k) == fateOnHost {
+			parts = append(parts, f.onHost(in.Host, names, t))
+			continue
+		}
+		one, many := predicate(in, fate(k), vms)
 		parts = append(parts, counted(names, len(names), one, many))
 	}
 	parts = append(parts, f.alsoAffected(in)...)
@@ -140,7 +144,7 @@ func (f Facts) affected(in client.Incident, t trouble) string {
 	return strings.Join(parts, "; ") + "."
 }
 
-func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (one, many string) {
+func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many string) {
 	var hosts []haven.HostID
 	var longest time.Duration
 	why, timed, atLeast := "", false, false
@@ -157,8 +161,6 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (
 	hosts = slices.Compact(hosts)
 	on := some(hosts, len(hosts))
 	switch k {
-	case fateOnHost:
-		return t.one, t.many
 	case fateWaiting:
 		why = cmp.Or(why, " and about to restart")
 		return "is down" + why, "are down" + why
@@ -173,7 +175,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM, t trouble) (
 			on += " within " + Downtime(longest, false)
 		}
 		return "restarted on " + on, "restarted on " + on
-	case fateSuperseded, fates:
+	case fateOnHost, fateSuperseded, fates:
 	}
 	return "went down with it, and has changed since", "went down with it, and have changed since"
 }

@@ -15,18 +15,31 @@ type trouble struct {
 	title, began, means string
 	// one and many say what it means for the VMs. next is empty if that depends on more than the verdict.
 	one, many, next, command string
+	// hostRuns is set if one and many are true only of a VM that is seen to run.
+	hostRuns bool
+}
+
+// troubleNow is troubleOf for a present verdict. A master that reaches no other host cannot tell
+// whose network has failed.
+func (f Facts) troubleNow(v haven.Verdict) trouble {
+	t := troubleOf(v)
+	if f.Lone != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
+		t.title, t.began = "%s and "+string(f.Lone)+" cannot reach each other", "%[1]s lost contact with "+string(f.Lone)+"%[2]s"
+		t.next, t.command = "Leave both on, and check the management network of %s and of "+string(f.Lone)+": cable, switch port, bond and firewall.", ""
+	}
+	return t
 }
 
 func troubleOf(v haven.Verdict) trouble {
 	const runs, run = "is left running there", "are left running there"
-	t := trouble{one: runs, many: run}
+	t := trouble{one: runs, many: run, hostRuns: responds(v) || v == haven.VerdictStopped}
 	switch v {
 	case haven.VerdictAgentDown:
 		t.title, t.began, t.means = "The agent on %s is down", "The agent on %[1]s stopped responding%[2]s", "the host itself is up"
-		t.next, t.command = "Leave %s on. Read 'journalctl -u havend' there, then start the agent there:", "systemctl start havend"
+		t.next, t.command = "Leave %s on. Read 'journalctl -u havend' there, then start the agent there:", startAgent
 	case haven.VerdictStopped:
 		t.title, t.began = "The agent on %s is stopped", "The agent on %[1]s was stopped%[2]s"
-		t.next, t.command = "When the work on %s is done, start the agent there:", "systemctl start havend"
+		t.next, t.command = "When the work on %s is done, start the agent there:", startAgent
 	case haven.VerdictIsolated:
 		t.title, t.began, t.means = "%s is cut off from the network", "%[1]s lost its network%[2]s", "it is still up and writes its storage heartbeat"
 		t.next = "Leave %s on, and repair its management network: cable, switch port or bond."
@@ -68,7 +81,7 @@ func (t trouble) happened(id haven.HostID, ago string) string {
 
 // adviceFor returns the advice for a host that is not proved down.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
-	t := troubleOf(verdict)
+	t := f.troubleNow(verdict)
 	switch {
 	case verdict == haven.VerdictHealthy && h.StorageCut != nil:
 		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
@@ -95,18 +108,21 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 			return f.ofAction(a)
 		}
 	}
+	if s, found := f.planned(h); found && f.expected(h) && !f.Stale {
+		return s
+	}
 	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
-	t, ago := troubleOf(h.Verdict), ""
+	t, ago := f.troubleNow(h.Verdict), ""
 	if h.VerdictAge > 0 {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
 	}
 	if h.Verdict == haven.VerdictHealthy {
-		t.one, t.many = "is on it", "are on it"
+		t.one, t.many, t.hostRuns = "is on it", "are on it", false
 	} else if h.Proof != nil {
-		t.one, t.many = "went down with it", "went down with it"
+		t.one, t.many, t.hostRuns = "went down with it", "went down with it", false
 	}
 	if names, _ := f.vmsOn(h.Host); len(names) > 0 {
-		s.Affected = counted(names, len(names), t.one, t.many) + "."
+		s.Affected = f.onHost(h.Host, names, t) + "."
 	} else if h.VMs > 0 {
 		s.Affected = fmt.Sprintf("%s %s.", plain.Count(h.VMs, "VM"), plain.Pick(h.VMs, t.one, t.many))
 	}
@@ -115,7 +131,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	switch {
 	case !h.Registered:
 		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
-		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run("systemctl start havend")
+		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run(startAgent)
 	case MayStillRun(h):
 		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was fenced%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
@@ -154,9 +170,8 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 		return fmt.Sprintf("%s is unstable", id), fmt.Sprintf("%s is healthy now, but has dropped out repeatedly, so Haven avoids it for new VMs.", id),
 			forHold(client.SeverityWarning, haven.HoldFlapping, id, "")
 	case h.Maintenance != nil:
-		m := h.Maintenance
-		return fmt.Sprintf("%s is in maintenance", id), fmt.Sprintf("%s put %s into maintenance%s, so it gets no VMs and is not fenced.", m.By, id, f.ago(m.At)),
-			forHold(client.SeverityOK, haven.HoldMaintenance, id, "")
+		s, _ := f.planned(h)
+		return s.Title, s.Happened, adviceOf(s)
 	}
 	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
 // Downtime words how long a VM was down.
@@ -53,4 +54,47 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 		a = waitFor("Haven is restarting the VMs.")
 	}
 	return a.into(s)
+}
+
+// withOutageMerged joins the summary of an outage of the whole cluster with those of the hosts that
+// have not returned from it. A host keeps its own summary if it needs a second command.
+func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Incident) []client.Summary {
+	for _, in := range incidents {
+		i := slices.IndexFunc(all, func(s client.Summary) bool { return s.Incident == in.ID && s.Severity != client.SeverityOK })
+		if i < 0 || len(in.Hosts) == 0 {
+			continue
+		}
+		outage := all[i]
+		var away []haven.HostID
+		var others []client.Summary
+		for _, s := range slices.Delete(all, i, i+1) {
+			h := f.host(s.Host)
+			missing := slices.Contains(in.Missing, s.Host) && !h.Connected && !contradicted(h) && h.Impostor == "" && s.Severity != client.SeverityOK
+			if !missing || repairs(s) && repairs(outage) && s.Command != outage.Command {
+				others = append(others, s)
+				continue
+			}
+			if len(away) == 0 {
+				outage.Happened += " " + s.Happened
+			}
+			if critical := outage.Severity == client.SeverityCritical; !repairs(outage) && (repairs(s) || !critical && len(away) == 0) {
+				outage = adviceOf(s).into(outage)
+				outage.Host = s.Host
+				if critical {
+					outage.Severity = client.SeverityCritical
+				}
+			}
+			away = append(away, s.Host)
+		}
+		if len(away) > 0 {
+			outage.Title += fmt.Sprintf(", and %s %s not returned", some(away, len(away)), plain.Pick(len(away), "has", "have"))
+		}
+		all = slices.Insert(others, 0, outage)
+	}
+	return all
+}
+
+// repairs reports whether a summary's command changes something.
+func repairs(s client.Summary) bool {
+	return s.Command == startAgent || s.Step != "" && s.Step != holds.StepInspect
 }

@@ -217,18 +217,27 @@ func TestClusterListsEachProblemOnce(t *testing.T) {
 	}
 }
 
-func TestHeadline(t *testing.T) {
-	for want, st := range map[string]client.Status{
-		"All 3 hosts are healthy. No VMs are protected yet.":              {Hosts: 3, HostsUp: 3},
-		"All 3 hosts are healthy and the protected VM runs.":              {Hosts: 3, HostsUp: 3, VMs: 1, VMsUp: 1},
-		"All 2 protected VMs run; 1 of 3 hosts is healthy.":               {Hosts: 3, HostsUp: 1, VMs: 2, VMsUp: 2},
-		"1 of 2 protected VMs is known to run; 2 of 3 hosts are healthy.": {Hosts: 3, HostsUp: 2, VMs: 2, VMsUp: 1},
-		"0 of 1 protected VM is known to run; 2 of 3 hosts are healthy.":  {Hosts: 3, HostsUp: 2, VMs: 1},
-		"Failover is paused: shared storage is down.":                     {Holds: []haven.Hold{{Reason: haven.HoldStorageOutage}}},
+func TestHeadlineCountsVMsAndNamesTheCause(t *testing.T) {
+	failed := client.Summary{Of: "incident", Host: "h2", Title: "h2 has failed", Severity: client.SeverityCritical}
+	other := client.Summary{Of: "incident", Host: "h3", Title: "The agent on h3 is down", Severity: client.SeverityWarning}
+	for want, tt := range map[string]struct {
+		vms       []ProtectedVM
+		summaries []client.Summary
+	}{
+		"All 3 hosts are healthy. No VMs are protected yet.": {},
+		"All 3 hosts are healthy and the protected VM runs.": {vms: []ProtectedVM{{Condition: Running}}},
+		"The agent on h3 is down; the protected VM runs.":    {[]ProtectedVM{{Condition: Running}}, []client.Summary{other}},
+		"h2 has failed; 2 VMs are down and 1 is starting.":   {[]ProtectedVM{{Condition: Down}, {Condition: Starting}, {Condition: Down}}, []client.Summary{other, failed}},
+		"h2 has failed; 1 VM is down: no suitable host.":     {[]ProtectedVM{{Condition: Down, Hold: haven.HoldNoHost}}, []client.Summary{failed}},
+		"1 VM is down: the VM did not start.":                {[]ProtectedVM{{Condition: Down, Hold: haven.HoldStartFailed}}, []client.Summary{other}},
 	} {
-		st.Armed = true
-		if got, healthy := Headline(st); got != want || healthy != strings.HasPrefix(want, "All 3 hosts") {
-			t.Errorf("got %q, %t; want %q", got, healthy, want)
+		st := client.Status{Armed: true, Hosts: 3, HostsUp: 3 - len(tt.summaries), VMs: len(tt.vms), Summaries: tt.summaries}
+		if len(tt.vms) > 0 && tt.vms[0].Condition == Running {
+			st.VMsUp = 1
+		}
+		f := Facts{Protected: func() map[haven.HostID][]ProtectedVM { return map[haven.HostID][]ProtectedVM{"h2": tt.vms} }}
+		if got := f.Headline(st); got != want || Healthy(st) != strings.HasPrefix(want, "All 3 hosts") {
+			t.Errorf("got %q, healthy %t; want %q", got, Healthy(st), want)
 		}
 	}
 }

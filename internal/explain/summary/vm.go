@@ -26,6 +26,9 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	if v.Hold.Reason != "" {
 		s.Happened = cause(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
 		a = f.forVMHold(v.Hold, v.Owner, v.Name)
+		if work, found := f.planned(f.host(v.Owner)); found && v.Hold.Reason == haven.HoldMaintenance {
+			s.Happened = work.Happened
+		}
 	}
 	if latest != nil && (v.Hold.Reason == "" || latest.Step != haven.StepClosed) {
 		about := f.OfIncident(*latest)
@@ -37,13 +40,14 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 				s.Happened += fmt.Sprintf(" %s was %s.", v.Name, VMState(*latest, w))
 			case k == fateOnHost:
 				t := troubleOf(currentVerdict(*latest, f.host(latest.Host)))
-				s.Affected = fmt.Sprintf("%s %s.", v.Name, t.one)
-				a = advice{about.Severity, about.Next, about.Command, about.Step}
+				state, _ := t.about(f.conditionOf(v.Owner, v.Name))
+				s.Affected = fmt.Sprintf("%s %s.", v.Name, state)
+				a = adviceOf(about)
 			}
 		}
 	}
 	if t, ok := f.ofTrouble(v); ok && (a.severity == client.SeverityOK || v.StorageProblem+v.NetworkProblem != "" && v.Hold.Reason == "" && v.Incident == "") {
-		s, a = t, advice{t.Severity, t.Next, t.Command, t.Step}
+		s, a = t, adviceOf(t)
 	} else if v.Crashes != nil {
 		s.Happened += fmt.Sprintf(" %s %s.", v.Name, f.Crashed(*v.Crashes))
 	}
@@ -117,6 +121,9 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 	}
 	if a.Count == 1 && len(names) == 1 {
 		s.Title = names[0] + " " + one
+	}
+	if a.Reason == haven.HoldHostShutDown {
+		s.Of, s.Title = "host", fmt.Sprintf("%s was shut down", a.Host)
 	}
 	return f.forAction(a).into(s)
 }

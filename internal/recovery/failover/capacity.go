@@ -83,9 +83,6 @@ func capacitySentence(v client.Capacity, pinned int) string {
 	if pinned > 0 {
 		text += fmt.Sprintf(" Not counted: %s that a policy allows on one host only.", plain.Count(pinned, "VM"))
 	}
-	if v.Waits > 0 {
-		text += fmt.Sprintf(" Already without a host: %s.", plain.Count(v.Waits, "VM"))
-	}
 	return text
 }
 

@@ -25,6 +25,8 @@ type Facts struct {
 	PathLostWhy string
 	// Starting is set during the start-up grace period.
 	Starting bool
+	// ShutDown is set while a cluster shutdown keeps the VMs down.
+	ShutDown bool
 	// Stores is how many heartbeat stores are configured.
 	Stores            int
 	FenceWithoutStore bool
@@ -46,7 +48,9 @@ type Host struct {
 	Down bool
 	// Dark means that it is silent and shows no sign of life, so that only its own VMs wait.
 	Dark bool
-	VMs  int
+	// Draining means that a roll or its removal has it in maintenance, which an operator cannot simply end.
+	Draining bool
+	VMs      int
 
 	// LibvirtDormant means that libvirt is not running.
 	LibvirtDormant bool

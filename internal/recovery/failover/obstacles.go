@@ -33,6 +33,7 @@ func describe(o recovery.Obstacle) finding {
 		x = blocking(client.CauseLibvirtDown, o.Host, "libvirt cannot list the VMs, so restarts would wait: "+o.Hold.Detail, fixLibvirt)
 	case recovery.FaultAgentStopped:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent is stopped, so it would not be fenced if it hung", "On {host}: systemctl start havend")
+		x.agentStopped = true
 	case recovery.FaultDisksActive:
 		x = blocking(client.CauseHostSilent, o.Host, "its agent does not report, so its VMs' disks must be seen to be idle, which is not possible: "+o.Hold.Detail,
 			"Check the network of {host}, and there: systemctl status havend")
@@ -40,8 +41,9 @@ func describe(o recovery.Obstacle) finding {
 		x = blocking(client.CauseStorageCutOff, o.Host, "fencing.storage is not used until all hosts support ledger level 3",
 			"Upgrade all hosts, and remove those that are gone")
 	case recovery.FaultLoneReader:
-		x = blocking(client.CauseNoStore, o.Host, "its failure would leave one host on the heartbeat store, which is too few to confirm the failure",
+		x = blocking(client.CauseNoStore, o.Host, "its failure would leave too few hosts on the heartbeat store to confirm the failure",
 			"Bring back the other hosts, or their access to the store. To see which they are: haven hosts")
+		x.tooFewHosts = true
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
 			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))
@@ -94,7 +96,11 @@ func failureText(f fencing.Failure) string {
 // mains, and the warnings: faults that another proof makes up for, and a loss of mains that needs a person.
 func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 	for _, o := range h.Hang.Obstacles {
-		hang = append(hang, describe(o))
+		x := describe(o)
+		if x.cause == client.CauseMaintenance && h.Draining {
+			x.fix = "Wait until they have moved. For their progress: haven hosts {host}"
+		}
+		hang = append(hang, x)
 	}
 	for _, o := range h.Mains.Obstacles {
 		if x := describe(o); x.cause != client.CausePowerLoss {

@@ -20,6 +20,8 @@ type finding struct {
 	detail, fix string
 	// risk means that it fails the check, and that the predictions say which failures it affects.
 	risk bool
+	// agentStopped marks a cause, and tooFewHosts an effect, for oneProblemPerCause.
+	agentStopped, tooFewHosts bool
 }
 
 func blocking(cause client.Cause, host haven.HostID, detail, fix string) finding {
@@ -38,6 +40,9 @@ func (f finding) asRisk() finding {
 
 // Assess turns facts into the answer.
 func Assess(f Facts) client.Readiness {
+	if f.ShutDown {
+		return duringShutdown()
+	}
 	var r client.Readiness
 	shared := clusterFindings(f)
 	all := slices.Concat(shared, stores(f), healthFindings(f), networkFindings(f))
@@ -60,7 +65,7 @@ func Assess(f Facts) client.Readiness {
 			}
 		}
 	}
-	all = append(all, effects...)
+	all = oneProblemPerCause(f, append(all, effects...))
 	if len(r.Hosts) == 0 {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
 	}

@@ -64,7 +64,7 @@ func TestBlockingCauses(t *testing.T) {
 		{storeLost("b"), client.CauseNoStore, "nyn", "b: no heartbeat store is usable"},
 		{both(noStore, facts("b", func(h *recovery.HostFacts) { h.DisksUnseen = "a block device" })), client.CauseNoStore, "yny", "not possible: a block device"},
 		{both(noBMC, watchdogs, facts("b", func(h *recovery.HostFacts) { h.Stores["own"] = haven.Yes })), client.CauseNoFenceDevice, "yny", "(and 1 more problem)"},
-		{differentStoreOnB, client.CauseNoStore, "nyn", "would leave one host on the heartbeat store"},
+		{differentStoreOnB, client.CauseNoStore, "nyn", "would leave too few hosts on the heartbeat store"},
 		{both(noBMC, watchdogs, differentStoreOnB), client.CauseNoStore, "nnn", "(and 2 more problems)"},
 		{held(haven.HoldStorageOutage), client.CauseNoStore, "nnn", "shared storage is down"},
 		{disarm, client.CauseDisarmed, "nnn", "recovery is disarmed."},
@@ -99,7 +99,7 @@ func TestBlockingCauses(t *testing.T) {
 
 func TestWorkingStoreIsNotCalledDown(t *testing.T) {
 	text := fmt.Sprint(assess(storeLost("b")).Problems)
-	if strings.Contains(text, "storage is down") || !strings.Contains(text, "would leave one host on the heartbeat store") {
+	if strings.Contains(text, "storage is down") || !strings.Contains(text, "would leave too few hosts on the heartbeat store") {
 		t.Errorf("the store works for a and c, but the problems are %s", text)
 	}
 }

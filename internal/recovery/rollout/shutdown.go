@@ -103,6 +103,15 @@ func start(s *ledger.State, f *Facts) Decision {
 	return next
 }
 
+// StartsBy returns when a master stops waiting for the hosts, or zero while the cluster is going down.
+func StartsBy(d *ledger.Shutdown, now time.Time, masterFor time.Duration) time.Time {
+	if d.Phase != ledger.ShutdownStarting {
+		return time.Time{}
+	}
+	f := Facts{Input: recovery.Input{Now: now}, MasterFor: masterFor}
+	return now.Add(d.StartWait - f.waited(d.Since))
+}
+
 func advance(d *ledger.Shutdown, f *Facts, to ledger.ShutdownPhase) Decision {
 	return Decision{Command: ledger.AdvanceShutdown{Begun: d.At, From: d.Phase, To: to, At: f.Now}}
 }

@@ -173,7 +173,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 		},
 		"host that is cut off itself": {
 			fail: func(c *sim.Cluster, _ *sim.Host) { c.Isolate(c.Master(), true) },
-			want: `ACTION REQUIRED: kvm-\d reaches no other host .* either its own network is down, .* Run 'haven status' on another host`,
+			want: `ACTION REQUIRED: kvm-\d is cut off from kvm-\d and kvm-\d .* heartbeats show .* repair the management network .* run 'haven status' on kvm-`,
 			vm:   `without a master`,
 		},
 		"quorum": {

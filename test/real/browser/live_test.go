@@ -53,7 +53,7 @@ func (s *suite) recovery(t *testing.T) {
 		}
 	}
 	p.accessible()
-	p.until("the sentence tells of the VMs", says("#sentence", fmt.Sprintf("%d of 6 protected VMs are known to run", 6-len(its))))
+	p.until("the sentence tells of the VMs", says("#sentence", fmt.Sprintf("; %d VM", len(its))))
 	p.picture("recovery held")
 	p.size(390, 844)
 	p.fits()

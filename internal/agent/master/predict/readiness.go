@@ -34,11 +34,22 @@ func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 	master.Repeat(ctx, readinessInterval, func() time.Duration {
 		worked := pl.planEachFailure(ctx, m)
 		begun := time.Now()
-		if n, due := alarm.Step(begun, pl.Readiness()); due && ctx.Err() == nil {
+		if n, due := alarm.Step(begun, pl.readinessToAnnounce()); due && ctx.Err() == nil {
 			pl.d.Notices.Publish(n)
 		}
 		return readinessIdle * (worked + time.Since(begun))
 	})
+}
+
+// readinessToAnnounce leaves out what is expected of a roll. A roll that pauses announces that itself.
+func (pl *Planner) readinessToAnnounce() client.Readiness {
+	r := pl.Readiness()
+	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if roll := s.Rollout; roll.Active() && roll.State == ledger.RollRunning && roll.Holds(s.Hosts[roll.Host]) {
+			r = failover.WithoutRoll(r)
+		}
+	})
+	return r
 }
 
 // planEachFailure plans for the failure of each host. It returns the time spent computing, without
@@ -97,9 +108,11 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			h.Witness, h.LibvirtDormant = cfg.Hosts[id].Role == haven.RoleWitness, pl.dormantInventory(m, id) != nil
 			if known := s.Hosts[id]; known != nil {
 				h.Impostor = pl.d.Master.Boots.Impostor(known)
+				h.Draining = known.Removal != nil || s.EndsMaintenance(known)
 			}
 			f.Hosts = append(f.Hosts, h)
 		}
+		f.ShutDown = s.Shutdown.Active()
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
 		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})

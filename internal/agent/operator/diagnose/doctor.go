@@ -107,7 +107,7 @@ func (dr *Doctor) clusterFacts() doctor.Cluster {
 	} else if h, held := dr.d.SelfCheck.SelfHold(); held {
 		c.Why = h.Detail
 	} else {
-		c.Why = strings.TrimSuffix(dr.d.SelfCheck.SelfSummary(dr.d.SelfCheck.ViewSelf()), ".")
+		c.Why = dr.d.SelfCheck.WhyAlone()
 	}
 	slices.Sort(c.Voters)
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -188,7 +188,7 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	return t
 }
 
-// runState never returns running for a VM whose host is not heard. wasStopped is from that host's last report.
+// runState never returns running for a VM whose host shows no sign of life. wasStopped is from that host's last report.
 func runState(vm *client.VM, host client.HostState, wasStopped bool) client.RunState {
 	wanted := vm.Desired == string(ledger.DesiredRunning)
 	switch {

@@ -30,20 +30,22 @@ func addDiskFaults(all []client.VM, failing []recovery.FailingVM) {
 	}
 }
 
-// reportDiskFaults makes a status unhealthy if disk requests fail, and returns short views of those VMs.
-func reportDiskFaults(st *client.Status, failing []recovery.FailingVM) (vms []client.VM) {
+// failingViews returns short views of the VMs whose disk requests fail.
+func failingViews(failing []recovery.FailingVM) (vms []client.VM) {
+	for _, f := range failing {
+		vms = append(vms, client.VM{VM: f.VM, Name: f.Name, Owner: f.Host, StorageProblem: f.Problem, StorageRemedy: recovery.DiskFaultRemedy})
+	}
+	return vms
+}
+
+// diskFaultSentence names the VMs whose disk requests fail, or returns "".
+func diskFaultSentence(failing []recovery.FailingVM) string {
 	if len(failing) == 0 {
-		return nil
+		return ""
 	}
 	var names []string
 	for _, f := range failing {
 		names = append(names, f.Name)
-		vms = append(vms, client.VM{VM: f.VM, Name: f.Name, Owner: f.Host, StorageProblem: f.Problem, StorageRemedy: recovery.DiskFaultRemedy})
 	}
-	sentence := fmt.Sprintf("The disk requests of %s are failing.", recovery.SomeNames(slices.Compact(names)))
-	if !st.Healthy {
-		sentence = st.Sentence + " " + sentence
-	}
-	st.Sentence, st.Healthy = sentence, false
-	return vms
+	return fmt.Sprintf("The disk requests of %s are failing.", recovery.SomeNames(slices.Compact(names)))
 }

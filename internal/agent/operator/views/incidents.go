@@ -123,6 +123,10 @@ func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
 	if i := slices.IndexFunc(vm.Outages, func(o ledger.Outage) bool { return o.Incident == id && o.Boot != "" }); i >= 0 {
 		o := vm.Outages[i]
 		v.DownSince, v.AtLeast = o.From, !o.Dated
+		if v.Target == "" && o.To != "" { // A later order has replaced that of this incident.
+			v.Hold = haven.Hold{}
+			return withOutage(v, o)
+		}
 		if o.Until.After(v.OrderedAt) && o.Until.Before(v.ReportedAt) { // The start was recorded late.
 			v.ReportedAt = o.Until
 		}

@@ -5,6 +5,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
+	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
@@ -27,9 +28,10 @@ type Deps struct {
 	Hypervisor  vms.Hypervisor // nil on a witness
 	Version     string
 
-	Clock    evidence.Clock
-	Evidence *evidence.Store
-	Ledger   *ledger.Store
+	Clock     evidence.Clock
+	Evidence  *evidence.Store
+	Inventory *inventory.Watcher
+	Ledger    *ledger.Store
 
 	Actions    *master.Actions
 	Consensus  *consensus.Node

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery/failover"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -24,8 +25,9 @@ type reading struct {
 	facts  summary.Facts
 
 	// These are filled on first use.
-	hosts map[haven.HostID]client.Host
-	owned map[haven.HostID][]string
+	hosts     map[haven.HostID]client.Host
+	owned     map[haven.HostID][]string
+	protected map[haven.HostID][]summary.ProtectedVM
 }
 
 // read calls f with the ledger locked.
@@ -40,7 +42,12 @@ func (vw *Views) read(f func(*reading)) {
 	if master, ok := vw.d.Consensus.Master(); ok {
 		r.votes[master] = "master"
 	}
-	r.facts = summary.Facts{Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn}
+	r.facts = summary.Facts{Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs}
+	if r.facts.Stale {
+		r.facts.Own = vw.ownHost()
+	} else if self := vw.d.SelfCheck.Self.Load(); self != nil && self.Reached == 1 {
+		r.facts.Lone = vw.d.Host
+	}
 	if r.latest != nil {
 		for _, h := range r.latest.Output.Holds {
 			r.facts.Holds = append(r.facts.Holds, vw.d.Detector.HoldOf(h))
@@ -48,6 +55,7 @@ func (vw *Views) read(f func(*reading)) {
 	}
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		r.s, r.facts.Names, r.facts.Actions = s, s.VMName, vw.ActionsRequired(s)
+		r.facts.Work = vw.plannedWork(s, r.facts.Now)
 		f(r)
 	})
 }
@@ -106,11 +114,13 @@ func moreRelevant(now time.Time, in, other *ledger.Incident) bool {
 // maxSummaries is how many summaries a status has.
 const maxSummaries = 10
 
-// summarise adds what is wrong now, and what ended recently, to a status.
+// summarise adds the headline, what is wrong now and what ended recently to a status.
 func (r *reading) summarise(st *client.Status) {
 	var incidents []client.Incident
 	for _, in := range r.s.OpenIncidents() {
-		incidents = append(incidents, r.bareIncident(in))
+		if in.Response != "" || !r.aloneOnStore(in.Host) {
+			incidents = append(incidents, r.bareIncident(in))
+		}
 	}
 	for id, in := range r.newestIncidents() {
 		if h := r.s.Hosts[id]; !in.Open() && h != nil && (h.ProvedDead() || r.facts.Now.Sub(in.ClosedAt) <= summary.Recent) {
@@ -123,18 +133,38 @@ func (r *reading) summarise(st *client.Status) {
 		}
 	}
 	slices.SortFunc(incidents, newestFirst)
-	failing := reportDiskFaults(st, r.vw.FailingVMs(r.s))
-	r.facts.Troubled = append(failing, r.troubledVMs()...)
+	failing := r.vw.FailingVMs(r.s)
+	r.facts.Troubled = append(failingViews(failing), r.troubledVMs()...)
 	all := r.facts.OfCluster(*st, incidents, slices.DeleteFunc(r.hostIDs(), r.untroubled))
 	st.Summaries = all[:min(len(all), maxSummaries)]
 	st.SummariesOmitted = len(all) - len(st.Summaries)
+	st.Sentence, st.Healthy = r.facts.Headline(*st), summary.Healthy(*st)
+	addProblem(st, diskFaultSentence(failing))
 }
 
 // untroubled reports whether there is nothing to say about a host.
 func (r *reading) untroubled(id haven.HostID) bool {
 	j, evaluated := r.latest.Host(id)
 	h := r.s.Hosts[id]
-	return h != nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping) && h.Fenced == nil && h.Cut == nil && h.Power.Blocked() == ""
+	return h != nil && h.Maintenance == nil && (!evaluated || j.Verdict == haven.VerdictHealthy && !j.Flapping || r.aloneOnStore(id)) &&
+		h.Fenced == nil && h.Cut == nil && h.Power.Blocked() == ""
+}
+
+// aloneOnStore reports whether a host only seems to have lost its storage: it is the only one that
+// can use a store, so that nobody sees its heartbeats.
+func (r *reading) aloneOnStore(id haven.HostID) bool {
+	works := func(host haven.HostID) bool {
+		rep := r.vw.d.Evidence.ReportOf(host)
+		if rep == nil || r.facts.Now.Sub(rep.At) > r.vw.d.Hosts.ConnectedFor() {
+			return false
+		}
+		answer, _ := failover.StoreWorks(rep.Observer.Stores)
+		return answer == haven.Yes
+	}
+	if j, _ := r.latest.Host(id); j.Verdict != haven.VerdictStorageLost || !works(id) {
+		return false
+	}
+	return !slices.ContainsFunc(r.vw.d.Hosts.All(), func(other haven.HostID) bool { return other != id && works(other) })
 }
 
 // holdText renders a hold, if there is one.

@@ -1,9 +1,9 @@
 package views
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -53,6 +53,7 @@ func (vw *Views) Status() client.Status {
 			st.HostsUp = len(vw.d.Consensus.LiveHosts())
 		}
 	}
+	shutDown := false
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if d := s.Disarm; d != nil {
 			st.Armed, st.DisarmedBy, st.DisarmedAt, st.DisarmReason = false, d.By, d.At, d.Reason
@@ -68,21 +69,12 @@ func (vw *Views) Status() client.Status {
 		st.Policies = policyProblems(s)
 		st.PowerDowns = vw.PowerDowns(s)
 		st.Level, st.Upgrade = s.Level, consensus.UpgradeStatus(s)
-		st.PlannedWork = rollout.Status(s)
-		for _, vm := range s.VMs {
-			if vm.Desired != ledger.DesiredRunning || s.OptedOut(vm.ID) || vm.Passenger {
-				continue
-			}
-			st.VMs++
-			if state := vw.InfoOf(vm).State; vm.Phase == ledger.PhaseOwned && (state == haven.VMRunning || state == haven.VMMigrating) {
-				st.VMsUp++
-			}
-		}
+		st.PlannedWork, shutDown = rollout.Status(s), s.Shutdown.Active()
 	})
 	st.Timers = vw.timers(j, time.Now())
 	st.Certificates = vw.endingCertificates(time.Now())
 	st.Rebalance = vw.d.Rebalance()
-	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil {
+	if found := vw.d.Planner.CapacityCache.Latest(vw.d.Master.CurrentTerm()); found != nil && !shutDown {
 		st.Capacity = &client.CapacityBrief{Survives: found.View.Survives, Sentence: found.View.Sentence + vw.d.Planner.QuorumWarning()}
 	}
 	if h, ok := vw.d.SelfCheck.SelfHold(); ok {
@@ -90,34 +82,51 @@ func (vw *Views) Status() client.Status {
 	}
 	ready := vw.d.Planner.Readiness()
 	st.Readiness = &ready
-	st.Sentence, st.Healthy = summary.Headline(st)
 	st.Local = vw.d.SelfCheck.ViewSelf()
-	own := vw.d.SelfCheck.SelfSummary(st.Local)
 	vw.read(func(r *reading) {
 		st.ActionRequired = r.facts.Actions[:min(len(r.facts.Actions), maxStatusActions)]
 		for i := range st.Held {
 			st.Held[i].HoldText = holdText(r.s, st.Held[i].Hold)
 		}
+		r.countVMs(&st)
 		r.summarise(&st)
-		if own != "" && (!r.facts.LeftAlone(st) || st.Local.Watchdog != nil && st.Local.Watchdog.ResetsIn > 0) {
-			st.Sentence, st.Healthy = own, false
-		}
 	})
-	if len(st.ActionRequired) > 0 {
+	if len(st.ActionRequired) > 0 && !st.Stale {
 		st.Sentence, st.Healthy = st.Sentence+" Action is required.", false
 	}
+	addProblem(&st, detect.WatchdogProblem(st.Self, st.Local.Watchdog))
 	return st
 }
 
-// AsOwn replaces what the master's status says about the answering host with this host's own state.
-func (vw *Views) AsOwn(st client.Status) client.Status {
-	local := vw.d.SelfCheck.ViewSelf()
-	if problem := cmp.Or(vw.d.SelfCheck.SelfSummary(local), detect.MasterSummary(st.Self, st.Local)); problem != "" {
-		if st.Sentence, st.Healthy = problem, false; len(st.ActionRequired) > 0 {
-			st.Sentence += " Action is required."
+func (r *reading) countVMs(st *client.Status) {
+	for _, vms := range r.protectedVMs() {
+		for _, vm := range vms {
+			st.VMs++
+			if vm.Condition == summary.Running {
+				st.VMsUp++
+			}
 		}
 	}
-	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, local
+}
+
+// addProblem adds a sentence, unless it is empty, to the headline. It replaces that of a healthy cluster.
+func addProblem(st *client.Status, sentence string) {
+	switch {
+	case sentence == "":
+	case st.Healthy:
+		st.Sentence, st.Healthy = sentence, false
+	default:
+		st.Sentence += " " + sentence
+	}
+}
+
+// AsOwn adds this host's own state to the master's status.
+func (vw *Views) AsOwn(st client.Status) client.Status {
+	if theirs := "This host, " + string(st.Self); strings.HasPrefix(st.Sentence, theirs) { // from an older master
+		st.Sentence = "The master, " + string(st.Self) + strings.TrimPrefix(st.Sentence, theirs)
+	}
+	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
+	addProblem(&st, detect.WatchdogProblem(st.Self, st.Local.Watchdog))
 	return st
 }
 

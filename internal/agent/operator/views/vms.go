@@ -26,10 +26,7 @@ func (vw *Views) VMs() []client.VM {
 				out = append(out, vw.trackedVMView(s, vm))
 				continue
 			}
-			info := vw.InfoOf(vm)
-			if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
-				info = haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
-			}
+			info := vw.observed(s, vm)
 			v := client.VM{
 				VM: id, Name: vm.Name, Protected: true, Desired: string(vm.Desired), Phase: string(vm.Phase), Owner: vm.Owner,
 				Priority: s.PolicyOf(vm).Priority, Obstacles: vm.Obstacles(), FirmwareSaved: vm.Firmware.At,
@@ -181,6 +178,9 @@ func (vw *Views) unprotected(s *ledger.State) []client.VM {
 			v.NotProtected, v.Why = vw.whyUnprotected(s, info)
 			if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
 				v.State, v.Reason = haven.VMUnknown, fmt.Sprintf("%s when %s last reported", info.State, host)
+				if seen := vw.byHeartbeat(host, info.ID); seen.State != haven.VMUnknown && info.Manager == "" {
+					v.State, v.Reason = seen.State, seen.Reason
+				}
 			}
 			out = append(out, v)
 		}

@@ -42,6 +42,7 @@ type SelfView struct {
 	// of the hosts or more; zero when that is not so.
 	NoQuorum time.Time
 	votes    string // how many voters it sees, for people
+	master   bool   // this agent is the master, as one of two hosts can be alone
 }
 
 // RunSelfCheck updates this agent's SelfView until ctx ends.
@@ -79,7 +80,7 @@ type SelfWatch struct {
 func (w *SelfWatch) look(ctx context.Context, now time.Time) {
 	reached, hosts := w.Check.Reach()
 	in := w.input(now, haven.TriOf(2*reached.count > hosts))
-	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts}
+	v := SelfView{Output: w.machine.Step(now, in), Reached: reached.count, Hosts: hosts, master: w.Check.d.Consensus.IsMaster()}
 	w.Quorum(now, &v, reached)
 	w.handOverIfIsolated(now, v.State)
 	w.publish(&v)

@@ -2,7 +2,6 @@ package detect
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -44,38 +43,23 @@ func (sc *SelfCheck) SelfHold() (haven.Hold, bool) {
 	}, true
 }
 
-const isolatedVMs = "Its VMs keep running, unless their isolation policy stops them."
-
-// SelfSummary describes this host's worst problem, or returns "".
-func (sc *SelfCheck) SelfSummary(v client.SelfView) string {
-	return hostProblem("This host", sc.d.Host, v)
-}
-
-// MasterSummary is SelfSummary for the master's view of itself, as shown on another host.
-func MasterSummary(master haven.HostID, v client.SelfView) string {
-	return hostProblem("The master", master, v)
-}
-
-func hostProblem(who string, host haven.HostID, v client.SelfView) string {
-	switch isolation.State(v.State) {
-	case isolation.Isolated:
-		return fmt.Sprintf("%s, %s, has been isolated since %s: %s. %s", who, host, v.Since.Format(time.RFC3339), v.Why, isolatedVMs)
-	case isolation.Partitioned:
-		return fmt.Sprintf("%s, %s, has been cut off from all others since %s: %s. Its VMs keep running.", who, host, v.Since.Format(time.RFC3339), v.Why)
-	case isolation.Connected, isolation.Alone:
+// WhyAlone returns what this agent knows if it reaches no other host, and "" otherwise.
+func (sc *SelfCheck) WhyAlone() string {
+	if v := sc.Self.Load(); v != nil && (v.State == isolation.Isolated || v.State == isolation.Partitioned) {
+		return v.Why
 	}
-	return watchdogSentence(who, host, v.Watchdog)
+	return ""
 }
 
-// watchdogSentence describes a problem with the watchdog, or returns "".
-func watchdogSentence(who string, host haven.HostID, v *client.WatchdogView) string {
+// WatchdogProblem describes a problem with a host's watchdog, or returns "".
+func WatchdogProblem(host haven.HostID, v *client.WatchdogView) string {
 	switch {
 	case v == nil:
 		return ""
 	case v.ResetsIn > 0:
-		return fmt.Sprintf("%s, %s, cannot send heartbeats: its watchdog RESETS it in %s.", who, host, plain.Duration(v.ResetsIn.Duration()))
+		return fmt.Sprintf("%s cannot send heartbeats: its watchdog RESETS it in %s.", host, plain.Duration(v.ResetsIn.Duration()))
 	case v.Why != "":
-		return fmt.Sprintf("The watchdog of %s, %s, is %s: %s.", strings.ToLower(who), host, v.State, v.Why)
+		return fmt.Sprintf("The watchdog of %s is %s: %s.", host, v.State, v.Why)
 	}
 	return ""
 }
@@ -90,12 +74,13 @@ func (sc *SelfCheck) notifySelf(now time.Time, v, was *SelfView) {
 	send := func(kind, text string, since time.Time) {
 		sc.d.Notices.Notify(notify.Event{Kind: kind, Host: sc.d.Host, Text: text, ID: notify.NewID(kind, string(sc.d.Host), since.UTC().Format(time.RFC3339))})
 	}
-	lost := v.State == isolation.Isolated || v.State == isolation.Partitioned
+	// A master reports what became of the other hosts in their incidents.
+	lost := (v.State == isolation.Isolated || v.State == isolation.Partitioned) && !v.master
 	switch {
 	case lost && v.State != sc.notified && now.Sub(v.Since) >= selfPatience:
 		sc.notified = v.State
 		if v.State == isolation.Isolated {
-			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. %s", sc.d.Host, v.Why, isolatedVMs), v.Since)
+			send(notify.KindIsolated, fmt.Sprintf("%s is isolated: %s. Haven stops none of its VMs, unless their isolation policy says so.", sc.d.Host, v.Why), v.Since)
 		} else {
 			send(notify.KindCutOff, fmt.Sprintf("%s is cut off from the other hosts, or they are down: %s.", sc.d.Host, v.Why), v.Since)
 		}

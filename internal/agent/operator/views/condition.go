@@ -1,0 +1,144 @@
+package views
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/explain/summary"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain/natural"
+	"github.com/haven-ha/haven/internal/recovery/rollout"
+)
+
+// observed returns the best knowledge of a VM's state: from a proof, its host's report, or its
+// host's storage heartbeat. The status, the list of VMs and the map all use it.
+func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
+	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
+		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
+	}
+	if info := vw.InfoOf(vm); info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
+		return info
+	}
+	return vw.byHeartbeat(vm.Owner, vm.ID)
+}
+
+// byHeartbeat returns the state of a VM whose host does not report. A heartbeat lists paused VMs
+// too, so a VM that was last reported as paused stays unknown.
+func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
+	unknown := haven.VMInfo{State: haven.VMUnknown}
+	j := vw.d.Detector.Latest()
+	if j == nil || !j.VMLists[host].Complete {
+		return unknown
+	}
+	var last haven.VMInfo
+	if rep := vw.d.Evidence.ReportOf(host); rep != nil {
+		if time.Since(rep.At) <= vw.d.Hosts.ConnectedFor() {
+			return unknown
+		}
+		last, _ = rep.LastInventory.Find(id)
+	}
+	switch {
+	case !slices.Contains(j.VMLists[host].VMs, id):
+		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHeartbeat}
+	case last.State == haven.VMPaused || last.State == haven.VMCrashed:
+		return unknown
+	}
+	return haven.VMInfo{State: haven.VMRunning, Reason: client.ReasonHeartbeat}
+}
+
+// protectedVMs returns the protected VMs that should run, by the host on which they last did.
+func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
+	if r.protected != nil {
+		return r.protected
+	}
+	r.protected = map[haven.HostID][]summary.ProtectedVM{}
+	for _, vm := range r.s.VMs {
+		if vm.Desired != ledger.DesiredRunning || r.s.OptedOut(vm.ID) || vm.Passenger {
+			continue
+		}
+		host := vm.Owner
+		if vm.Phase != ledger.PhaseOwned {
+			host = cmp.Or(vm.LastHost, host)
+			if n := len(vm.Outages); n > 0 && vm.Outages[n-1].Until.IsZero() {
+				host = vm.Outages[n-1].Host
+			}
+		}
+		r.protected[host] = append(r.protected[host], summary.ProtectedVM{Name: vm.Name, Condition: r.condition(vm), Host: host, Hold: vm.Hold.Reason})
+	}
+	for _, vms := range r.protected {
+		slices.SortFunc(vms, func(a, b summary.ProtectedVM) int { return natural.Compare(a.Name, b.Name) })
+	}
+	return r.protected
+}
+
+func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
+	switch {
+	case vm.Phase == ledger.PhaseFreed:
+		return summary.Down
+	case vm.Phase == ledger.PhaseOrdered && r.host(vm.Owner).Connected:
+		return summary.Starting
+	}
+	switch r.vw.observed(r.s, vm).State {
+	case haven.VMRunning, haven.VMMigrating, haven.VMStopping, haven.VMIncoming:
+		return summary.Running
+	case haven.VMPaused:
+		return summary.Paused
+	case haven.VMShutOff, haven.VMCrashed:
+		if vm.Moving() != nil || vm.Hold.Reason == haven.HoldMigrating { // It may run on the target.
+			return summary.Unknown
+		}
+		return summary.Down
+	case haven.VMUnknown:
+	}
+	return conditionOn(r.host(vm.Owner))
+}
+
+// conditionOn returns the condition of a VM about which its host says nothing.
+func conditionOn(h client.Host) summary.VMCondition {
+	switch {
+	case h.Connected, h.Hold.Reason == haven.HoldAfterOutage, h.Hold.Reason == haven.HoldContradiction:
+		return summary.Unknown
+	case h.Verdict == haven.VerdictFailed && h.Power.State == string(haven.PowerOn):
+		return summary.PresumedDown
+	case h.Verdict == haven.VerdictFailed, h.Verdict == haven.VerdictDead, h.Verdict == haven.VerdictShutdown:
+		return summary.Down
+	case slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident == h.Incident }):
+		return summary.PresumedDown
+	}
+	return summary.Unknown
+}
+
+// ownHost returns what this agent knows without a master.
+func (vw *Views) ownHost() summary.OwnHost {
+	vote := vw.d.Consensus.Election.Store()
+	own := summary.OwnHost{Witness: vw.d.Hypervisor == nil, OtherLeads: vote.OtherLeads}
+	if vote.Error != "" && !vote.Stale {
+		own.FailedStore = vote.Name
+	}
+	if _, own.Listed = vw.d.Inventory.Running(); !own.Listed {
+		return own
+	}
+	inventory, _, _, _ := vw.d.Inventory.Get()
+	for _, vm := range inventory.VMs {
+		if vm.State == haven.VMRunning || vm.State == haven.VMMigrating {
+			own.Running = append(own.Running, vm.Name)
+		}
+	}
+	slices.SortFunc(own.Running, natural.Compare)
+	return own
+}
+
+// plannedWork returns the roll or cluster shutdown that is in progress. Only the master knows it.
+func (vw *Views) plannedWork(s *ledger.State, now time.Time) (w summary.Work) {
+	switch m := vw.d.Master.CurrentTerm(); {
+	case m == nil:
+	case s.Shutdown.Active():
+		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s.Shutdown, now, now.Sub(m.Since))}
+	case s.Rollout.Active():
+		w.Roll = new(rollout.ViewRoll(s, s.Rollout, ""))
+	}
+	return w
+}

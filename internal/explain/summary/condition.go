@@ -1,0 +1,81 @@
+package summary
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
+
+// VMCondition is what a protected VM that should run is doing now.
+type VMCondition int
+
+// The conditions, the most urgent first.
+const (
+	Down         VMCondition = iota
+	PresumedDown             // its host has failed, but still has power
+	Starting
+	Paused
+	Unknown
+	Running
+	conditions
+)
+
+// ProtectedVM is a protected VM that should run.
+type ProtectedVM struct {
+	Name      string
+	Condition VMCondition
+	// Host is where it runs or last ran.
+	Host haven.HostID
+	// Hold is the reason of its hold, if it has one.
+	Hold string
+}
+
+// protected returns all protected VMs that should run, by host.
+func (f Facts) protected() map[haven.HostID][]ProtectedVM {
+	if f.Protected == nil {
+		return nil
+	}
+	return f.Protected()
+}
+
+// conditionOf returns Unknown for a VM that is not in the ledger, such as a cloud manager's guest.
+func (f Facts) conditionOf(host haven.HostID, name string) VMCondition {
+	vms := f.protected()[host]
+	if i := slices.IndexFunc(vms, func(v ProtectedVM) bool { return v.Name == name }); i >= 0 {
+		return vms[i].Condition
+	}
+	return Unknown
+}
+
+// about returns what is said of one VM, and of many, that are on a host in trouble.
+func (t trouble) about(c VMCondition) (one, many string) {
+	switch {
+	case !t.hostRuns || c == Running:
+		return t.one, t.many
+	case c == Down:
+		return "has stopped there", "have stopped there"
+	case c == Paused:
+		return "is paused there", "are paused there"
+	}
+	return "is left alone there, in an unknown state", "are left alone there, in an unknown state"
+}
+
+// onHost describes the VMs that are still assigned to a host in trouble.
+func (f Facts) onHost(host haven.HostID, names []string, t trouble) string {
+	var order [][2]string
+	groups := map[[2]string][]string{}
+	for _, name := range names {
+		one, many := t.about(f.conditionOf(host, name))
+		words := [2]string{one, many}
+		if groups[words] == nil {
+			order = append(order, words)
+		}
+		groups[words] = append(groups[words], name)
+	}
+	var clauses []string
+	for _, words := range order {
+		clauses = append(clauses, counted(groups[words], len(groups[words]), words[0], words[1]))
+	}
+	return strings.Join(clauses, "; ")
+}

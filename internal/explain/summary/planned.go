@@ -1,0 +1,183 @@
+package summary
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// OfPlanned is the Of of a summary about a maintenance, a roll or a cluster shutdown.
+const OfPlanned = "planned"
+
+// Work is the roll or cluster shutdown that is in progress.
+type Work struct {
+	Roll     *client.Roll
+	Shutdown *Shutdown
+}
+
+// Shutdown is a cluster shutdown that still keeps the VMs down.
+type Shutdown struct {
+	client.Shutdown
+	// StartsBy is when the wait for the hosts ends. It is zero while the cluster is going down.
+	StartsBy time.Time
+}
+
+// FollowsFromAbsence reports whether a readiness problem is to be expected while a host is away.
+func FollowsFromAbsence(p client.ReadinessProblem) bool {
+	return slices.Contains([]client.Cause{
+		client.CauseQuorum, client.CauseMaintenance, client.CauseHostSilent, client.CauseSafetyLimit,
+		client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested, client.CauseShutdown,
+	}, p.Cause)
+}
+
+// unplannedProblem returns the first obstacle to a failover that planned work does not explain.
+func unplannedProblem(r *client.Readiness) (p client.ReadinessProblem, found bool) {
+	if r == nil {
+		return p, false
+	}
+	for _, p := range r.Problems {
+		if p.Level == client.LevelBlocking && !FollowsFromAbsence(p) {
+			return p, true
+		}
+	}
+	return p, false
+}
+
+// planned returns the summary of the work that has a host in maintenance.
+func (f Facts) planned(h client.Host) (s client.Summary, found bool) {
+	switch r := f.Work.Roll; {
+	case h.Maintenance == nil:
+		return s, false
+	case f.Work.Shutdown != nil:
+		return f.ofShutdown(), true
+	case r != nil && r.Host == h.Host:
+		return f.ofRoll(), true
+	}
+	return f.ofMaintenance(h), true
+}
+
+// expected reports whether a host's state is what its maintenance leads to: it is off or booting,
+// its agent is stopped, or it is healthy.
+func (f Facts) expected(h client.Host) bool {
+	if h.Maintenance == nil || h.Impostor != "" || contradicted(h) || h.Fenced != nil || h.StorageCut != nil || h.WrongDevice != "" {
+		return false
+	}
+	if slices.ContainsFunc(f.Actions, func(a client.ActionRequired) bool { return a.Host == h.Host }) {
+		return false
+	}
+	if r := f.Work.Roll; r != nil && r.Host == h.Host && r.Step == "drain" && !h.Connected {
+		return false
+	}
+	return h.VMs == 0 || slices.Contains([]haven.Verdict{haven.VerdictHealthy, haven.VerdictStopped, haven.VerdictShutdown}, h.Verdict)
+}
+
+// ofPlannedWork summarises each piece of planned work once. hosts include those in maintenance.
+func (f Facts) ofPlannedWork(st client.Status, hosts []haven.HostID) (all []client.Summary) {
+	if f.Work.Shutdown != nil {
+		return []client.Summary{f.ofShutdown()}
+	}
+	r := f.Work.Roll
+	if r != nil {
+		all = append(all, f.ofRoll())
+	}
+	for _, id := range hosts {
+		if h := f.host(id); f.expected(h) && (r == nil || r.Host != id) {
+			all = append(all, f.ofMaintenance(h))
+		}
+	}
+	if len(all) > 0 && st.Readiness != nil && st.Readiness.State == client.ReadinessNotReady {
+		all[0].Affected += " If a host fails meanwhile, its VMs may stay down."
+	}
+	return all
+}
+
+// withWorkingAdvice replaces the advice to end a maintenance where the cluster would refuse that.
+func (f Facts) withWorkingAdvice(a advice, host haven.HostID) advice {
+	if s, found := f.planned(f.host(host)); found && a.step == "end-maintenance" && s.Step != a.step {
+		return adviceOf(s)
+	}
+	return a
+}
+
+// stoppedOn returns a sentence about the VMs of some hosts that do not run.
+func (f Facts) stoppedOn(hosts ...haven.HostID) string {
+	var names []string
+	for _, id := range hosts {
+		for _, vm := range f.protected()[id] {
+			if vm.Condition == Down {
+				names = append(names, vm.Name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return "No protected VM is down because of this."
+	}
+	return counted(names, len(names), "is down, and starts again afterwards.", "are down, and start again afterwards.")
+}
+
+func (f Facts) ofMaintenance(h client.Host) client.Summary {
+	m := h.Maintenance
+	s := client.Summary{
+		Of: OfPlanned, Host: h.Host, Title: fmt.Sprintf("%s is in maintenance", h.Host), Affected: f.stoppedOn(h.Host),
+		Happened: fmt.Sprintf("%s put %s into maintenance%s%s, so it gets no VMs and is not fenced.", m.By, h.Host, f.ago(m.At), inBrackets(m.Reason)),
+	}
+	if h.VMs > 0 && h.Connected {
+		s.Affected += fmt.Sprintf(" %s still on the host.", plain.Count(h.VMs, "VM")+plain.Pick(h.VMs, " is", " are"))
+	}
+	switch {
+	case h.Removing:
+		s.Title = fmt.Sprintf("%s is being removed", h.Host)
+		return advise(client.SeverityWorking, "To see what the removal waits for, run:").run("haven hosts %s", h.Host).into(s)
+	case !h.Connected:
+		s.Happened += " Its agent does not report."
+		return advise(client.SeverityWorking, "When the work is done and %s is back, run:", h.Host).run("haven maintenance off %s", h.Host).into(s)
+	}
+	return forHold(client.SeverityWorking, haven.HoldMaintenance, h.Host, "").into(s)
+}
+
+func (f Facts) ofRoll() client.Summary {
+	r := f.Work.Roll
+	s := client.Summary{
+		Of: OfPlanned, Host: r.Host, Title: fmt.Sprintf("A roll is working on %s", r.Host), Affected: f.stoppedOn(r.Host),
+		Happened: fmt.Sprintf("%s %s started it%s%s.", r.Summary, r.By, f.ago(r.At), inBrackets(r.Reason)),
+	}
+	if r.State == "paused" {
+		s.Title, s.Happened = fmt.Sprintf("A roll is paused at %s", r.Host), fmt.Sprintf("%s Reason: %s.", s.Happened, r.Detail)
+		return advise(client.SeverityWarning, "To see how to resume or cancel it, run:").run("haven roll status").into(s)
+	}
+	return advise(client.SeverityWorking, "Nothing: the roll goes on by itself. To see its progress, run:").run("haven roll status").into(s)
+}
+
+func (f Facts) ofShutdown() client.Summary {
+	d := f.Work.Shutdown
+	s := client.Summary{
+		Of: OfPlanned, Title: "The cluster is shutting down", Affected: f.stoppedOn(slices.Sorted(maps.Keys(f.protected()))...),
+		Happened: fmt.Sprintf("%s shut the cluster down%s%s.", d.By, f.ago(d.At), inBrackets(d.Reason)),
+	}
+	if d.StartsBy.IsZero() {
+		s.Happened += " " + d.Summary
+		return advise(client.SeverityWorking, "Nothing: the hosts power off by themselves, and the VMs start when they are on again.").into(s)
+	}
+	s.Title = "The cluster is starting after its shutdown"
+	first := ""
+	if away := slices.DeleteFunc(slices.Clone(d.Hosts), func(id haven.HostID) bool { return f.host(id).Connected }); len(away) > 0 {
+		s.Title += ", and waits for " + some(away, len(away))
+		first = fmt.Sprintf("Power %s on. ", some(away, len(away)))
+	}
+	left := max(time.Second, d.StartsBy.Sub(f.Now).Round(time.Second))
+	return advise(client.SeverityWorking, "%sThe VMs start when all hosts are ready, or in %s (%s UTC) at the latest. To start them now, run:",
+		first, plain.Duration(left), d.StartsBy.UTC().Format(time.TimeOnly)).run("haven cluster start").into(s)
+}
+
+// inBrackets returns " (text)", or nothing.
+func inBrackets(text string) string {
+	if text == "" {
+		return ""
+	}
+	return " (" + text + ")"
+}
