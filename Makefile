@@ -70,7 +70,7 @@ clean: ## remove what was built
 # Targets that a script implements. Each script describes its own.
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
-SIM_TARGETS     := sim transcript predictions twohosts sites sweeps simrace pairs steps configs minimise days
+SIM_TARGETS     := sim transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios startraces chaos database kernels apparmor nfslocks ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest

@@ -122,6 +122,10 @@ sites) # SEEDS sites with the settings of "haven init", and events that hit all 
 	build
 	seeds "$SEEDS" TestSiteSeeds | run_jobs
 	;;
+statuses) # SEEDS clusters with lasting faults, in which an operator follows the status.
+	build
+	seeds "$SEEDS" TestStatusSeeds | run_jobs
+	;;
 sweeps) # Every variant of the scripts with Go's own scheduling.
 	GOGC=300 CGO_ENABLED=0 "$GO" test -count=1 -vet=off -timeout 90m -skip '^TestPredictionMatrix$' "$sim"
 	;;

@@ -103,8 +103,8 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 		if wrap != nil {
 			wrap(h, deps)
 		}
-		deps.Local, deps.Notifier = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}, &d.mail
-		d.sockets.Store(h, deps.Local)
+		d.connect(h, deps)
+		deps.Notifier = &d.mail
 		if d.noHook.Load() {
 			deps.Hypervisor.Guard.Test = func(context.Context, bool) error { return errors.New("the hook is not installed") }
 		}
@@ -123,6 +123,14 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 	if *flagTrace {
 		t.Log(r.Transcript(false))
 	}
+}
+
+// connect gives an agent that starts its local socket, unless another desk has done so.
+func (d *desk) connect(h *sim.Host, deps *agent.Deps) {
+	if deps.Local == nil {
+		deps.Local = &localSocket{conns: make(chan net.Conn), closed: make(chan struct{})}
+	}
+	d.sockets.Store(h, deps.Local)
 }
 
 func (d *desk) vm() haven.VMID { return sim.VMID(d.h.N()) }

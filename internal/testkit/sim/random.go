@@ -25,6 +25,8 @@ type Chaos struct {
 	Without map[int]bool
 	// Only, if set, names the kinds of faults that are drawn.
 	Only []string
+	// AtLeast, if set, lengthens short faults, up to the limit of their kind.
+	AtLeast time.Duration
 }
 
 // misfortune is one kind of fault.
@@ -111,7 +113,7 @@ func (x Chaos) Script(c *Cluster) {
 			c.trace.add(Event{At: c.Now(), What: Fault, Text: fmt.Sprintf("number %d: %s", c.faults, f.name)})
 			mend := f.begin(c, r)
 			if mend != nil {
-				c.After(f.length(r), mend)
+				c.After(max(f.length(r), min(x.AtLeast, f.most)), mend)
 			}
 			break
 		}

@@ -132,6 +132,7 @@ func TestSeeds(t *testing.T) {
 				t.Parallel()
 				s := guardedChaos(seed, nil)
 				s.Schedule = uint64(i)
+				checkStatus(t, &s, false)
 				run(t, s)
 			})
 		}

@@ -16,7 +16,8 @@ import (
 func TestSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
 	failedBefore := []uint64{
-		47, // P12: no VM started from a busy NAS.
+		47,  // P12: no VM started from a busy NAS.
+		108, // The status blamed the only host whose storage worked.
 	}
 	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -25,6 +26,7 @@ func TestSiteSeeds(t *testing.T) {
 				installed([]int{2, 3, 5}[seed%3], plans[seed%4])(s)
 				s.Seed, s.Unsettled, s.Logs = seed, false, true
 				s.BootTakes = bootTakes
+				checkStatus(t, s, seed%5 < 2) // In the others, P12 must hold without an operator.
 			}, func(d *desk) {
 				site{d, rand.New(rand.NewPCG(seed, 12)), bootTakes, d.CompareWithPlainLibvirt()}.play()
 			})

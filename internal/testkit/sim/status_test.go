@@ -1,0 +1,112 @@
+package sim_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/cli/setup"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/notify"
+	"github.com/haven-ha/haven/internal/testkit/sim"
+)
+
+// expectNoMail fails if a notification of one of these kinds was sent.
+func (d *desk) expectNoMail(kinds ...string) {
+	d.mail.mu.Lock()
+	defer d.mail.mu.Unlock()
+	for _, e := range d.mail.events {
+		for _, kind := range kinds {
+			if e.Kind == kind {
+				d.Broken("a mail says: %s", e.Text)
+			}
+		}
+	}
+}
+
+func TestStatusOfTwoHosts(t *testing.T) {
+	for name, script := range map[string]func(*desk){
+		"one is unplugged": func(d *desk) {
+			d.h.PowerOff(true)
+			d.Sleep(time.Minute)
+			d.expect("haven status", 0, `^{host} has failed; 1 VM is down\.`, "haven fence confirm {host}", "!cut off|isolated|keep running|no majority")
+			d.expectNoMail(notify.KindCutOff, notify.KindIsolated)
+		},
+		"one is shut down": func(d *desk) {
+			d.h.Halt()
+			d.Sleep(time.Minute)
+			d.expect("haven status", 0, `^{host} was shut down; `, "!cut off|isolated|keep running")
+		},
+		"one agent is stopped": func(d *desk) {
+			d.h.StopAgent()
+			d.Sleep(90 * time.Second)
+			d.expect("haven status", 0, `^The agent on {host} is stopped; all 2 protected VMs run\.`, "!PROBLEM")
+			if out := d.expect("haven status --verbose", 0, "!storage is down"); strings.Count(out, "PROBLEM") != 1 {
+				d.Broken("want one problem")
+			}
+		},
+		"the cable is cut": func(d *desk) {
+			d.Isolate(d.h, true)
+			d.Sleep(time.Minute)
+			d.expect("haven status", 0, `^{host} and kvm-\d cannot reach each other; all 2 protected VMs run\.`, `\({vm}\) is left running`)
+			d.expect("haven vms", 0, `{vm} running \(by heartbeat\)`, "!unknown|owned")
+			d.h.Machine.UserStop(d.vm(), false)
+			d.Sleep(10 * time.Second)
+			d.expect("haven status", 0, `; 1 VM is down`, `\({vm}\) has stopped there`)
+		},
+	} {
+		t.Run(name, func(t *testing.T) { whenReady(t, installed(2, setup.Plan{}), script) })
+	}
+}
+
+func TestStatusAfterClusterShutdown(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		if err := d.Operate(client.PathShutdown, client.Act{Reason: "battery low"}); err != nil {
+			d.Broken("%v", err)
+		}
+		d.Sleep(10 * time.Minute)
+		d.at = d.At(1)
+		d.at.PowerOn()
+		d.Sleep(40 * time.Second)
+		d.expect("haven status", 0, `^kvm-1 has no quorum, and waits for kvm-2 and kvm-3; no VM runs on this host\.`, "!ledger|keep running")
+		d.At(2).PowerOn()
+		d.Sleep(time.Minute)
+		d.expect("haven status --verbose", 0, `^The cluster is starting after its shutdown, and waits for kvm-3; 3 VMs are down\. PLANNED`,
+			`or in \d min.* at the latest.* haven cluster start`, "!armed and ready|maintenance off|WARNING|PROBLEM")
+		d.expect("haven explain vm1", 0, "haven cluster start")
+		d.expect("haven explain kvm-1", 0, "haven cluster start")
+		d.expect("haven cluster start", 0)
+		d.Recovered(time.Minute, 1, 2, 3)
+	})
+}
+
+func TestRollReadsAsPlannedWork(t *testing.T) {
+	whenReady(t, func(s *sim.Scenario) {
+		installed(3, setup.Plan{})(s)
+		s.BootTakes = 50 * time.Second
+	}, func(d *desk) {
+		d.expect(fullRoll+" --detach", 0)
+		for range 10 {
+			d.Sleep(10 * time.Second)
+			d.expect("haven status", 0, `^A roll is working on kvm-\d; .* PLANNED`, "!would not work|PROBLEM|WARNING|maintenance off")
+		}
+		d.expectNoMail(notify.KindNotReady)
+	})
+}
+
+func TestIncidentKeepsItsOutcome(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		var targets []*sim.Host
+		for on := d.h; len(targets) < 2; targets = append(targets, on) {
+			on.PowerOff(false)
+			d.Sleep(30 * time.Second)
+			on.PowerOn()
+			d.Sleep(time.Minute)
+			on = d.Host(d.World.RunsOn(d.vm())[0])
+		}
+		d.h.HangLibvirt(true)
+		d.Sleep(time.Minute)
+		d.expect("haven status", 0, `PROBLEM .* RESOLVED: {host} lost power [^:]*\({vm}\) restarted on `+string(targets[0].ID)+` within \d+ s`,
+			"!changed since", "!RESOLVED.*PROBLEM")
+	})
+}
