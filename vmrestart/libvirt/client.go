@@ -287,7 +287,7 @@ func (c *Client) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.close()
+	defer s.logout()
 	registered := make(chan error, 1)
 	go func() { registered <- registerEvents(s.l) }()
 	limit := time.NewTimer(c.opts.ConnectLimit)

@@ -149,6 +149,24 @@ type session struct {
 
 func (s *session) close() { _ = s.g.Close() }
 
+// logoutLimit is how long libvirtd may take to acknowledge the end of a connection.
+const logoutLimit = 100 * time.Millisecond
+
+// logout announces the end of the connection, and closes it. libvirtd logs an I/O error for each
+// connection that ends unannounced.
+func (s *session) logout() {
+	defer s.close() // This also ends a call that is still waiting.
+	if !s.alive() {
+		return
+	}
+	answered := make(chan error, 1)
+	go func() { answered <- s.l.ConnectClose() }()
+	select {
+	case <-answered:
+	case <-time.After(logoutLimit):
+	}
+}
+
 func (s *session) alive() bool {
 	select {
 	case <-s.g.dead:

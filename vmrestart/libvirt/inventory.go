@@ -235,11 +235,10 @@ func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, v
 	if settled(vm) && c.hadNoJob(d, file) {
 		return
 	}
-	if c.migratesIn(vm) {
-		vm.State = haven.VMIncoming
-		return
+	op, err := lv.DomainJobOperationStrMigrationIn, error(nil)
+	if !c.migratesIn(vm) {
+		op, err = c.jobOf(ctx, d)
 	}
-	op, err := c.jobOf(ctx, d)
 	c.noteJob(d, file, err == nil && op == noJob)
 	switch {
 	case err != nil:

@@ -63,7 +63,7 @@ var incomingJob = regexp.MustCompile(`(?m)^  <job [^>]*async='migration in'`)
 // migratesIn reports whether a VM's state file shows an incoming migration. libvirt logs an error
 // each time that it is asked about such a job.
 func (c *Client) migratesIn(vm *haven.VMInfo) bool {
-	if vm.State != haven.VMPaused || vm.Reason != "migration" && vm.Reason != "starting-up" {
+	if vm.State != haven.VMPaused && vm.State != haven.VMRunning {
 		return false
 	}
 	state, err := os.ReadFile(filepath.Join(c.opts.StateDir, vm.Name+".xml"))

@@ -162,7 +162,7 @@ func (dep *departure) openLog(o *Options, d lv.Domain) error {
 }
 
 func (dep *departure) close() {
-	dep.events.close()
+	dep.events.logout()
 	if dep.log != nil {
 		_ = dep.log.Close()
 	}

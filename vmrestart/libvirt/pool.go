@@ -253,9 +253,11 @@ func (p *pool) oldest() string {
 
 // closeAll closes every connection. The client has ended p.base before.
 func (p *pool) closeAll() {
+	var closing sync.WaitGroup
+	defer closing.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for s := range p.live {
-		s.close()
+		closing.Go(s.logout)
 	}
 }

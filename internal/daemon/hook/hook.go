@@ -57,7 +57,11 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 			_ = os.WriteFile(filepath.Join(h.RunDir, string(s.VM)), nil, 0o600) // A host whose /run is full starts no QEMU anyway.
 		}
 	case "prepare":
-		if refusal := h.check(ctx, s); refusal != "" {
+		switch refusal := h.check(ctx, s); {
+		case refusal == "":
+		case s.VM == libvirt.HookTestVM: // libvirt logs this as an error, where operators read it.
+			return fmt.Errorf("no action is needed: %s", refusal)
+		default:
 			return fmt.Errorf("\nHaven refuses to start %s: %s\nTo start it anyway, at your own risk, first run on this host: havend --allow-start %s", s.Name, refusal, s.VM)
 		}
 	}

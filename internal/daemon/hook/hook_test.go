@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/daemon/service"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 const (
@@ -107,5 +108,14 @@ func TestScriptFailsOnlyForARefusal(t *testing.T) {
 				t.Errorf("%s with %q: %q, %v", op, program, out, err)
 			}
 		}
+	}
+}
+
+func TestHookTestAdvisesNoOverride(t *testing.T) {
+	h, dir := withoutAgent(t, config.GuardEnforce)
+	must(t, dir.Save(Saved{Socket: filepath.Join(h.RunDir, "none"), Mode: config.GuardEnforce, Protected: []haven.VMID{libvirt.HookTestVM}}))
+	err := h.Run(t.Context(), "prepare", []byte(strings.Replace(dbXML, db, string(libvirt.HookTestVM), 1)))
+	if err == nil || strings.Contains(err.Error(), "--allow-start") || strings.Contains(err.Error(), "\n") {
+		t.Errorf("got %v, want a refusal on one line", err)
 	}
 }
