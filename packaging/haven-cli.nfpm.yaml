@@ -31,3 +31,5 @@ contents:
   - {dst: /usr/share/doc/haven-cli/licences, type: dir, file_info: {mode: 0755}}
   - {src: build/licences/*, dst: /usr/share/doc/haven-cli/licences/, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/haven-cli/copyright, file_info: {mode: 0644}}
+scripts:
+  preremove: packaging/scripts/cli-prerm

@@ -116,7 +116,7 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	var destroy *string // An empty name must not start the agent.
 	flags.Func("destroy-copy", "destroy this host's copy of the VM with this `name` or UUID, and exit; unlike with virsh, another copy keeps access to the disks; needs no agent or master",
 		func(vm string) error { destroy = &vm; return nil })
-	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs")
+	removable := flags.Bool("removable", false, "check whether Haven can be uninstalled from this host; exits with 1 while the host has protected VMs or is in a cluster with others")
 	examine := flags.Bool("examine", false, "inspect this host without a running agent, print the results as JSON, and exit; used by 'haven doctor'")
 	showVersion := flags.Bool("version", false, "print the version and exit")
 	if code, ok := stdflag.Parse(flags, about, args, stdout, stderr); !ok {
@@ -133,7 +133,7 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	case destroy != nil:
 		return exitCode(destroyCopy(*path, *destroy, stdout), stderr)
 	case *removable:
-		return exitCode(removableFrom(*path), stderr)
+		return exitCode(system.Removable(*path), stderr)
 	case *check:
 		return checkStart(*path, *name, *bootID, *asJSON, stdout)
 	case *examine:
@@ -210,16 +210,6 @@ func startAgain() error {
 		err = syscall.Exec(program, os.Args, os.Environ())
 	}
 	return fmt.Errorf("cannot restart the agent to rejoin the cluster: %w", err)
-}
-
-// removableFrom says whether Haven may be removed from a host with this configuration,
-// or with none.
-func removableFrom(path string) error {
-	dir, err := config.DataDir(path)
-	if err != nil {
-		return fmt.Errorf("cannot find the agent's data directory: %w", err)
-	}
-	return system.Removable(dir)
 }
 
 // exitCode tells of an error and returns what the process ends with.

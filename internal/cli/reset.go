@@ -86,7 +86,8 @@ func (f *resetFlags) machine(ctx context.Context) (*setup.Host, error) {
 		}
 	}
 	if !f.noStop && (setup.Systemd{}).Usable(ctx) != nil {
-		return nil, errors.New("systemd does not manage havend on this host; stop havend and haven-helper yourself, and add --no-stop")
+		return nil, errors.New("systemd does not manage havend on this host. If its package was removed, install it again and start havend; " +
+			"otherwise stop havend and haven-helper yourself, and add --no-stop")
 	}
 	dataDir, err := config.DataDir(path)
 	if err != nil {
@@ -163,5 +164,5 @@ func (f *resetFlags) show(r setup.ResetResult) {
 	for _, text := range slices.Concat(r.VMs, r.Warnings) {
 		a.wrapped("", text)
 	}
-	a.printf("\nNext, run 'haven init' here, or 'haven host add' in the cluster to join.\n")
+	a.printf("\nYou can now remove the package. To use Haven again, run 'haven init' here, or\n'haven host add' in the cluster to join.\n")
 }

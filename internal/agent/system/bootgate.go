@@ -8,7 +8,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
@@ -76,32 +75,6 @@ func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error
 	virt := libvirt.New(libvirt.Options{Socket: cfg.Libvirt.Socket, Net: netx.Real{}})
 	defer virt.Close()
 	return giveBackAll(ctx, vms.TakenFile(filepath.Join(cfg.DataDir, vms.TakenName)), boot, virt.SetAutostart, out)
-}
-
-// Removable returns an error for the operator while the cluster protects VMs of this host. Without
-// the agent and the boot gate, the host would start them after a boot even if they run elsewhere by
-// then, or not start them at all.
-func Removable(dataDir string) error {
-	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
-	if err != nil {
-		return fmt.Errorf("read the list of VMs whose autostart Haven manages: %w", err)
-	}
-	var names []string
-	for _, was := range all {
-		if was.Here {
-			names = append(names, was.Name)
-		}
-	}
-	if len(names) == 0 {
-		return nil
-	}
-	slices.Sort(names)
-	return fmt.Errorf(`the cluster protects VMs on this host: %s
-They could run twice after its next boot. Before Haven is removed, do one of these:
-  haven maintenance on HOST --migrate --wait   moves them away
-  haven vm unprotect VM                        returns one VM to this host's control
-  haven reset --drain                          leaves the cluster, or ends it if this is its only host`,
-		strings.Join(names, ", "))
 }
 
 func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, set func(context.Context, haven.VMID, bool) error, out io.Writer) error {

@@ -117,33 +117,6 @@ func TestGiveBackAll(t *testing.T) {
 	}
 }
 
-// P1: Haven cannot be removed from a host while the cluster protects VMs of its own.
-func TestRemovable(t *testing.T) {
-	dir := t.TempDir()
-	store := vms.TakenFile(filepath.Join(dir, vms.TakenName))
-	if err := Removable(dir); err != nil {
-		t.Error("nothing was ever taken over:", err)
-	}
-	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "vm1", Here: true}, gateVM2: {Name: "vm2"}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := Removable(dir); err == nil || !strings.Contains(err.Error(), "VMs on this host: vm1\n") {
-		t.Error(err)
-	}
-	if err := store.Save(map[haven.VMID]vms.Taken{gateVM2: {Name: "vm2"}}); err != nil {
-		t.Fatal(err)
-	}
-	if err := Removable(dir); err != nil {
-		t.Error("it is another host's:", err)
-	}
-	if err := os.WriteFile(string(store), []byte("{"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := Removable(dir); err == nil {
-		t.Error("a damaged record passes")
-	}
-}
-
 const (
 	gateVM1 haven.VMID = "00000000-0000-4000-8000-000000000001"
 	gateVM2 haven.VMID = "00000000-0000-4000-8000-000000000002"

@@ -86,10 +86,10 @@ func TestRPM(t *testing.T) {
 	done("--nodeps -U " + m.path("/next/*.rpm"))
 	m.run("mv /etc/haven/haven.yaml /etc/haven/kept; havend --version")
 	m.write(taken, protected)
-	if out, err := rpm("-e haven"); err == nil || !strings.Contains(out, "protects VMs on this host: db1") {
+	if out, err := rpm("-e haven haven-cli"); err == nil || !strings.Contains(out, "protects VMs on this host: db1") {
 		t.Errorf("%v: %s", err, out)
 	}
-	m.run("havend --version; rm " + taken)
+	m.run("havend --version && haven version && rm " + taken)
 	done("-e haven haven-cli")
 	if out := m.run("find /usr /etc/libvirt -name 'haven*'; cat /etc/haven/kept"); out != "cluster: mine" {
 		t.Error("after the removal:", out)

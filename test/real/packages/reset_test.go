@@ -44,6 +44,8 @@ func TestInstallUndone(t *testing.T) {
 	third.refuses("haven reset --yes --force", "protects VMs on this host: db1")
 	third.run("systemctl start havend")
 	first.comes("haven status --check")
+	third.refuses("dpkg -r haven", "Run 'haven reset --drain'")
+	second.refuses("dpkg -r haven", "Run 'haven reset'")
 	s.typeOn("kvm-02", "haven reset", "kvm-02")
 	isReset(t, second)
 	first.comes("haven status | grep '2 of 2 healthy'")

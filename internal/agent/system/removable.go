@@ -1,0 +1,66 @@
+package system
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/haven-ha/haven/internal/agent/host/vms"
+	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/daemon/service"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+const endClusterAdvice = `To end the whole cluster instead, and leave each VM running where it is, first run
+'systemctl stop havend' on every host, and then 'haven reset --force' on each`
+
+// Removable returns an error for the operator while Haven must stay installed. A member needs its
+// agent to leave the cluster, which would otherwise keep counting on its vote. Without the boot gate,
+// protected VMs would start after a boot even if they run elsewhere by then, or not start at all.
+func Removable(configPath string) error {
+	dataDir, err := config.DataDir(configPath)
+	if err != nil {
+		return fmt.Errorf("cannot find the agent's data directory: %w", err)
+	}
+	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
+	if err != nil {
+		return fmt.Errorf("cannot read the list of VMs whose autostart Haven manages: %w; run 'haven reset' before you remove the package", err)
+	}
+	var names []string
+	for _, was := range all {
+		if was.Here {
+			names = append(names, was.Name)
+		}
+	}
+	slices.Sort(names)
+	protects := "the cluster protects VMs on this host: " + plain.JoinSome(names, 10)
+	settings := joinedSettings(configPath, dataDir)
+	switch hasPeers := len(settings.Hosts()) > 1; {
+	case hasPeers && len(names) > 0:
+		return fmt.Errorf("%s\nRun 'haven reset --drain' to migrate them and leave the cluster. Then remove the package.\n%s", protects, endClusterAdvice)
+	case hasPeers:
+		return fmt.Errorf("this host is still a member of cluster %s\nRun 'haven reset' to leave the cluster. Then remove the package.\n%s", settings["cluster"], endClusterAdvice)
+	case len(names) > 0:
+		return fmt.Errorf("%s\nRun 'haven reset' to hand them back to libvirt; they keep running. Then remove the package", protects)
+	}
+	return nil
+}
+
+// joinedSettings returns the settings of the cluster that this host is a member of, or nil.
+func joinedSettings(configPath, dataDir string) config.Settings {
+	if service.CheckMember(dataDir) != nil {
+		return nil
+	}
+	if cache, err := config.ReadCache(dataDir); err == nil {
+		return cache.Settings
+	}
+	if _, err := os.Stat(filepath.Join(dataDir, raftName)); err != nil {
+		return nil // The agent has never run.
+	}
+	cfg, err := config.Load(configPath)
+	if err != nil {
+		return nil
+	}
+	return cfg.Settings()
+}
