@@ -42,8 +42,8 @@ when the hosts begin to power off, and may be repeated on any host.`,
 			return usagef("--guest-timeout and --start-wait must be positive")
 		}
 		if a.Terminal != nil && !*yes && !*dryRun {
-			if answer, err := a.Terminal.Line(cmd.Context(), "Stop all VMs and power off all hosts? Type yes: "); err != nil || answer != "yes" {
-				return errors.Join(errors.New("not confirmed; nothing was changed"), err)
+			if err := a.confirmYes(cmd.Context(), "Stop all VMs and power off all hosts?"); err != nil {
+				return err
 			}
 		}
 		return a.shutCluster(cmd.Context(), f.target, client.ShutdownRequest{

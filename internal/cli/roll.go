@@ -22,6 +22,7 @@ func (a *app) roll() *cobra.Command {
 		Use: "roll", Short: "Patch and reboot the hosts, one at a time", Args: cobra.NoArgs,
 		Long: `For each host in turn: migrate its VMs away, run a program as root, reboot, wait
 until the host is ready, and migrate the VMs back. Needs the admin role.
+On a terminal, it shows the plan and asks first.
 
 The programs must be in allowed_programs in each host's haven.yaml. Their
 arguments are split at spaces, without a shell.
@@ -44,6 +45,7 @@ host reboots: 'haven roll status --wait' follows again.`,
 	flags.BoolVar(&q.Force, "force", false, "start although failover is not ready")
 	flags.BoolVar(&q.DryRun, "dry-run", false, "show the moves and risks, and change nothing")
 	detach := flags.Bool("detach", false, "do not wait for the end")
+	yes := flags.BoolP("yes", "y", false, "do not ask for confirmation on a terminal")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		q.Act, q.Run, q.Check = f.signed(q.Act), strings.Fields(*run), strings.Fields(*check)
 		q.RunTimeout, q.BootTimeout = client.MillisOf(*runTimeout), client.MillisOf(*bootTimeout)
@@ -57,6 +59,13 @@ host reboots: 'haven roll status --wait' follows again.`,
 			return usagef("give --run, --reboot or both; to see the last roll, run 'haven roll status'")
 		case *runTimeout <= 0 || *bootTimeout <= 0:
 			return usagef("--run-timeout and --boot-timeout must be positive")
+		}
+		// A script that captures the output would hide the plan, and wait for an answer forever.
+		interactive := a.Terminal != nil && a.Width > 0 && !a.json()
+		if interactive && !*yes && !q.DryRun {
+			if err := a.confirmRoll(cmd.Context(), f.target, q); err != nil {
+				return err
+			}
 		}
 		return a.askRoll(cmd.Context(), f.target, client.PathRoll, q, !*detach && !q.DryRun)
 	}
@@ -72,6 +81,28 @@ have begun. Needs the admin role.`),
 		a.rollControl("haven roll confirm", "Enable the new features after an upgrade", false, `Let the ledger level rise after a roll that upgraded Haven. The hosts can then
 no longer be downgraded. Needs the admin role.`))
 	return cmd
+}
+
+// confirmRoll shows what a roll would do, and asks whether to start it.
+func (a *app) confirmRoll(ctx context.Context, to *target, q client.RollRequest) error {
+	q.DryRun = true
+	plan, err := exchange[client.Roll](ctx, to, client.PathRoll, q)
+	if err != nil {
+		return err
+	}
+	a.showRollPlan(plan)
+	if len(plan.Problems) > 0 {
+		return exitError{ExitRefused, errors.New("the roll cannot start now; nothing was changed")}
+	}
+	steps := []string{"drain it"}
+	if len(q.Run) > 0 {
+		steps = append(steps, "run "+q.Run[0])
+	}
+	if q.Reboot {
+		steps = append(steps, "reboot it")
+	}
+	a.wrapped("", "For each of these hosts in turn, Haven will "+strings.Join(steps, " and ")+".")
+	return a.confirmYes(ctx, "Start the roll?")
 }
 
 func (a *app) rollStatus() *cobra.Command {
@@ -137,6 +168,7 @@ func rollLine(r client.Roll) (line string, goesOn bool) {
 func (a *app) showRoll(r client.Roll) {
 	if r.State == client.StatePlanned {
 		a.showRollPlan(r)
+		a.wrapped("", r.Summary)
 		return
 	}
 	a.wrapped("", r.Summary)
@@ -176,7 +208,6 @@ func (a *app) showRollPlan(r client.Roll) {
 	for _, p := range r.Problems {
 		a.hanging("Problem: ", p)
 	}
-	a.wrapped("", r.Summary)
 }
 
 // exchange makes one request on a connection of its own: a POST, or a GET if body is nil.

@@ -36,6 +36,15 @@ func TerminalWidth(out *os.File) int {
 	return max(width, lineWidth) // A serial console reports no size.
 }
 
+// confirmYes returns an error unless the person at the terminal answers "yes".
+func (a *app) confirmYes(ctx context.Context, question string) error {
+	answer, err := a.Terminal.Line(ctx, question+" Type yes: ")
+	if err != nil || !strings.EqualFold(strings.TrimSpace(answer), "yes") {
+		return errors.Join(errors.New("not confirmed; nothing was changed"), err)
+	}
+	return nil
+}
+
 type tty struct {
 	in  *os.File
 	out io.Writer
