@@ -23,7 +23,7 @@ type initFlags struct {
 
 func (a *app) initCluster() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "init", Short: "Create a cluster with this host as its first member", Args: cobra.NoArgs,
+		Use: "init", Short: "Create a cluster with this host as its first member", Args: noInitArgs,
 		Long: `Check this host, create the keys, certificates and heartbeat store, and start
 the services. Then add each further host with 'haven host add'.
 

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
@@ -33,6 +35,17 @@ func (f watchdogFlag) Set(text string) error {
 	}
 	f.plan.Watchdog, f.plan.PatientWatchdog = on || named, timing == doctor.PatientWatchdog
 	return nil
+}
+
+// noInitArgs refuses arguments. The value of --watchdog is optional, so after a space it arrives as one.
+func noInitArgs(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 || !cmd.Flags().Changed("watchdog") {
+		return cobra.NoArgs(cmd, args)
+	}
+	if (watchdogFlag{&setup.Plan{}}).Set(args[0]) == nil {
+		return usagef("write --watchdog=%s, with an equals sign instead of the space", args[0])
+	}
+	return usagef("unexpected argument %q; to choose the watchdog's timing, write --watchdog=patient or --watchdog=fast", args[0])
 }
 
 // offerWatchdog asks which timing to arm the watchdog with, if any. A plain "yes" takes the advised one.

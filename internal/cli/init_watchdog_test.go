@@ -29,3 +29,8 @@ func TestInitOffersBothTimings(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchdogTimingAfterASpace(t *testing.T) {
+	wantUsageError(t, "write --watchdog=patient, with an equals sign", "init", "--watchdog", "patient")
+	wantUsageError(t, "write --watchdog=patient or --watchdog=fast", "init", "--watchdog", "slow")
+}

@@ -175,6 +175,9 @@ func (h *Host) writeCluster(l layout, c *newCluster) error {
 	return writeFile(l.config, h.localConfig(l, c.material), 0o644)
 }
 
+// failureAuth is how havend reports a device that refused the credentials.
+const failureAuth = "auth"
+
 // firstHost checks what havend found with the new cluster's files.
 func (f *findings) firstHost(seen doctor.Seen) {
 	facts := &seen.Facts[0]
@@ -191,8 +194,12 @@ func (f *findings) firstHost(seen doctor.Seen) {
 	for _, host := range seen.Devices {
 		for _, d := range host.Devices {
 			switch {
+			case d.Failed == failureAuth: // The usual advice needs a cluster.
+				f.fail(checkBMC, "%s. Check the user name (--bmc-user) and the password (--bmc-password-file)", d.Detail)
+			case d.Failed != "" && d.Advice == "":
+				f.fail(checkBMC, "%s", d.Detail)
 			case d.Failed != "":
-				f.fail(checkBMC, "%s; %s", d.Detail, d.Advice)
+				f.fail(checkBMC, "%s. %s", d.Detail, d.Advice)
 			case d.Power == haven.PowerOff && !d.Storage:
 				f.fail(checkBMC, "device %s reports that its host is off, so it belongs to another host", d.Device)
 			}

@@ -74,7 +74,7 @@ func (p Plan) differences(cfg *config.Config, id haven.HostID) ([]string, error)
 			return nil, fmt.Errorf("cannot compare the BMC password: %w", err)
 		}
 		if password.Reveal() != p.BMCPassword.Reveal() {
-			all = append(all, "the BMC password differs")
+			all = append(all, "the BMC password differs ('haven config set-password' changes it)")
 		}
 	}
 	return all, nil
