@@ -24,7 +24,7 @@ func (a *app) changeFlags(cmd *cobra.Command) *changeFlags {
 	f := &changeFlags{actFlags: a.act(cmd, "the reason, for the history and the audit log")}
 	cmd.Flags().BoolVar(&f.dryRun, "dry-run", false, "check and show the change, but do not make it")
 	if cmd.Name() != "adopt" {
-		cmd.Flags().BoolVar(&f.force, "force", false, "do not test changed fence devices first")
+		cmd.Flags().BoolVar(&f.force, "force", false, "do not test changed fence devices, and allow removing a store that failovers need")
 	}
 	return f
 }

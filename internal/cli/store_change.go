@@ -190,7 +190,7 @@ can unmount it. The storage need not work, and is not changed.`,
 		if stores[i].Path != "" {
 			done += " To erase it, run: haven store delete " + plain.ShellWord(stores[i].Path)
 		}
-		act := client.SettingsAct{Act: f.signed(client.Act{}), Base: base.Version, Changes: changesOf(base.Values, next)}
+		act := client.SettingsAct{Act: f.signedAct(), Base: base.Version, Changes: changesOf(base.Values, next)}
 		return f.changeStores(cmd.Context(), act, done, "Keep the storage mounted until 'haven config show' no longer warns")
 	}
 	return cmd
@@ -202,17 +202,11 @@ func withoutStore(s config.Settings, index int, force bool) (config.Settings, er
 	if err != nil || force {
 		return next, err
 	}
-	var why string
-	store := s.Stores()[index]
-	switch left := next.Stores(); {
-	case len(left) == 0:
-		why = "the last store, without which Haven cannot tell a dead host from an isolated one"
-	case len(s.Hosts()) == 2 && store.CanVote() && !slices.ContainsFunc(left, config.Store.CanVote):
-		why = "the last store in a directory or on a block device, which two hosts need as their third voter"
-	default:
-		return next, nil
+	// The master checks this too, unless it is an older version.
+	if err := s.CheckStoresKept(next); err != nil {
+		return nil, exitError{ExitRefused, err}
 	}
-	return nil, exitError{ExitRefused, fmt.Errorf("%s is %s; add another with 'haven store add' first, or use --force", store.Name, why)}
+	return next, nil
 }
 
 // helperLag is longer than the helpers go on writing to a store that was just removed.

@@ -97,6 +97,20 @@ func (s Settings) WithoutStore(index int) (Settings, error) {
 	return next.Set(durableKey, string(list))
 }
 
+// CheckStoresKept returns an error if next lacks a store that failovers need.
+func (s Settings) CheckStoresKept(next Settings) error {
+	const advice = "add another with 'haven store add' first, or use --force"
+	had, left := s.Stores(), next.Stores()
+	voter := slices.IndexFunc(had, Store.CanVote)
+	switch {
+	case len(had) > 0 && len(left) == 0:
+		return fmt.Errorf("%s is the last store, without which Haven cannot tell a dead host from an isolated one; %s", had[len(had)-1].Name, advice)
+	case len(next.Hosts()) == 2 && voter >= 0 && !slices.ContainsFunc(left, Store.CanVote):
+		return fmt.Errorf("%s is the last store in a directory or on a block device, which two hosts need as their third voter; %s", had[voter].Name, advice)
+	}
+	return nil
+}
+
 // CanVote reports whether a store of this type can be the third voter of two hosts.
 func (s Store) CanVote() bool { return s.Type != typeRados }
 

@@ -32,8 +32,8 @@ type Request struct {
 	By, Reason string
 	// Admin means that the caller has the admin role.
 	Admin bool
-	// Force skips the test of changed fence devices. DryRun commits nothing, and skips that test
-	// unless Test is set.
+	// Force skips the test of changed fence devices, and may remove a store that failovers need.
+	// DryRun commits nothing, and skips that test unless Test is set.
 	Force, DryRun, Test bool
 	// Origin tells guards who asks; it is empty for the routes of this package.
 	Origin string

@@ -159,20 +159,38 @@ func (st *Store) guard(ctx context.Context, p *Proposal) error {
 	if err := config.CheckStores(st.d.Config.Current(), p.New); err != nil {
 		return api.Refused("%s", brief(err))
 	}
+	if err := p.Old.Settings().CheckStoresKept(p.New.Settings()); err != nil && !p.Force {
+		return api.Refused("%s", err)
+	}
 	if keys := config.NeedsRestart(p.Old, p.New); len(keys) > 0 {
 		p.Warnings = append(p.Warnings, "each host applies these only when its agent restarts: "+plain.JoinSome(keys, maxNamed))
 	}
-	for _, s := range p.New.Heartbeat.Stores {
-		if !slices.Contains(p.Old.Heartbeat.Stores, s) {
-			p.Warnings = append(p.Warnings, "store "+s.Name+" counts once every hypervisor can write to it; until then 'haven config show' warns")
-		}
-	}
+	p.Warnings = append(p.Warnings, storeWarnings(p.Old.Heartbeat, p.New.Heartbeat)...)
 	for _, g := range st.guards {
 		if err := g(ctx, p); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// storeWarnings says what remains to be done after stores were added or removed.
+func storeWarnings(old, next config.Heartbeat) (all []string) {
+	for _, s := range next.Stores {
+		if !slices.Contains(old.Stores, s) {
+			all = append(all, "store "+s.Name+" counts once every hypervisor can write to it; until then 'haven config show' warns")
+		}
+	}
+	for _, s := range old.Stores {
+		if slices.ContainsFunc(next.Stores, func(kept config.Store) bool { return kept.Name == s.Name }) {
+			continue
+		}
+		all = append(all, "hosts may still rely on store "+s.Name+"; keep it mounted until 'haven config show' no longer warns")
+		if slices.Contains(next.DurableStores, s.Name) {
+			all = append(all, "remove "+s.Name+" from heartbeat.durable_stores too, or a new store of that name counts as checked")
+		}
+	}
+	return all
 }
 
 func configChanges(changes []client.SettingChange) (all []config.Change) {
