@@ -18,7 +18,7 @@ func recoveryText(st client.Status) string {
 	case r == nil:
 		return "armed"
 	case r.HangOnly():
-		return "armed, for hangs only: a total power loss needs an operator"
+		return "armed, but a host that loses all power needs an operator"
 	case r.State == client.ReadinessReady:
 		return "armed and ready"
 	case len(r.Problems) > 0 && r.Problems[0].Cause == client.CauseShutdown:

@@ -52,7 +52,7 @@ func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
 	case r.Hang == haven.Unknown:
 		r.Text = "not known: " + merge(append(hang, own...))[0].Text()
 	case r.PowerLoss == haven.No:
-		r.Text = "ready for a hang only: a total power loss needs an operator"
+		r.Text = "ready, but a host that loses all power needs an operator"
 	}
 	return r
 }

@@ -11,12 +11,12 @@ import (
 // oneAnswer compares a VM's page with the banner, in a cluster whose only fence devices are BMCs.
 func (s *suite) oneAnswer(t *testing.T) {
 	p := s.open(t, s.admin.URL)
-	p.until("the tile is not green", says(`.tile[data-key="Recovery"] .warn`, "hangs only"))
-	p.look("ready for hangs only")
+	p.until("the tile is not green", says(`.tile[data-key="Recovery"] .warn`, "except for a pulled plug"))
+	p.look("ready except for a pulled plug")
 	p.view("#/readiness", "Readiness")
 	p.until("nor is the verdict", says(".verdict.warn", "needs an operator"))
 	p.view("#/vms/"+string(vmID(0)), vmName(0))
-	p.until("nor is the VM", says("#view dd .warn", "ready for a hang only"))
+	p.until("nor is the VM", says("#view dd .warn", "ready, but a host that loses all power"))
 	s.post(t, "/v1/disarm", client.Act{Reason: "a test"}, nil)
 	p.until("the VM agrees with the banner", says("#sentence", "disarmed")+" && "+says("#view dd .bad", "not ready: recovery is disarmed"))
 	p.look("vm not ready")
