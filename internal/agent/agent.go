@@ -25,6 +25,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/agent/master/predict"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
@@ -86,6 +87,7 @@ type Agent struct {
 
 	// These serve operators.
 	planner   *predict.Planner
+	bugreport *bugreport.Collector
 	diagnose  *diagnose.Doctor
 	views     *views.Views
 	operator  *operator.Parts

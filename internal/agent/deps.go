@@ -93,6 +93,8 @@ type Deps struct {
 	Platform platform.Opener `dep:"optional"`
 	// Recordings stores the recordings of incidents.
 	Recordings flight.Disk `dep:"optional"`
+	// ReadLog returns the recent log of Haven's services on this host.
+	ReadLog func(context.Context) ([]byte, error) `dep:"optional"`
 	// Helper probes a host's haven-helper.
 	Helper detect.HelperProbe `dep:"optional"`
 	// Machine inspects this host's files and kernel for the doctor; nil on a simulated host.

@@ -124,6 +124,7 @@ func (a *Agent) assemble() {
 	a.rolling = a.newRolling()
 	a.operator.API.Add(a.settings.Routes()...)
 	a.operator.API.Add(a.newOverview().Routes()...)
+	a.bugreport = a.newBugReport()
 	a.rebalance = a.newRebalance()
 	a.join = a.newJoin()
 	a.telemetry = a.newTelemetry()

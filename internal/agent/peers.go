@@ -8,6 +8,7 @@ func (a *Agent) servePeers() {
 	p.Withdrawn.Serve = a.consensus.ServeWithdrawn
 	p.Power.Serve = a.power.ServePower
 	p.Facts.Serve = a.diagnose.ServeFacts
+	p.BugReport.Serve = a.bugreport.ServeHost
 	p.LockPlaces.Serve = a.diagnose.ServeLockPlaces
 	p.HoldLock.Serve = a.diagnose.ServeHoldLock
 	p.TryLock.Serve = a.diagnose.ServeTryLock

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
 	"github.com/haven-ha/haven/internal/agent/operator/overview"
@@ -158,6 +159,9 @@ var rights = map[string]string{
 	"GET /v1/stores":                        "host viewer operator admin local",
 	"GET /v1/downtime":                      "host viewer operator admin local",
 	"GET /v1/doctor":                        "host viewer operator admin local",
+	"GET /v1/report":                        "admin local",
+	"GET /v1/hosts/{host}/report":           "admin local",
+	"POST /v1/agent/bug-report":             "host",
 	"GET /v1/drill":                         "operator admin local",
 	"GET /metrics":                          "host viewer operator admin local",
 	"GET /v1/whoami":                        "host viewer operator admin local",
@@ -191,6 +195,7 @@ func apiRoutes() []api.Route {
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
 	routes.Add(rebalance.New(rebalance.Deps{}).Routes()...)
+	routes.Add(bugreport.New(bugreport.Deps{}).Routes()...)
 	routes.Add(rolling.New(rolling.Deps{}).Routes()...)
 	routes.Add(join.New(join.Deps{}).Routes()...)
 	routes.Add(overview.New(overview.Deps{}).Routes()...)

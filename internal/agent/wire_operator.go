@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
@@ -21,6 +22,17 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 		Heartbeats: a.heartbeat, Planner: a.planner, Power: a.power,
 		SelfCheck: a.detect.SelfCheck, SelfFence: a.selffence, Settings: a.settings,
 	})
+}
+
+func (a *Agent) newBugReport() *bugreport.Collector {
+	co := bugreport.New(bugreport.Deps{
+		Config: a.cfg, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine, ReadLog: a.d.ReadLog,
+		Recordings: a.d.Recordings, Secrets: a.d.Secrets, Version: a.d.Version,
+		Client: a.client, Inventory: a.watch, Ledger: a.ledger, Peers: a.peers,
+		Audit: a.operator.Audit, Consensus: a.consensus, Doctor: a.diagnose, Views: a.views,
+	})
+	a.operator.API.Add(co.Routes()...)
+	return co
 }
 
 func (a *Agent) newViews() *views.Views {

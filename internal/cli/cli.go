@@ -143,7 +143,7 @@ func (a *app) tree() *cobra.Command {
 	a.versionFlag(root)
 	root.SetFlagErrorFunc(explainFlag)
 	root.AddGroup(&cobra.Group{ID: "look", Title: "Inspect the cluster:"}, &cobra.Group{ID: "act", Title: "Operate the cluster:"}, &cobra.Group{ID: "prepare", Title: "Set up and configure:"})
-	addTo(root, "look", a.status(), a.dashboard(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.replay(), a.raft(), a.audit())
+	addTo(root, "look", a.status(), a.dashboard(), a.members(), a.hosts(), a.vms(), a.incidents(), a.events(), a.explain(), a.capacity(), a.plan(), a.drill(), a.doctor(), a.report(), a.replay(), a.raft(), a.audit())
 	addTo(root, "act", a.fence(), a.arm(), a.disarm(), a.maintenance(), a.roll(), a.cluster(), a.host(), a.vm(), a.rebalance(), a.notify(), a.token(), a.nfs())
 	addTo(root, "prepare", a.initCluster(), a.join(), a.reset(), a.config(), a.pki(), a.keys(), a.store(), a.backup(), a.restore())
 	root.AddCommand(a.version())

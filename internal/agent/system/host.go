@@ -90,10 +90,11 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	if !ok {
 		return d, nil, fmt.Errorf("host %q is not in the hosts section of the configuration; add it, or set the name with --host", r.Host)
 	}
+	services := &systemd.Manager{Service: "havend.service", Dir: "/run/haven/units"}
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
 		Echo: icmp.Pinger{}, UUID: service.SystemUUID(service.KernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
-		Services: &systemd.Manager{Service: "havend.service", Dir: "/run/haven/units"},
+		Services: services, ReadLog: services.Journal,
 	}
 	if len(r.LockChild) > 0 {
 		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)

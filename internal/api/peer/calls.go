@@ -22,6 +22,7 @@ type Calls struct {
 	Promise      *Endpoint[election.PromiseRequest, election.PromiseReply]
 	Withdrawn    *Endpoint[election.Promise, bool]
 	Power        *Endpoint[PowerRequest, PowerAnswer]
+	BugReport    *Endpoint[BugReportRequest, client.BugReportPart]
 	Facts        *Endpoint[None, doctor.Facts]
 	LockPlaces   *Endpoint[haven.HostID, []doctor.LockPlace]
 	HoldLock     *Endpoint[LockRequest, []doctor.LockTest]
@@ -105,6 +106,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Promise = add[election.PromiseRequest, election.PromiseReply](c, "POST "+PathPromise, small, large, strict)
 	c.Withdrawn = add[election.Promise, bool](c, "POST "+PathWithdrawn, small, large, strict)
 	c.Power = add[PowerRequest, PowerAnswer](c, "POST "+PathPower, small, large, strict)
+	c.BugReport = add[BugReportRequest, client.BugReportPart](c, "POST "+PathBugReport, small, client.MaxAnswerBytes, lenient)
 	c.Facts = add[None, doctor.Facts](c, "GET "+PathFacts, 0, large, noRequest)
 	c.LockPlaces = add[haven.HostID, []doctor.LockPlace](c, "GET "+PathLockPlaces, 0, large, decodeLockPlaces)
 	c.HoldLock = add[LockRequest, []doctor.LockTest](c, "POST "+PathLockHold, small, large, lenient)

@@ -20,3 +20,11 @@ type LockAnswer struct {
 	Outcome  doctor.LockOutcome `json:"outcome,omitempty"`
 	Detail   string             `json:"detail,omitempty"`
 }
+
+// PathBugReport is where an agent returns its host's part of a bug report.
+const PathBugReport = "/v1/agent/bug-report"
+
+// BugReportRequest asks for a host's part of a bug report.
+type BugReportRequest struct {
+	MaxBytes int `json:"max_bytes"`
+}

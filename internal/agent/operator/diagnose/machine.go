@@ -157,6 +157,11 @@ func shareConfig(c *doctor.Config, cfg *config.Config) {
 	}
 }
 
+// Release returns the name of the operating system and the version of its kernel. It reads files, and may hang.
+func (m *Machine) Release() (system, kernel string) {
+	return setting(m.text("etc/os-release"), "PRETTY_NAME"), strings.TrimSpace(m.text("proc/sys/kernel/osrelease"))
+}
+
 func (m *Machine) path(name string) string { return filepath.Join(m.root, name) }
 
 // text returns the content of a system file, or "" if it cannot be read.

@@ -1,0 +1,119 @@
+package bugreport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+)
+
+// Time limits. The API allows a request 15 s.
+const (
+	answerTimeout = 14 * time.Second
+	hostTimeout   = 11 * time.Second
+	logTimeout    = 5 * time.Second
+	// libvirtTimeout is short, because a libvirt that hangs may be what is being reported.
+	libvirtTimeout = time.Second
+)
+
+// Routes returns the routes of bug reports.
+func (co *Collector) Routes() []api.Route {
+	return []api.Route{
+		{
+			Pattern: "GET " + client.PathBugReport, Need: api.NeedAdmin, Serve: co.serveCluster, Answer: client.BugReportPart{},
+			Summary: "Returns the cluster's part of a bug report: its status, hosts, VMs and incidents, and the doctor's findings.",
+		},
+		{
+			Pattern: "GET /v1/hosts/{host}/report", Need: api.NeedAdmin, Serve: co.askHost, Answer: client.BugReportPart{},
+			Summary: "Returns a host's part of a bug report: its versions, status, settings, log and recordings.",
+			Query:   []api.Param{{Name: "max_bytes", About: "The size limit of the files, in bytes. The default and maximum is 20 MiB.", Example: "1048576"}},
+			Errors:  []int{http.StatusNotFound},
+		},
+	}
+}
+
+func (co *Collector) serveCluster(ctx context.Context, c *api.Call) (any, error) {
+	co.d.Audit.Skip(ctx)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	master, _ := co.d.Consensus.Master()
+	part := co.collect(ctx, "cluster", client.MaxBugReportBytes/4, func(b *bundle) { co.addCluster(ctx, b, c, master) })
+	part.Hosts, part.Master = co.d.Config.Current().HostIDs(), master
+	return part, nil
+}
+
+// askHost fetches a host's part. That the host does not answer is part of the report, and no error.
+func (co *Collector) askHost(ctx context.Context, c *api.Call) (any, error) {
+	co.d.Audit.Skip(ctx)
+	host := haven.HostID(c.Path("host"))
+	if _, ok := co.d.Config.Current().Host(host); !ok {
+		return nil, fmt.Errorf("host %q: %w", host, haven.ErrNotFound)
+	}
+	limit, err := strconv.Atoi(cmp.Or(c.Query("max_bytes"), strconv.Itoa(client.MaxBugReportBytes)))
+	if err != nil || limit < 1 || limit > client.MaxBugReportBytes {
+		return nil, api.BadRequest(fmt.Errorf("max_bytes is %.30q; use a number from 1 to %d", c.Query("max_bytes"), client.MaxBugReportBytes))
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	part, err := co.d.Peers.BugReport.Call(ctx, host, peer.BugReportRequest{MaxBytes: limit})
+	if err != nil {
+		return client.BugReportPart{Host: host, Missing: whyMissing(err)}, nil
+	}
+	return part, nil
+}
+
+func whyMissing(err error) string {
+	if errors.Is(err, haven.ErrNotFound) {
+		return "its agent is too old to make a report"
+	}
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "its agent did not answer in time"
+	}
+	return fmt.Sprintf("its agent did not answer (%v)", err)
+}
+
+// ServeHost returns this host's part.
+func (co *Collector) ServeHost(ctx context.Context, _ haven.HostID, q peer.BugReportRequest) (client.BugReportPart, error) {
+	ctx, cancel := context.WithTimeout(ctx, hostTimeout)
+	defer cancel()
+	return co.collect(ctx, "hosts/"+string(co.d.Host), min(q.MaxBytes, client.MaxBugReportBytes), func(b *bundle) { co.addHost(ctx, b) }), nil
+}
+
+// collect has fill add files to a directory of the archive. When ctx ends, it returns those added so far.
+func (co *Collector) collect(ctx context.Context, dir string, limit int, fill func(*bundle)) client.BugReportPart {
+	part := client.BugReportPart{Host: co.d.Host, Version: co.d.Version}
+	select {
+	case co.collecting <- struct{}{}:
+	case <-ctx.Done():
+		part.Missing = "its agent is still busy with an earlier report, and a disk may be hanging"
+		return part
+	}
+	b := &bundle{dir: dir, limit: limit}
+	done := make(chan struct{})
+	go func() { // It is not waited for: a read may hang in the kernel.
+		defer func() { <-co.collecting }()
+		defer close(done)
+		b.scrubber = co.scrubber(ctx)
+		fill(b)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	part.Files, part.Omitted = b.contents()
+	if ctx.Err() != nil {
+		part.Omitted = append(part.Omitted, "further files: they could not be read in time")
+	}
+	return part
+}
