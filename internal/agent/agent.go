@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
@@ -63,6 +64,7 @@ type Agent struct {
 	inventory  *inventory.Capabilities
 	consensus  *consensus.Node
 	settings   *settings.Store
+	revoked    *revoked.List
 	notices    *notices.Sender
 	datadisk   *datadisk.Monitor
 	paths      *paths.Monitor

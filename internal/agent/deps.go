@@ -74,6 +74,8 @@ type Deps struct {
 	LastAlive report.StampStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
+	// RevokedFile keeps the revoked certificates; empty keeps them in memory.
+	RevokedFile string
 	// Hypervisor is nil on a witness, and only there.
 	Hypervisor *Hypervisor `dep:"optional"`
 	// Disks reads the disks of other hosts' VMs.

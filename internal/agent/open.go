@@ -55,6 +55,7 @@ func New(d Deps) (_ *Agent, err error) {
 	a.assemble()
 	a.servePeers()
 	a.vms.Definitions.Load()
+	a.revoked.Load()
 	a.operator.Audit.OpenPendingActs()
 	a.telemetry.Register(d.Metrics)
 	if err = a.detect.Loop.Open(); err != nil {
@@ -93,6 +94,7 @@ func (a *Agent) assemble() {
 	a.inventory = a.newInventory()
 	a.consensus = a.newConsensus()
 	a.settings = a.newSettings()
+	a.revoked = a.newRevoked()
 	a.notices = a.newNotices()
 	a.datadisk = a.newDataDisk()
 	a.paths = a.newPaths()

@@ -22,6 +22,7 @@ func (a *Agent) servePeers() {
 	p.TrustsSigner.Serve = a.join.ServeTrustsSigner
 	p.SignerChain.Serve = a.join.ServeSignerChain
 	p.RenewCertificate.Serve = a.join.ServeRenew
+	p.Certificate.Serve, p.Revocations.Serve = a.revoked.ServeCertificate, a.revoked.ServeExchange
 
 	p.Report.Serve = a.master.Server.ServeReport
 	p.ConfirmOrder.Serve = a.master.Server.ServeConfirmOrder

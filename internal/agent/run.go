@@ -117,6 +117,8 @@ func (a *Agent) runFencingParts(part func(name string, run func(context.Context)
 // runMembershipParts starts the parts that change and follow the host list.
 func (a *Agent) runMembershipParts(part func(name string, run func(context.Context) error)) {
 	part("host list", a.followHostList)
+	part("revocations", infallible(a.revoked.Run))
+	part("revocation file", infallible(a.revoked.RunSave))
 	part("addresses", a.paths.Follow)
 	part("network paths", infallible(a.paths.Run))
 	part("transition", a.transition.Run)

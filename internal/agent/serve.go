@@ -16,6 +16,7 @@ func (a *Agent) serve(ctx context.Context) error {
 	page := web.Handler()
 	h := counting(a.requests, api.Handler(api.Config{
 		Cluster: a.cfg.Current().Cluster, Routes: a.operator.API.Routes(), Sessions: a.operator.API.Sessions, Log: a.log, Refusals: a.refusals,
+		Revoked: a.d.Credentials.CheckRevoked,
 		Guarded: map[string]http.Handler{"GET /metrics": a.d.Metrics.Handler()},
 		Open:    map[string]http.Handler{"GET /{$}": page, "GET /web/": page},
 	}))

@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
@@ -67,6 +68,14 @@ func (a *Agent) newSettings() *settings.Store {
 
 // Settings returns the part that keeps the cluster's settings.
 func (a *Agent) Settings() *settings.Store { return a.settings }
+
+func (a *Agent) newRevoked() *revoked.List {
+	return revoked.New(revoked.Deps{
+		Credentials: a.d.Credentials, File: a.d.RevokedFile, Log: a.log,
+		Consensus: a.consensus, Ledger: a.ledger, Peers: a.peers, Throttle: a.quiet,
+		CutConnections: a.mux.CutLapsed,
+	})
+}
 
 func (a *Agent) newNotices() *notices.Sender {
 	return notices.New(notices.Deps{

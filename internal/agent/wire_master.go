@@ -30,6 +30,7 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		func(ctx context.Context, m *master.Term) { a.platform.RunTakeovers(ctx, m.Leadership) },
 		func(ctx context.Context, _ *master.Term) { a.membership.RunRemovals(ctx) },
 		func(ctx context.Context, _ *master.Term) { a.keyring.RunReseal(ctx) },
+		func(ctx context.Context, _ *master.Term) { a.revoked.RunRecord(ctx) },
 	)
 }
 
@@ -50,7 +51,7 @@ func (a *Agent) newMaster() *master.Parts {
 		Requests: a.requests, Tasks: &a.owned, Throttle: a.quiet,
 		Consensus: a.consensus, Detector: a.detect.Loop, Dumps: a.kdump, Fencer: a.fence, Hosts: a.members,
 		Notices: a.notices, Orders: a.vms.Orders, Power: a.power, Transition: a.transition, Settings: a.settings,
-		Heartbeats: a.heartbeat,
+		Heartbeats: a.heartbeat, Revoked: a.revoked,
 	})
 }
 

@@ -53,7 +53,7 @@ func (a *Agent) newOperator() *operator.Parts {
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
-		Views: a.views, Admission: a.master.Server,
+		Views: a.views, Admission: a.master.Server, Credentials: a.d.Credentials, Revoked: a.revoked,
 	})
 }
 
@@ -89,7 +89,7 @@ func (a *Agent) newJoin() *join.Server {
 
 func (a *Agent) newMembership() *membership.Keeper {
 	k := membership.New(membership.Deps{
-		Config: a.cfg, Host: a.d.Host, Log: a.log,
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log,
 		Evidence: a.ev, Ledger: a.ledger, Mux: a.mux,
 		Audit: a.operator.Audit, Commands: a.operator.Commands, Consensus: a.consensus, Hosts: a.members,
 		Reporter: a.report, Settings: a.settings,

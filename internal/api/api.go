@@ -96,6 +96,8 @@ type Call struct {
 	Via    Via
 	Remote string
 	At     time.Time // when the request came in
+	// Credential is what the asker authenticated with.
+	Credential Credential
 	// Act is what was signed, for the record; whoever decodes the body sets it.
 	Act client.Act
 	// Role is what the asker may do.
@@ -173,6 +175,7 @@ type Config struct {
 	Guarded, Open map[string]http.Handler
 	// Sessions let people in by a token; nil: certificates and the local socket only.
 	Sessions *Sessions
+	Revoked  RevocationCheck
 	Log      *slog.Logger
 	// Refusals notes who is turned away; nil: a record of its own.
 	Refusals *obs.Refusals
@@ -184,7 +187,7 @@ func Handler(c Config) http.Handler {
 	if c.Refusals == nil {
 		c.Refusals = obs.NewRefusals(c.Log, nil)
 	}
-	s := &server{cluster: c.Cluster, sessions: c.Sessions, log: c.Log, refusals: c.Refusals, limiter: ratelimit.New(time.Second/requestRate, requestBurst, maxClients)}
+	s := &server{cluster: c.Cluster, sessions: c.Sessions, revoked: c.Revoked, log: c.Log, refusals: c.Refusals, limiter: ratelimit.New(time.Second/requestRate, requestBurst, maxClients)}
 	mux := http.NewServeMux()
 	for _, r := range c.Routes {
 		mux.Handle(r.Pattern, s.route(r))
@@ -219,6 +222,7 @@ func Handler(c Config) http.Handler {
 type server struct {
 	cluster  string
 	sessions *Sessions
+	revoked  RevocationCheck
 	log      *slog.Logger
 	refusals *obs.Refusals
 	limiter  *ratelimit.ByAddress

@@ -33,7 +33,7 @@ func (s *Sessions) NewLink(c *Call, address string) (client.LoginLink, error) {
 	if err != nil {
 		return client.LoginLink{}, err
 	}
-	link := session{creator: c.By, who: who, pending: true, until: c.At.Add(linkSessionLife)}
+	link := session{creator: c.By, who: caller{who, c.Credential}, pending: true, until: c.At.Add(linkSessionLife)}
 	if c.Via == ViaToken {
 		_, secret, _ := strings.Cut(c.req.Header.Get("Authorization"), " ")
 		link.token = HashToken(secret)

@@ -53,6 +53,9 @@ const (
 // or, so that no browser need keep it, with a cookie. They are this agent's own and end
 // with it; a token that is revoked or over ends its sessions at once.
 type Sessions struct {
+	// Revoked ends the login links of revoked certificates, and their sessions. Set it before use.
+	Revoked RevocationCheck
+
 	tokens Tokens
 
 	mu  sync.Mutex
@@ -65,7 +68,7 @@ type session struct {
 
 	// The rest is set only for login links and their sessions.
 	creator string
-	who     pki.Identity
+	who     caller
 	until   time.Time
 	pending bool // the link has not been opened; its code is no cookie
 }
@@ -96,26 +99,26 @@ func (s *Sessions) Routes() []Route {
 }
 
 // identify tells who asks with a token or a cookie.
-func (s *Sessions) identify(r *http.Request) (pki.Identity, Via, error) {
+func (s *Sessions) identify(r *http.Request) (caller, Via, error) {
 	if s == nil {
-		return pki.Identity{}, "", notKnown("no certificate")
+		return caller{}, "", notKnown("no certificate")
 	}
 	var one session
 	via := ViaToken
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, secret, _ := strings.Cut(header, " ")
 		if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > maxTokenBytes {
-			return pki.Identity{}, "", notKnown("the Authorization header must be: Bearer TOKEN")
+			return caller{}, "", notKnown("the Authorization header must be: Bearer TOKEN")
 		}
 		one.token = HashToken(secret)
 	} else {
 		cookie, err := r.Cookie(sessionCookie)
 		if err != nil {
-			return pki.Identity{}, "", notKnown("send a client certificate or a bearer token")
+			return caller{}, "", notKnown("send a client certificate or a bearer token")
 		}
 		var known bool
 		if one, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
-			return pki.Identity{}, "", notKnown("the session has expired; sign in again")
+			return caller{}, "", notKnown("the session has expired; sign in again")
 		}
 		if via = ViaSession; one.creator != "" {
 			via = viaLink
@@ -125,21 +128,21 @@ func (s *Sessions) identify(r *http.Request) (pki.Identity, Via, error) {
 	return who, via, err
 }
 
-// ask returns a session's user, unless its token is no longer valid.
-func (s *Sessions) ask(ctx context.Context, one session) (pki.Identity, error) {
+// ask returns a session's user, unless its token or certificate is no longer valid.
+func (s *Sessions) ask(ctx context.Context, one session) (caller, error) {
 	if one.creator != "" && one.token == (TokenHash{}) {
-		return one.who, nil
+		return one.who, s.Revoked.check(one.who.credential.Certificate)
 	}
 	t, err := s.tokens.Token(ctx, one.token)
 	switch {
 	case unknownToken(err):
-		return pki.Identity{}, notKnown("the token is unknown, revoked or expired")
+		return caller{}, notKnown("the token is unknown, revoked or expired")
 	case err != nil:
-		return pki.Identity{}, fmt.Errorf("cannot verify the token: %w", err)
+		return caller{}, fmt.Errorf("cannot verify the token: %w", err)
 	case one.creator != "":
 		return one.who, nil
 	}
-	return pki.Identity{Role: t.Role, Name: t.Name}, nil
+	return caller{pki.Identity{Role: t.Role, Name: t.Name}, Credential{Token: t.Name}}, nil
 }
 
 // login begins a session for whoever has a token or a login link.

@@ -1,20 +1,22 @@
 package api
 
 import (
+	"context"
 	"errors"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
 // sendTimeout is how long a reader may take for one piece of a stream. A slower one is
 // left.
 const sendTimeout = 10 * time.Second
 
-// checkEvery is after how long it is looked again whether a listener may still listen: a
-// token may have been revoked.
-const checkEvery = 30 * time.Second
+// checkEvery is how often a listener's token or certificate is checked again.
+const checkEvery = 2 * time.Second
 
 // stream answers with server-sent events, for as long as the route wants.
 func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *Call) {
@@ -25,14 +27,19 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 		s.fail(w, r, err)
 		return
 	}
-	begun, checked := false, time.Now()
-	send := func(piece []byte) error {
-		if time.Since(checked) > checkEvery {
-			checked = time.Now()
-			if err := s.allow(route.Need, r, &Call{}); refuses(err) {
-				return err
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	watching.Go(func() {
+		for sleep.For(ctx, checkEvery) {
+			if refuses(s.allow(route.Need, r.WithContext(ctx), &Call{})) {
+				cancel()
 			}
 		}
+	})
+	begun := false
+	send := func(piece []byte) error {
 		if !begun {
 			begun = true
 			w.Header().Set("Content-Type", "text/event-stream")
@@ -51,7 +58,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 		}
 		return rc.SetWriteDeadline(time.Time{})
 	}
-	err := route.Stream(r.Context(), c, send)
+	err := route.Stream(ctx, c, send)
 	switch {
 	case err != nil && !begun:
 		s.fail(w, r, err)

@@ -40,23 +40,27 @@ func LocalContext(ctx context.Context, _ net.Conn) context.Context {
 }
 
 // identify tells who asks and how that was proved.
-func (s *server) identify(r *http.Request) (who pki.Identity, via Via, err error) {
+func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 	switch {
 	case r.Context().Value(localKey{}) != nil:
-		return pki.Identity{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}, ViaLocal, nil
+		return caller{Identity: pki.Identity{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}}, ViaLocal, nil
 	case r.TLS == nil:
-		return pki.Identity{}, "", notKnown("no certificate")
+		return caller{}, "", notKnown("no certificate")
 	case len(r.TLS.PeerCertificates) == 0:
 		who, via, err = s.sessions.identify(r)
 		who.Cluster = s.cluster
 		return who, via, err
 	}
-	who, err = pki.PeerIdentity(*r.TLS)
+	who.Identity, err = pki.PeerIdentity(*r.TLS)
 	if err == nil && who.Cluster != s.cluster {
 		err = fmt.Errorf("the certificate is for another cluster, %q", who.Cluster)
 	}
 	if err != nil {
-		return pki.Identity{}, "", notKnown(err.Error())
+		return caller{}, "", notKnown(err.Error())
+	}
+	who.credential.Certificate = pki.IDOf(r.TLS.PeerCertificates[0])
+	if err := s.revoked.check(who.credential.Certificate); err != nil {
+		return caller{}, "", err
 	}
 	return who, ViaCertificate, nil
 }
@@ -76,6 +80,7 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 		return err
 	}
 	c.By, c.Name, c.Role, c.Via, c.Remote = who.String(), who.Name, who.Role, via, remoteIP(r)
+	c.Credential = who.credential
 	switch via {
 	case ViaLocal:
 		c.By, c.Remote = ByLocal, ""
@@ -93,6 +98,10 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 				return problem(http.StatusBadRequest, "bad request", err.Error())
 			}
 			c.Via, c.Remote = behalfFrom(r.Header.Get(client.HeaderOnBehalfFrom))
+			c.Credential = behalfWith(r.Header.Get(client.HeaderOnBehalfWith))
+			if err := s.revoked.check(c.Credential.Certificate); err != nil { // That host may not know yet.
+				return err
+			}
 		}
 	}
 	ok := false

@@ -23,12 +23,17 @@ func (a *app) act(cmd *cobra.Command, reason string) *actFlags {
 
 // do asks for the act and says that it is done.
 func (f *actFlags) do(ctx context.Context, path string, act client.Act, done string) error {
+	return f.submit(ctx, path, f.signed(act), func(client.Done) { f.a.wrapped("", done) })
+}
+
+// submit posts a signed request, and prints the answer as JSON or with render.
+func (f *actFlags) submit(ctx context.Context, path string, request any, render func(client.Done)) error {
 	s, err := f.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	doc, err := s.post(path, f.signed(act))
+	doc, err := s.post(path, request)
 	if err != nil {
 		return err
 	}
@@ -36,8 +41,11 @@ func (f *actFlags) do(ctx context.Context, path string, act client.Act, done str
 		f.a.printRaw(doc)
 		return nil
 	}
-	f.a.wrapped("", done)
-	return nil
+	answer, err := decode[client.Done](doc)
+	if err == nil {
+		render(answer)
+	}
+	return err
 }
 
 // signed puts the name and the reason of who acts under an act.

@@ -132,11 +132,15 @@ func (a *app) showBackup(path string, h backup.Header) error {
 
 func (a *app) restore() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Replace the cluster's state with a backup", Args: cobra.ExactArgs(1),
-		Long: `Replace the running cluster's ledger with a backup. Policies, incidents and
-other records since the backup are lost. No VM is stopped. None is started until
-every host has reported, is confirmed off or is released, because VMs may have
-moved. The present settings stay; 'haven config rollback' restores earlier ones.
+		Use: "restore FILE", Short: "Restore policies and lost VMs from a backup", Args: cobra.ExactArgs(1),
+		Long: `Bring back the VM policies and incidents of a backup, and the hosts and VMs that
+the cluster no longer knows. Later policies and incidents are lost. No VM is
+stopped. None is started until every host has reported, is confirmed off or is
+released, because VMs may have moved.
+
+A restore does not undo 'haven vm protect' or 'haven vm unprotect'. The present
+VM definitions, maintenance, settings, tokens, revocations and audit log stay
+too, and so does a disarm. 'haven config rollback' restores earlier settings.
 
 The command shows the backup and asks for the cluster's name, unless you pass
 --yes. It is refused while VMs are being started or migrated, unless you pass
@@ -157,16 +161,22 @@ docs/disaster-recovery.md.`,
 				return err
 			}
 		}
-		return f.do(cmd.Context(), client.PathRestore, client.Act{File: data, Force: *force},
-			"The ledger is restored. 'haven status' shows which hosts have yet to report.")
+		return f.submit(cmd.Context(), client.PathRestore, f.signed(client.Act{File: data, Force: *force}), func(r client.Done) {
+			a.wrapped("", "The ledger is restored. 'haven status' shows which hosts have yet to report.")
+			for _, note := range r.Notes {
+				a.wrapped("", note)
+			}
+		})
 	}
 	return cmd
 }
 
-// askToRestore shows what will be the ledger, and wants the cluster's name. It writes to
+// askToRestore shows what a restore changes, and wants the cluster's name. It writes to
 // the error output, which stays on the terminal.
 func (a *app) askToRestore(h backup.Header) error {
-	writeWrapped(a.Stderr, "", fmt.Sprintf("The ledger of cluster %s will be as it was %s ago, with %s and %s. What was recorded since is lost.",
+	writeWrapped(a.Stderr, "", fmt.Sprintf("The backup has cluster %s as it was %s ago, with %s and %s. Its VM policies and incidents replace the present ones. "+
+		"Later changes to which VMs are protected, VM definitions, maintenance, settings, tokens and revocations are kept. "+
+		"Join tokens end, and so does any roll, rebalance or cluster shutdown.",
 		h.Cluster, ago(max(a.Now().Sub(h.TakenAt), time.Second)), plain.Count(h.Hosts, "host"), plain.Count(h.VMs, "protected VM")), lineWidth)
 	return a.askFor("cluster", h.Cluster)
 }

@@ -16,8 +16,8 @@ import (
 func (a *app) hostRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove HOST", Short: "Remove a host from the cluster", Args: cobra.ExactArgs(1),
-		Long: `Remove a host from the cluster, with its vote, its settings and its secrets. No
-other agent restarts. Needs the admin role.
+		Long: `Remove a host from the cluster, with its vote, its settings and its secrets.
+Its certificates are revoked. No other agent restarts. Needs the admin role.
 
 A host that is alive must have no protected VMs: --drain migrates them first.
 The command waits until the host is gone. If it is interrupted, the master
@@ -29,7 +29,7 @@ must have other hosts. VMs that were shut off on a host are dropped from the
 cluster, with their definitions, only with --forget.
 
 If the host list is in the hosts' files, only a dead host can be removed, and
-you must also delete it from each file.`,
+you must also delete it from each file and run 'haven pki revoke HOST'.`,
 		Example: "  haven host remove kvm-03 --drain\n  haven host remove kvm-03 --reason \"scrapped\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
@@ -78,7 +78,7 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 		}
 		doc, text = []byte(`{"status":"done"}`), host+" is removed. Its agent stops by itself; 'haven reset' there cleans up."
 	} else if !hasSettings(s) {
-		text = host + " is removed from the ledger. Now delete it from haven.yaml on every host."
+		text = fmt.Sprintf("%s is removed from the ledger. Now delete it from haven.yaml on every host, and then run 'haven pki revoke %[1]s'.", host)
 	}
 	if a.json() {
 		a.printRaw(doc)

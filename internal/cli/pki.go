@@ -19,11 +19,12 @@ import (
 const caName = "ca"
 
 func (a *app) pki() *cobra.Command {
-	return group("pki", "Create, renew and inspect certificates", `  haven pki init --cluster prod-a
+	return group("pki", "Create, renew, revoke and inspect certificates", `  haven pki init --cluster prod-a
   haven pki host kvm-01=10.0.0.11 kvm-02=10.0.0.12
   haven pki client maria --role operator
   haven pki renew kvm-01.pem
-  haven pki show maria.pem`, a.pkiInit(), a.pkiHost(), a.pkiClient(), a.pkiRenew(), a.pkiShow(), a.pkiSigner())
+  haven pki revoke maria
+  haven pki show maria.pem`, a.pkiInit(), a.pkiHost(), a.pkiClient(), a.pkiRenew(), a.pkiRevoke(), a.pkiShow(), a.pkiSigner())
 }
 
 // pkiFlags say where certificates are and how they are made.

@@ -91,12 +91,20 @@ func (a *app) tokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "revoke NAME", Short: "Revoke a bearer token on every agent", Args: cobra.ExactArgs(1),
 		Long: `Revoke a bearer token, and end the dashboard sessions that use it. An agent
-without a master learns of this when it reconnects.`,
+without a master learns of this when it reconnects.
+
+Bearer tokens and join tokens that were created with it, directly or through
+other tokens, are listed. They keep working unless you add --tokens, which you
+can also do afterwards.`,
 		Example: "  haven token revoke wall --reason \"the display was stolen\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
+	tokens := cmd.Flags().Bool("tokens", false, "also revoke the tokens that were created with it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return f.do(cmd.Context(), client.PathRevokeToken(args[0]), client.Act{}, fmt.Sprintf("Token %s is revoked.", args[0]))
+		q := f.signed(client.Act{Tokens: *tokens})
+		return f.submit(cmd.Context(), client.PathRevokeToken(args[0]), q, func(r client.Done) {
+			a.showRevoked(fmt.Sprintf("Token %s is revoked.", args[0]), r.Revoked)
+		})
 	}
 	return cmd
 }

@@ -86,21 +86,23 @@ func (c *Client) Do(ctx context.Context, host haven.HostID, method, path string,
 
 // HeaderOnBehalf carries the operator for whom a host passes a request on, as
 // "name;role", and HeaderOnBehalfFrom how and from which address he asked, as
-// "via;address", for the record.
+// "via;address", for the record. HeaderOnBehalfWith identifies the token or certificate.
 const (
 	HeaderOnBehalf     = "Haven-On-Behalf-Of"
 	HeaderOnBehalfFrom = "Haven-On-Behalf-From"
+	HeaderOnBehalfWith = "Haven-On-Behalf-With"
 )
 
 // Behalf is an operator for whom a host passes a request on.
 type Behalf struct {
-	By, Role, Via, Address string
+	By, Role, Via, Address, With string
 }
 
 func (b Behalf) set(h http.Header) {
 	if b.By != "" {
 		h.Set(HeaderOnBehalf, b.By+";"+b.Role)
 		h.Set(HeaderOnBehalfFrom, b.Via+";"+b.Address)
+		h.Set(HeaderOnBehalfWith, b.With)
 	}
 }
 

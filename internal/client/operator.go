@@ -9,6 +9,10 @@ import (
 // Done is the answer to an act that has no other.
 type Done struct {
 	Status string `json:"status"` // done
+	// Revoked is set by the revocation of a token or certificate.
+	Revoked Revoked `json:"revoked,omitzero"`
+	// Notes, of a restore, say what differs from the backup or needs an operator.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Health is the answer of /healthz, and Ready that of /readyz.

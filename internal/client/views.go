@@ -366,6 +366,8 @@ type Act struct {
 	Reason string `json:"reason,omitempty"`
 	// Force overrules the check that nothing shows life.
 	Force bool `json:"force,omitempty"`
+	// Tokens, of a revocation, also ends the bearer tokens and join tokens that came from what is revoked.
+	Tokens bool `json:"tokens,omitempty"`
 	// VMs, of a maintenance, is what becomes of the host's VMs: migrate or shutdown;
 	// empty leaves them there.
 	VMs string `json:"vms,omitempty"`

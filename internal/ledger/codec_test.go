@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
@@ -110,6 +111,7 @@ func everyCommand() []Command {
 		UseInvitation{Host: "c", Hash: strings.Repeat("0a", 32), Key: "k", At: stamp},
 		WithdrawJoin{Host: "c", Hash: strings.Repeat("0a", 32), Key: "k", At: stamp},
 		RevokeInvitation{Host: "c", Hash: strings.Repeat("0a", 32), By: "op", At: stamp},
+		RevokeCertificates{List: pki.Revocations{{Name: "n", HostOnly: true, Key: "k", At: stamp, Until: stamp}}},
 		SetSigner{Signer{Chain: "chain", Sealed: []byte("sealed"), By: "op", At: stamp}},
 		RevokeToken{Name: "ci", Hash: strings.Repeat("0a", 32), By: "op", At: stamp},
 		BeginOn{ID: "i1", On: PowerOn{Term: haven.Term{Generation: 1, Term: 7}, By: "b", BegunAt: stamp, EndedAt: stamp, Failed: true, Detail: "why"}},

@@ -16,6 +16,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
@@ -184,6 +185,7 @@ func scriptedHistory() (all []happened) {
 		JoinShutdown{Begun: stamp, Host: "b", Boot: "b1"},
 		AdvanceRoll{"r", RollProgress{Revision: 3, State: RollCancelled, Host: "b", Step: RollDrain, Since: stamp}},
 		AdvanceShutdown{Begun: stamp, From: ShutdownStopping, To: ShutdownOver, At: stamp},
+		RevokeCertificates{List: pki.Revocations{{Name: "n", HostOnly: true, Key: "k", At: stamp, Until: stamp}}},
 	)...) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}

@@ -31,7 +31,8 @@ type Invitation struct {
 	Values  []NewValue  `json:"values,omitempty"`
 	Secrets []NewSecret `json:"secrets,omitempty"`
 	// Untested lets the host join although its fence devices fail their test.
-	Untested bool `json:"untested,omitempty"`
+	Untested bool   `json:"untested,omitempty"`
+	Origin   Origin `json:"origin,omitzero" level:"5"`
 }
 
 // Invited is an invitation and what became of it.
@@ -97,6 +98,9 @@ func (c InviteHost) apply(s *State, _ Position) error {
 		return reject("the settings of host %s take %d bytes, and the limit is %d: set some after it has joined", c.Host, c.size(), maxInvitationBytes)
 	case old.Hash == c.Hash:
 		return nil
+	}
+	if err := s.checkOrigin(c.Origin); err != nil {
+		return err
 	}
 	kept := map[haven.HostID]Invited{}
 	maps.Copy(kept, s.Invitations)

@@ -250,6 +250,7 @@ func (s *State) learnSafetyLimits(p *State) {
 	s.Forgotten = max(s.Forgotten, p.Forgotten)
 	// Who may come in is as it is now: a token that was revoked since does not come back.
 	s.Tokens, s.Revoked = p.Tokens, keepLast(append(slices.Clone(s.Revoked), p.Revoked...), maxRevoked)
+	s.Revocations = s.Revocations.Merge(p.Revocations)
 }
 
 // since adds to an old list what a newer one has after its end.

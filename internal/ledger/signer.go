@@ -46,7 +46,7 @@ func (s *State) learnSigner(p *State) {
 	}
 }
 
-// decodeAboutJoining decodes the commands about invitations and the signer.
+// decodeAboutJoining decodes the commands about invitations and certificates.
 func decodeAboutJoining(e envelope) (Command, error) {
 	switch e.Kind {
 	case "invite-host":
@@ -57,6 +57,8 @@ func decodeAboutJoining(e envelope) (Command, error) {
 		return body[UseInvitation](e)
 	case "withdraw-join":
 		return body[WithdrawJoin](e)
+	case "revoke-certificates":
+		return body[RevokeCertificates](e)
 	case "set-signer":
 		return body[SetSigner](e)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Limits of the ledger. Everything that grows with time is trimmed; everything
@@ -64,6 +65,8 @@ type State struct {
 	// revoked last.
 	Tokens  map[string]*Token `json:"tokens,omitempty"`
 	Revoked []string          `json:"revoked,omitempty"`
+	// Revocations end certificates.
+	Revocations pki.Revocations `json:"revocations,omitempty" level:"5"`
 	// Invitations are those of hosts that may join, or have joined lately.
 	Invitations map[haven.HostID]Invited `json:"invitations,omitempty" level:"3"`
 	Signer      *Signer                  `json:"signer,omitempty" level:"3"`

@@ -27,7 +27,8 @@ type Token struct {
 	By   string    `json:"by"` // who made it
 	At   time.Time `json:"at"`
 	// Until is when it expires, by the clock of the agent that is asked.
-	Until time.Time `json:"until"`
+	Until  time.Time `json:"until"`
+	Origin Origin    `json:"origin,omitzero" level:"5"`
 }
 
 // GrantToken makes a token.
@@ -68,6 +69,9 @@ func (c GrantToken) apply(s *State, _ Position) error {
 		return reworded(oldTokenExists, "token %s already exists. To replace it, first run: haven token revoke %s", c.Name, c.Name)
 	case len(s.Tokens) >= MaxTokens:
 		return reject("there are %d tokens, the limit: revoke some", MaxTokens)
+	}
+	if err := s.checkOrigin(c.Origin); err != nil {
+		return err
 	}
 	if s.Tokens == nil {
 		s.Tokens = map[string]*Token{}

@@ -34,6 +34,7 @@ type Credentials struct {
 	files   Files
 	log     *slog.Logger
 	now     atomic.Pointer[material]
+	revoked atomic.Pointer[Revocations]
 }
 
 type material struct {
@@ -141,6 +142,9 @@ func (c *Credentials) Reload() error {
 	if old != nil && m.id != old.id {
 		return fmt.Errorf("%w: the files were for %s and are now for %s", ErrWrongIdentity, old.id, m.id)
 	}
+	if err := c.CheckRevoked(IDOf(m.cert.Leaf)); err != nil {
+		return fmt.Errorf("%s: %w", c.files.Cert, err)
+	}
 	c.now.Store(m)
 	if old != nil {
 		c.log.Info("certificates reloaded", "identity", m.id.String(), "not_after", m.cert.Leaf.NotAfter)
@@ -193,9 +197,9 @@ func (c *Credentials) CANotAfter() time.Time {
 }
 
 // Lapsed says why a peer counts no more whose handshake verified these chains, or nil: its
-// authority was dropped since, or it is an operator whose certificate has ended. That a
-// host's has ended is no reason: one clock that jumps, or certificates that were all made
-// in one second, would take a working cluster apart at a stroke.
+// certificate was revoked, its authority was dropped since, or it is an operator whose
+// certificate has ended. That a host's has ended is no reason: one clock that jumps, or
+// certificates that were all made in one second, would take a working cluster apart at a stroke.
 func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error {
 	for _, chain := range chains {
 		if !slices.ContainsFunc(c.now.Load().cas, chain[len(chain)-1].Equal) {
@@ -206,7 +210,7 @@ func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error 
 				return fmt.Errorf("the certificate of %s has expired", peer)
 			}
 		}
-		return nil
+		return c.CheckRevoked(IDOf(chain[0]))
 	}
 	return errors.New("the CA that signed its certificate is no longer trusted")
 }
@@ -214,10 +218,10 @@ func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error 
 // ServerConfig is for accepting connections: TLS 1.3, a client certificate of
 // this cluster is required. Reloaded credentials hold from the next handshake
 // on. Allow, if not nil, may refuse a peer that was verified; it sees the
-// negotiated protocol too. Only the open protocols may be spoken without a
+// handshake too, and must check for revocation. Only the open protocols may be spoken without a
 // certificate: whoever serves them must ask for another proof. A certificate that
 // is shown must be good there, too.
-func (c *Credentials) ServerConfig(protos []string, allow func(proto string, peer Identity) error, open ...string) *tls.Config {
+func (c *Credentials) ServerConfig(protos []string, allow func(state tls.ConnectionState, peer Identity) error, open ...string) *tls.Config {
 	auth := tls.RequireAndVerifyClientCert
 	if len(open) > 0 {
 		auth = tls.VerifyClientCertIfGiven
@@ -238,7 +242,7 @@ func (c *Credentials) ServerConfig(protos []string, allow func(proto string, pee
 				if err != nil || allow == nil {
 					return err
 				}
-				return allow(state.NegotiatedProtocol, peer)
+				return allow(state, peer)
 			},
 		}
 	}
@@ -273,7 +277,7 @@ func (c *Credentials) ClientConfig(host haven.HostID, protos []string) *tls.Conf
 			if peer.Host != host {
 				return fmt.Errorf("%w: expected host %s, but it is %s", ErrWrongIdentity, host, peer)
 			}
-			return nil
+			return c.CheckRevoked(IDOf(state.PeerCertificates[0]))
 		},
 	}
 }

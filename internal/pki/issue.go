@@ -125,8 +125,8 @@ func (ca *CA) IssueOperator(name string, role Role, lifetime time.Duration) (Pai
 	if _, err := ParseRole(string(role)); err != nil {
 		return Pair{}, err
 	}
-	if !isOperatorName(name) {
-		return Pair{}, fmt.Errorf("invalid name %q: use 1 to 64 of a-z, A-Z, 0-9 and ._@-, starting and ending with a letter or digit", name)
+	if err := CheckName(name); err != nil {
+		return Pair{}, err
 	}
 	return ca.issue(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: name, Organization: []string{ca.cluster}, OrganizationalUnit: []string{string(role)}},

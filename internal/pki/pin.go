@@ -57,7 +57,7 @@ func (c *Credentials) Accepts(host haven.HostID, certPEM []byte) error {
 	if want := (Identity{Cluster: c.cluster, Host: host}); err != nil || id != want || leaf.VerifyHostname(string(host)) != nil {
 		return fmt.Errorf("%w: the certificate needs the subject alternative names URI:%s and DNS:%s", ErrWrongIdentity, want.uri(), host)
 	}
-	return nil
+	return c.CheckRevoked(IDOf(leaf))
 }
 
 func verifyChain(certPEM []byte, roots *x509.CertPool, usage x509.ExtKeyUsage) ([][]*x509.Certificate, error) {

@@ -102,6 +102,14 @@ var namePattern = regexp.MustCompile(`^[a-zA-Z0-9]([a-zA-Z0-9._@-]*[a-zA-Z0-9])?
 
 func isOperatorName(s string) bool { return len(s) <= 64 && namePattern.MatchString(s) }
 
+// CheckName checks that a certificate can be issued for a name.
+func CheckName(name string) error {
+	if !isOperatorName(name) {
+		return fmt.Errorf("invalid name %q: use 1 to 64 of a-z, A-Z, 0-9 and ._@-, starting and ending with a letter or digit", name)
+	}
+	return nil
+}
+
 // CheckCluster checks that name can be the name of a cluster in a
 // certificate: the rules for a host's name hold.
 func CheckCluster(name string) error {

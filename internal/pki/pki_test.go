@@ -112,8 +112,8 @@ func TestHandshake(t *testing.T) {
 	ca, other := newCA(t, "prod-a"), newCA(t, "prod-a")
 	elsewhere := newCA(t, "prod-b")
 	protos := []string{"p/1"}
-	refuseOperators := func(proto string, peer Identity) error {
-		if proto == "p/1" && !peer.IsHost() {
+	refuseOperators := func(state tls.ConnectionState, peer Identity) error {
+		if state.NegotiatedProtocol == "p/1" && !peer.IsHost() {
 			return errors.New("hosts only")
 		}
 		return nil

@@ -32,7 +32,7 @@ import (
 // "cluster recovered" waits until the incident is closed, and "cluster settings" until the ledger can
 // hold settings. "cluster password NEW" changes the password on all BMCs. With "cluster start secrets"
 // the agents log in to them as the configuration says, and a further "manual" adds the manual's local keys.
-// "cluster ca DIR" saves the files of its CA.
+// "cluster ca DIR" saves the files of its CA. "cluster restored" waits until all hosts report after a restore.
 func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 	switch args[0] {
 	case "start":
@@ -55,6 +55,11 @@ func wholeCluster(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Check(c.until("/v1/status", func(data []byte) bool {
 			var st client.Status
 			return json.Unmarshal(data, &st) == nil && !st.Stale && len(st.ActionRequired) > 0
+		}))
+	case "restored":
+		ts.Check(ts.Value(clusterKey{}).(*slot).running.until("/v1/status", func(data []byte) bool {
+			var st client.Status
+			return json.Unmarshal(data, &st) == nil && !st.Stale && st.Term.Generation > 1 && st.HostsUp == 3
 		}))
 	case "settings":
 		ts.Check(ts.Value(clusterKey{}).(*slot).running.untilAdoptable())

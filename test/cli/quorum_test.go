@@ -50,7 +50,7 @@ func testQuorum(t *testing.T, bin string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, hosts := range map[string]int{"rejoin": 5, "recovered-twice": 3, "disk": 3} {
+	for name, hosts := range map[string]int{"rejoin": 5, "recovered-twice": 3, "disk": 3, "revoke": 3} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir := quorumFiles(t, hosts)
@@ -72,6 +72,7 @@ func quorumFiles(t *testing.T, hosts int) string {
 	h := newStartupHost(t, "")
 	h.write("outlet", outletProgram)
 	h.must(os.Chmod(filepath.Join(h.dir, "outlet"), 0o700))
+	h.write("ca.key", string(h.ca.Pair().Key))
 	config := quorumConfig
 	for n := 1; n <= hosts; n++ {
 		config += fmt.Sprintf("  h%d: {address: 127.0.0.%[1]d}\n", n)

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
@@ -57,6 +58,7 @@ type Deps struct {
 	Power      *power.Devices
 	Transition *transition.Tracker
 	Settings   *settings.Store
+	Revoked    *revoked.List
 }
 
 // Actions carries out the actions that the recovery machine decides on.

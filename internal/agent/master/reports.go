@@ -41,6 +41,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	}
 	term := m.Term
 	ack := peer.Ack{Master: sv.d.Host, Term: term, Every: client.MillisOf(sv.d.Config.Current().Detection.ReportInterval), Verified: -1}
+	ack.RevokedSum = sv.d.Revoked.Sum()
 	if ok, refusal := sv.reconciler.Boots.admits(ctx, r.Identity); !ok {
 		ack.Contested, ack.Rejected = true, refusal
 		ack.WantInventory = refusal != "" && !sv.d.Evidence.AddRejectedReport(r, time.Now())

@@ -49,6 +49,8 @@ type auditDetails struct {
 	To      haven.HostID `json:"to,omitempty"`
 	Change  string       `json:"change,omitempty"`
 	State   int          `json:"state,omitempty"`
+	KeyID   string       `json:"key_id,omitempty"` // the hash of a public key
+	Tokens  bool         `json:"tokens,omitempty"`
 }
 
 type auditKey struct{}
@@ -89,7 +91,7 @@ func (au *Audit) recorded(r api.Route) api.Route {
 func (d *auditedWrite) what() string {
 	p, q := d.with, d.call.Act
 	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
-	p.State = q.FirmwareState
+	p.State, p.Tokens = q.FirmwareState, q.Tokens
 	with, err := json.Marshal(p)
 	if err != nil || string(with) == "{}" {
 		return d.call.What()

@@ -89,7 +89,7 @@ func signAct(q *client.Act, c *api.Call) error {
 
 // behalf returns the identity on whose behalf a call is forwarded.
 func behalf(c *api.Call) client.Behalf {
-	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote}
+	return client.Behalf{By: c.By, Role: string(c.Role), Via: string(c.Via), Address: c.Remote, With: c.Credential.Header()}
 }
 
 func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {

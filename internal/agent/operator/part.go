@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/master/fence"
@@ -24,11 +25,13 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
 	Config          *config.Live
+	Credentials     *pki.Credentials
 	Host            haven.HostID
 	Log             *slog.Logger
 	Notifier        notices.Notifier
@@ -54,6 +57,7 @@ type Deps struct {
 	Notices    *notices.Sender
 	Planner    *predict.Planner
 	Power      *power.Devices
+	Revoked    *revoked.List
 	SelfCheck  *detect.SelfCheck
 	Views      *views.Views
 }
@@ -93,5 +97,6 @@ func New(d Deps) *Parts {
 	audit := &Audit{d: &d}
 	commands := &Commands{d: &d, audit: audit}
 	routes := &API{d: &d, audit: audit, commands: commands, Sessions: api.NewSessions(commands)}
+	routes.Sessions.Revoked = d.Credentials.CheckRevoked
 	return &Parts{Audit: audit, Commands: commands, API: routes}
 }

@@ -69,18 +69,3 @@ func (cm *Commands) saveLedger(ctx context.Context, c *api.Call) (any, error) {
 	cm.d.Log.Warn("an operator downloaded a backup of the ledger", "by", c.By, "generation", s.Generation, "index", at.Index)
 	return client.Backup{File: file}, nil
 }
-
-// restoreLedger replaces the ledger by a backup, as the next generation.
-func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) error {
-	h, state, err := backup.Read(q.File)
-	if err != nil {
-		return api.BadRequest(err)
-	}
-	if h.Cluster != cm.d.Config.Current().Cluster {
-		return api.Refused("the backup is from cluster %q, but this is %q", h.Cluster, cm.d.Config.Current().Cluster)
-	}
-	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
-		return api.Refused("%s, and the restored ledger would not know of it; wait until it has finished, or use --force", why)
-	}
-	return cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.begin)
-}

@@ -158,6 +158,16 @@ func (ap *API) incidentRoutes() []api.Route {
 
 // act returns the route of an operator action that the master carries out.
 func (ap *API) act(path string, need api.Need, summary string, serve func(context.Context, *api.Call, client.Act) error) api.Route {
+	return ap.actWithResult(path, need, summary, func(ctx context.Context, c *api.Call, q client.Act) (client.Done, error) {
+		return client.Done{}, serve(ctx, c, q)
+	})
+}
+
+// action carries out an operator's request at the master. Its caller sets the result's status.
+type action func(context.Context, *api.Call, client.Act) (client.Done, error)
+
+// actWithResult is act for an action that has more to say than that it is done.
+func (ap *API) actWithResult(path string, need api.Need, summary string, serve action) api.Route {
 	return api.Route{
 		Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: ap.acting(serve),
 		Summary: summary, Body: client.Act{}, Answer: client.Done{}, Errors: mayBeRefused,
@@ -185,7 +195,7 @@ func (ap *API) actRoutes() []api.Route {
 
 // acting wraps the handler of an operator action. The master runs it; any other agent forwards the
 // request on the operator's behalf.
-func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) func(context.Context, *api.Call) (any, error) {
+func (ap *API) acting(serve action) func(context.Context, *api.Call) (any, error) {
 	return func(ctx context.Context, c *api.Call) (any, error) {
 		var q client.Act
 		if err := c.Decode(&q); err != nil {
@@ -197,12 +207,14 @@ func (ap *API) acting(serve func(context.Context, *api.Call, client.Act) error) 
 		if !ap.d.Consensus.IsMaster() {
 			return ap.audit.forward(ctx, c, q)
 		}
-		if err := serve(ctx, c, q); err != nil {
+		done, err := serve(ctx, c, q)
+		if err != nil {
 			return nil, err
 		}
 		ap.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason)
 		ap.commands.notifyActed(c, q, auditDetails{})
-		return client.Done{Status: "done"}, nil
+		done.Status = "done"
+		return done, nil
 	}
 }
 
@@ -218,8 +230,13 @@ func (ap *API) accessRoutes() []api.Route {
 			Summary: "Creates an API token. Its secret is returned only once.", Body: client.TokenAct{}, Answer: client.NewToken{},
 			Errors: []int{http.StatusConflict},
 		},
-		ap.act(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Revokes an API token and ends its sessions.",
+		ap.actWithResult(client.PathTokens+"/{name}/revoke", api.NeedAdmin, "Revokes an API token, ends its sessions, and names the tokens that it created.",
 			ap.commands.revokeToken),
+		{
+			Pattern: "POST " + client.PathRevokeCertificate, Need: api.NeedAdmin, MaxBytes: client.MaxSmallBytes, Serve: ap.commands.revokeCertificate,
+			Summary: "Revokes one certificate, or all of a name, on every host.", Body: client.RevokeCertificateAct{}, Answer: client.Done{},
+			Errors: []int{http.StatusConflict},
+		},
 		listBy("at", view(client.PathAudit, "Lists the audit log, newest first.", []client.Audit{},
 			ap.audit.atMaster(ap.audit.viewAudit))),
 	}...)
@@ -319,7 +336,7 @@ func (ap *API) policyRoutes() []api.Route {
 
 // raftRoutes returns the routes that administer Raft. Its status is in viewRoutes.
 func (ap *API) raftRoutes() []api.Route {
-	restore := ap.act(client.PathRestore, api.NeedAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
+	restore := ap.actWithResult(client.PathRestore, api.NeedAdmin, "Restores the ledger from a backup, as a new generation.", ap.commands.restoreLedger)
 	restore.MaxBytes = client.MaxRestore
 	return []api.Route{
 		ap.act(client.PathTransfer, api.NeedAdmin, "Moves the master role to another voter.", ap.commands.transfer),

@@ -51,7 +51,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	auditOf(ctx).with = auditDetails{Name: q.Name, Role: q.Role, Days: q.Days}
 	secret, hash := newToken()
 	now := time.Now()
-	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days)}
+	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days), Origin: cm.audit.Origin(c)}
 	if err := cm.audit.commitOne(ctx, ledger.GrantToken{Token: t}); err != nil {
 		return nil, err
 	}
@@ -68,19 +68,6 @@ func newToken() (secret, hash string) {
 	secret = "haven_" + strings.ToLower(base32.StdEncoding.WithPadding(base32.NoPadding).EncodeToString(random))
 	sum := api.HashToken(secret)
 	return secret, hex.EncodeToString(sum[:])
-}
-
-func (cm *Commands) revokeToken(ctx context.Context, c *api.Call, q client.Act) error {
-	name, hash := c.Path("name"), ""
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if t := s.Tokens[name]; t != nil {
-			hash = t.Hash
-		}
-	})
-	if hash == "" {
-		return fmt.Errorf("token %q: %w", name, haven.ErrNotFound)
-	}
-	return cm.audit.commitOne(ctx, ledger.RevokeToken{Name: name, Hash: hash, By: q.By, At: time.Now()})
 }
 
 // Token looks up a token by its hash. The ledger copy of a former voter is stale and may still hold

@@ -198,6 +198,7 @@ func openDataDir(dir string, d *agent.Deps, closers *[]func() error) error {
 	d.Taken = vms.TakenFile(filepath.Join(dir, vms.TakenName))
 	d.Departures, d.LastAlive = departures.In(dir), lastalive.In(dir)
 	d.PendingActsFile = filepath.Join(dir, "pending-audit.json")
+	d.RevokedFile = filepath.Join(dir, "revoked.json")
 	d.Recordings = flight.Dir(filepath.Join(dir, "flight"))
 	return nil
 }

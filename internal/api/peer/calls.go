@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Calls holds every call that an agent can make and must answer.
@@ -30,6 +31,8 @@ type Calls struct {
 	Keys         *Endpoint[None, client.HostKeys]
 	ChangeKeys   *Endpoint[KeyChange, client.HostKeys]
 	TrustsSigner *Endpoint[Chain, None]
+	Certificate  *Endpoint[None, pki.CertificateID]
+	Revocations  *Endpoint[Revocations, Revocations]
 
 	// About the cluster's settings.
 	FetchSettings *Endpoint[SettingsID, Settings]
@@ -114,6 +117,8 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Keys = add[None, client.HostKeys](c, "GET "+PathHostKeys, 0, large, noRequest)
 	c.ChangeKeys = add[KeyChange, client.HostKeys](c, "POST "+PathHostKeys, small, large, strict)
 	c.TrustsSigner = add[Chain, None](c, "POST "+PathTrustsSigner, small, small, lenient)
+	c.Certificate = add[None, pki.CertificateID](c, "GET "+PathCertificate, 0, small, noRequest)
+	c.Revocations = add[Revocations, Revocations](c, "POST "+PathRevocations, MaxOrderBytes, MaxOrderBytes, strict)
 
 	c.FetchSettings = add[SettingsID, Settings](c, "POST "+PathSettingsFetch, small, client.MaxSettingsBytes, lenient)
 	c.CheckSettings = add[SettingsCheck, SettingsVerdict](c, "POST "+PathSettingsCheck, client.MaxSettingsBytes, small, lenient)

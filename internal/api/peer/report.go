@@ -83,6 +83,8 @@ type Report struct {
 	Beats    []BeatView   `json:"beats,omitempty"`
 	// CertificateEnds is when the agent's certificate expires.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
+	// RevokedSum is the checksum of the revocations that the agent enforces.
+	RevokedSum string `json:"revoked_sum,omitempty"`
 	// ConfigSHA is a fingerprint of the settings that must be the same on all hosts.
 	ConfigSHA string `json:"config_sha,omitempty"`
 	// Settings is the version of the cluster's settings that the agent runs.
@@ -188,6 +190,8 @@ type Ack struct {
 	Term   haven.Term   `json:"term"`
 	// GuardSum is the checksum of the current GuardList.
 	GuardSum string `json:"guard_sum,omitempty"`
+	// RevokedSum is the master's. An agent that has another one exchanges revocations with it.
+	RevokedSum string `json:"revoked_sum,omitempty"`
 	// Settled is the ID of a Pace that all live hosts run.
 	Settled string `json:"settled,omitempty"`
 	// Transition is the master's, for an agent that has none and may be the next master.

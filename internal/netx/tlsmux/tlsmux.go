@@ -24,7 +24,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -151,18 +150,6 @@ func Listen(cfg Config) (*Mux, error) {
 	return m, nil
 }
 
-// allow keeps everybody but hosts off the streams, and hosts that are none of the
-// cluster's off the port. It is part of the handshake, so that the peer learns of it.
-func (m *Mux) allow(proto string, peer pki.Identity) error {
-	if peer.IsHost() && proto != ProtoStanding && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
-		return fmt.Errorf("%w: %s is not in this host's configuration", pki.ErrWrongIdentity, peer)
-	}
-	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport || proto == ProtoStanding) && !peer.IsHost() {
-		return fmt.Errorf("%w: only hosts may use %s, not %s", pki.ErrWrongIdentity, proto, peer)
-	}
-	return nil
-}
-
 // Addr is the address the port listens on.
 func (m *Mux) Addr() net.Addr { return m.ln.Addr() }
 
@@ -193,7 +180,7 @@ func (m *Mux) Run(ctx context.Context) error {
 	defer cancel()
 	wg.Go(func() {
 		for sleep.For(ctx, lapseEvery) {
-			m.cutLapsed()
+			m.CutLapsed()
 		}
 		_ = m.ln.Close()
 		_ = m.raft.Close()
@@ -227,31 +214,6 @@ func (m *Mux) Run(ctx context.Context) error {
 			continue
 		}
 		wg.Go(func() { m.handshake(ctx, conn) })
-	}
-}
-
-// SetHosts is called after the answers of Config.Known have changed, with the new number of hosts.
-// It ends the connections of hosts that are no longer known.
-func (m *Mux) SetHosts(hosts int) {
-	m.mu.Lock()
-	m.hosts = hosts
-	m.mu.Unlock()
-	m.cutLapsed()
-}
-
-// cutLapsed ends the connections whose certificate counts no more. Else whoever has a
-// lost key would keep its rights for as long as he keeps a connection open.
-func (m *Mux) cutLapsed() {
-	m.mu.Lock()
-	proved := maps.Clone(m.proved)
-	m.mu.Unlock()
-	for conn, chains := range proved {
-		if err := m.cfg.Credentials.Lapsed(chains, time.Now()); err != nil {
-			m.cfg.Refusals.Refuse(remoteIP(conn), "credential", "why", err.Error())
-			_ = conn.Close()
-		} else if conn.host != "" && m.cfg.Known != nil && !m.cfg.Known(conn.host) {
-			_ = conn.Close()
-		}
 	}
 }
 

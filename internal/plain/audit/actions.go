@@ -122,6 +122,14 @@ func clusterAction(route, name string, d details) action {
 	if name := cmp.Or(name, d.Name); name != "" {
 		token = "the API token " + strconv.Quote(name)
 	}
+	certificates := "the certificates of " + d.Name
+	if d.KeyID != "" {
+		certificates = "one certificate of " + d.Name
+	}
+	descendants := ""
+	if d.Tokens {
+		descendants = ", with --tokens"
+	}
 	disarm := "recovery"
 	if d.Now {
 		disarm += ", including what was under way"
@@ -144,7 +152,8 @@ func clusterAction(route, name string, d details) action {
 		"rebalance":           {"start", "started", "a rebalance"},
 		"rebalance/cancel":    {"cancel", "cancelled", "the rebalance"},
 		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},
-		"tokens/revoke":       {"revoke", "revoked", token},
+		"tokens/revoke":       {"revoke", "revoked", token + descendants},
+		"certificates/revoke": {"revoke", "revoked", certificates + descendants},
 		"keys/install":        {"install", "installed", "a gossip key"},
 		"keys/use":            {"switch", "switched", "to another gossip key"},
 		"keys/remove":         {"remove", "removed", "a gossip key"},

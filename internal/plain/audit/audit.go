@@ -30,10 +30,11 @@ type Entry struct {
 // details are the fields of a request that the audit log keeps.
 type details struct {
 	Name, Role, Protect, VMs, To, Change string
+	KeyID                                string `json:"key_id"`
 	Clear                                []string
 	Set                                  map[string]any
 	State                                int
-	Cancel, Drain, Now                   bool
+	Cancel, Drain, Now, Tokens           bool
 }
 
 // action is a verb in its base and past forms, and the rest of the sentence.

@@ -95,6 +95,7 @@ var asked = map[string]string{
 	"POST /v1/hosts/{host}/trust-bmc":       ``,
 	"POST /v1/tokens":                       `{"by":"alice","name":"wall","role":"viewer"}`,
 	"POST /v1/tokens/{name}/revoke":         ``,
+	"POST /v1/certificates/revoke":          `{"by":"alice","name":"bob"}`,
 	"POST /v1/roll":                         `{"by":"alice","reboot":true,"dry_run":true}`,
 	"POST /v1/roll/confirm":                 ``,
 	"POST /v1/cluster/shutdown":             `{"by":"alice","dry_run":true}`,

@@ -46,6 +46,7 @@ type Host struct {
 	n     int
 	net   *simnet.Machine
 	creds *pki.Credentials
+	ca    *pki.CA
 	cert  tls.Certificate // of its helper
 	raft  *election.MemStorage
 	dog   *dog

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // A scenario with Founders has all its machines from the start. Those that are no members are spare:
@@ -83,7 +85,19 @@ func (c *Cluster) Install(h *Host) {
 	}
 }
 
+// replaceRevokedCertificate gives a host that was removed a new certificate, as a join does.
+func (h *Host) replaceRevokedCertificate() {
+	if !slices.ContainsFunc(h.c.hosts, func(other *Host) bool { return other.creds.CheckRevoked(h.creds.ID()) != nil }) {
+		return
+	}
+	pass(time.Second) // Certificates are dated in whole seconds.
+	pair, err := h.ca.IssueHost(h.ID, []netip.Addr{h.Addr}, pki.DefaultHostLifetime)
+	h.c.must(err)
+	h.c.must(h.creds.Replace(pair))
+}
+
 func (h *Host) install(cache config.Cache) {
+	h.replaceRevokedCertificate()
 	h.SetCache(&cache)
 	h.mu.Lock()
 	h.stopped = false

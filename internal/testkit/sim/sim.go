@@ -234,6 +234,7 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	c.must(err)
 	h.creds, err = pki.NewCredentials(clusterName, ca.Pair().Cert, pair)
 	c.must(err)
+	h.ca = ca
 	h.cert, err = tls.X509KeyPair(pair.Cert, pair.Key)
 	c.must(err)
 	c.hosts = append(c.hosts, h)

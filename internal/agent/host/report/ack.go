@@ -15,6 +15,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		return false
 	}
 	rp.d.Settings.Named(ack.Master, ack.Settings)
+	rp.d.Revoked.Follow(ack.Master, ack.RevokedSum)
 	rp.d.Heartbeats.Pause(ack.Contested)
 	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {
 		rp.d.Log.Error("the master refused to register this host", "reason", ack.Rejected)

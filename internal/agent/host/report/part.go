@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/inventory"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/host/startguard"
 	"github.com/haven-ha/haven/internal/agent/host/vms"
@@ -70,6 +71,7 @@ type Deps struct {
 	SelfFence    *selffence.Guard
 	Transition   *transition.Tracker
 	Settings     *settings.Store
+	Revoked      *revoked.List
 }
 
 // Reporter sends this host's state to the master and applies the master's answer.

@@ -194,6 +194,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	rep.Pace = rp.d.Transition.Pace()
 	rep.Ledger = rp.d.Consensus.LatestChecksum()
 	rep.ConfigSHA = rp.d.Hosts.ConfigFingerprint()
+	rep.RevokedSum = rp.d.Revoked.Sum()
 	rep.Settings = rp.d.Settings.State()
 	rep.Ready = rp.d.Health.Conditions.Report(time.Now(), rp.d.Inventory.RunningSince)
 	rep.HungGuests = rp.d.Health.Guests.Hung(time.Now(), rp.d.Inventory.RunningSince)

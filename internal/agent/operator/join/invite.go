@@ -45,14 +45,14 @@ func (sv *Server) invite(ctx context.Context, c *api.Call) (any, error) {
 		return sv.d.Audit.Forward(ctx, c, q)
 	}
 	sv.d.Audit.Describe(ctx, "invite "+string(q.Host))
-	answer, err := sv.inviteHere(ctx, q)
+	answer, err := sv.inviteHere(ctx, q, sv.d.Audit.Origin(c))
 	if err == nil {
 		sv.d.Audit.Acted(c, q.Act)
 	}
 	return answer, err
 }
 
-func (sv *Server) inviteHere(ctx context.Context, q client.InviteAct) (answer client.NewInvitation, err error) {
+func (sv *Server) inviteHere(ctx context.Context, q client.InviteAct, origin ledger.Origin) (answer client.NewInvitation, err error) {
 	if err := sv.mayInvite(q.Host); err != nil {
 		return answer, err
 	}
@@ -70,6 +70,7 @@ func (sv *Server) inviteHere(ctx context.Context, q client.InviteAct) (answer cl
 	if answer, err = sv.tryInvitation(ctx, inv, token.Secret); err != nil {
 		return answer, err
 	}
+	inv.Origin = origin
 	inv.At, inv.Until = time.Now(), time.Now().Add(defaultTTL)
 	if q.TTLSeconds > 0 {
 		inv.Until = inv.At.Add(time.Duration(q.TTLSeconds) * time.Second)

@@ -125,10 +125,18 @@ func (sv *Server) sign(signer *pki.Signer, host haven.HostID, addrs []netip.Addr
 	if err == nil {
 		err = sv.d.Credentials.Accepts(host, cert)
 	}
+	if errors.Is(err, pki.ErrRevoked) && sv.revokedSince(host, time.Now().Add(-time.Second)) {
+		return nil, fmt.Errorf("the certificates of %s were revoked at a time that the clock of %s has not passed yet: %w", host, sv.d.Host, haven.ErrUnavailable)
+	}
 	if err != nil {
 		return nil, api.Refused("the signer cannot issue a certificate that %s accepts: %s", sv.d.Host, err)
 	}
 	return cert, nil
+}
+
+// revokedSince reports whether the name of a host was revoked at the given time or later.
+func (sv *Server) revokedSince(host haven.HostID, at time.Time) bool {
+	return sv.d.Credentials.CheckRevoked(pki.CertificateID{Name: string(host), Host: true, Issued: at}) != nil
 }
 
 // admit uses the invitation up and adds the host, in one log entry.

@@ -17,13 +17,15 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/pki"
 )
 
 // Deps is what this package needs from the host and from other parts of the agent.
 type Deps struct {
-	Config *config.Live
-	Host   haven.HostID
-	Log    *slog.Logger
+	Config      *config.Live
+	Credentials *pki.Credentials
+	Host        haven.HostID
+	Log         *slog.Logger
 
 	Evidence *evidence.Store
 	Ledger   *ledger.Store

@@ -12,6 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/sys/sleep"
@@ -164,16 +165,8 @@ func (k *Keeper) take(ctx context.Context, s step) error {
 	return nil
 }
 
-// Withdraw takes back the join of a host whose agent has never registered. The commands are
-// committed with it. It does nothing if the host is not listed.
-func (k *Keeper) Withdraw(ctx context.Context, host haven.HostID, by string, with ...ledger.Command) error {
-	if !k.d.Hosts.Has(host) {
-		return nil
-	}
-	return k.unlist(ctx, host, by, "the join of "+string(host)+" was taken back", false, with...)
-}
-
-// unlist takes a host out of the settings, with the secrets that only it uses.
+// unlist takes a host out of the settings, with the secrets that only it uses, and revokes its
+// certificates.
 func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason string, dryRun bool, with ...ledger.Command) error {
 	cache, ok := k.d.Settings.Latest()
 	if !ok {
@@ -183,6 +176,10 @@ func (k *Keeper) unlist(ctx context.Context, host haven.HostID, by, reason strin
 	rest, err := cache.Settings.Unset(section)
 	if err != nil {
 		return fmt.Errorf("take host %s out of the settings: %w", host, err)
+	}
+	if k.d.Ledger.Level() >= ledger.RevocationLevel {
+		r := pki.Revocation{Name: string(host), HostOnly: true, At: time.Now(), Until: k.d.Credentials.CANotAfter()}
+		with = append(with, ledger.RevokeCertificates{List: pki.Revocations{r}})
 	}
 	used := rest.SecretNames()
 	if reason == "" {

@@ -1,0 +1,190 @@
+package join_test
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api/enroll"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/netx/tlsmux"
+	"github.com/haven-ha/haven/internal/pki"
+)
+
+// user keeps its connections and cookies, and sends its token if it has one.
+type user struct {
+	*client.Client
+	browser *http.Client
+	token   string
+}
+
+func (u *user) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	if u.token != "" {
+		r.Header.Set("Authorization", "Bearer "+u.token)
+	}
+	return u.browser.Do(r)
+}
+
+func (s *site) user(creds *pki.Credentials, token string) *user {
+	if creds == nil {
+		creds = got(pki.NewVisitor(s.ca.Pair().Cert))
+	}
+	transport := tlsmux.NewTransport(s.desk, creds, func(id haven.HostID) (string, bool) { return "10.0.0." + string(id[1:]) + ":7947", true })
+	s.t.Cleanup(transport.CloseIdleConnections)
+	u := &user{browser: &http.Client{Transport: transport, Jar: got(cookiejar.New(nil))}, token: token}
+	u.Client = client.New(u)
+	return u
+}
+
+func (s *site) certified(name string) *user {
+	return s.user(got(pki.NewCredentials("prod", s.ca.Pair().Cert, got(s.ca.IssueOperator(name, pki.RoleAdmin, time.Hour)))), "")
+}
+
+// createToken asks h2, which forwards the request.
+func (s *site) createToken(by *user, name string, days int) *user {
+	var made client.NewToken
+	s.must(by.Post(s.t.Context(), "h2", client.PathTokens, client.TokenAct{Name: name, Role: "admin", Days: days}, &made))
+	return s.user(nil, made.Secret)
+}
+
+func (s *site) link(by *user) client.Login {
+	var link client.LoginLink
+	s.must(by.Post(s.t.Context(), "h2", client.PathLoginLink, client.LinkRequest{}, &link))
+	_, code, _ := strings.Cut(link.URL, "#login=")
+	return client.Login{Link: code}
+}
+
+// listen opens an event stream, and returns a context that ends with it.
+func (s *site) listen(u *user) context.Context {
+	answer := got(u.RoundTrip(got(http.NewRequestWithContext(s.t.Context(), http.MethodGet, "https://h2"+client.PathEvents, nil)))) //nolint:bodyclose // closed below
+	if answer.StatusCode != http.StatusOK {
+		s.t.Fatalf("event stream: %s", answer.Status)
+	}
+	open, end := context.WithCancel(s.t.Context())
+	go func() {
+		defer end()
+		_, _ = io.Copy(io.Discard, answer.Body)
+		_ = answer.Body.Close()
+	}()
+	return open
+}
+
+func (s *site) addSecond() *host {
+	h := s.host(2, clusterPassword)
+	s.join(h, s.invite(h, client.InviteAct{}))
+	return h
+}
+
+func (s *site) wantDescendants(d client.Descendants, want ...string) {
+	s.t.Helper()
+	var names []string
+	for _, t := range d.Tokens {
+		names = append(names, t.Name)
+	}
+	for _, host := range d.Invitations {
+		names = append(names, string(host))
+	}
+	if !slices.Equal(names, want) {
+		s.t.Errorf("got the tokens %v, want %v", names, want)
+	}
+}
+
+func TestRevocationEndsStreamsLoginsAndTokens(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		ctx, h2 := s.t.Context(), s.addSecond()
+		bob, browser := s.certified("bob"), s.user(nil, "")
+		s.must(browser.Post(ctx, "h2", client.PathSession, s.link(bob), nil))
+		unopened, script := s.link(bob), s.createToken(browser, "script", 90)
+		streams := []context.Context{s.listen(bob), s.listen(browser), s.listen(script)}
+		other := s.listen(s.certified("ann"))
+
+		var r client.Done
+		s.must(s.admin(h2, client.PathRevokeCertificate, client.RevokeCertificateAct{Name: "bob", Act: client.Act{Tokens: true}}, &r))
+		s.wantDescendants(r.Revoked.Ended, "script")
+		if len(r.Revoked.Pending) > 0 {
+			s.t.Errorf("not confirmed by %v", r.Revoked.Pending)
+		}
+		s.must(s.certified("bob").Get(ctx, "h2", client.PathWhoAmI, nil))
+		time.Sleep(3 * time.Second)
+		for i, u := range []*user{bob, browser, script} {
+			s.refused("a request", u.Get(ctx, "h2", client.PathWhoAmI, nil), nil, "revoked")
+			if streams[i].Err() == nil {
+				s.t.Errorf("stream %d is still open", i)
+			}
+		}
+		s.refused("a login", browser.Post(ctx, "h2", client.PathSession, unopened, nil), nil, "revoked")
+		s.must(other.Err())
+	})
+}
+
+func TestRevokedTokenNamesItsDescendantsAndEndsThem(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		ctx, h2, bob := s.t.Context(), s.addSecond(), s.certified("bob")
+		unrelated := s.createToken(bob, "wall", 90)
+		middle := s.createToken(s.createToken(bob, "day", 1), "middle", 1)
+		decade := s.createToken(middle, "decade", 3650)
+		s.must(decade.Post(ctx, "h2", client.PathInvitations, client.InviteAct{Host: "h3", Witness: true}, nil))
+		s.must(s.admin(h2, client.PathRevokeToken("middle"), client.Act{}, nil))
+
+		var named, ended client.Done
+		s.must(s.admin(h2, client.PathRevokeToken("day"), client.Act{}, &named))
+		s.wantDescendants(named.Revoked.Remaining, "decade", "h3")
+		s.must(decade.Get(ctx, "h1", client.PathWhoAmI, nil))
+
+		s.must(s.admin(h2, client.PathRevokeToken("day"), client.Act{Tokens: true}, &ended))
+		s.wantDescendants(ended.Revoked.Ended, "decade", "h3")
+		s.wantDescendants(ended.Revoked.Remaining)
+		s.refused("the ten-year token", decade.Get(ctx, "h1", client.PathWhoAmI, nil), nil, "revoked")
+		s.must(unrelated.Get(ctx, "h1", client.PathWhoAmI, nil))
+		s.refused("a third time", s.admin(h2, client.PathRevokeToken("day"), client.Act{}, nil), haven.ErrNotFound, "")
+	})
+}
+
+func TestRemovedHostsCertificateStaysDeadWhenItsNameReturns(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		h1, h2 := s.hosts[1], s.host(2, clusterPassword)
+		first := got(s.redeem(h2, s.invite(h2, client.InviteAct{}), enroll.Applicant{}))
+		old := got(pki.NewCredentials("prod", first.CA, pki.Pair{Cert: first.Certificate, Key: h2.key}))
+		s.until("h2 is accepted", func() bool { return s.as(old, h1, client.PathWhoAmI, nil, nil) == nil })
+		var saved client.Backup
+		s.must(s.admin(h1, client.PathBackup, nil, &saved))
+		s.must(s.admin(h1, "/v1/hosts/h2/remove", client.Act{}, nil))
+
+		token := s.invite(h2, client.InviteAct{})
+		_, err := s.redeem(h2, token, enroll.Applicant{Certificate: first.Certificate})
+		s.refused("a join with the old certificate", err, nil, "revoked")
+		h2.key = got(pki.NewHostKey())
+		s.join(h2, token)
+		s.must(s.admin(h1, client.PathRestore, client.Act{File: saved.File}, nil))
+		s.refused("the restored ledger", s.state(h1).Revocations.Check(old.ID()), pki.ErrRevoked, "")
+		s.until("h2 has the list", func() bool { return h2.creds.CheckRevoked(old.ID()) != nil })
+		for _, h := range s.hosts {
+			s.refused("the old certificate", s.as(old, h, client.PathWhoAmI, nil, nil), nil, "")
+			s.must(s.as(h2.creds, h, client.PathWhoAmI, nil, nil))
+		}
+	})
+}
+
+func TestOnlyAMembersEarlierCertificateCanBeRevoked(t *testing.T) {
+	onSite(t, true, func(s *site) {
+		h1, earlier := s.hosts[1], got(s.ca.IssueHost("h2", nil, time.Hour))
+		h2 := s.addSecond()
+		revoke := func(cert []byte) error {
+			return s.admin(h1, client.PathRevokeCertificate, client.RevokeCertificateAct{Certificate: string(cert)}, nil)
+		}
+		time.Sleep(time.Second)
+		s.refused("the current one", revoke(h2.creds.Certificate()), nil, "needs its current certificate")
+		s.refused("the master's", revoke(h1.creds.Certificate()), nil, "needs its current certificate")
+		s.refused("the next one", revoke(got(s.ca.IssueHost("h2", nil, time.Hour)).Cert), nil, "newer")
+		s.must(revoke(earlier.Cert))
+		s.refused("the earlier one", s.as(got(pki.NewCredentials("prod", s.ca.Pair().Cert, earlier)), h1, client.PathWhoAmI, nil, nil), nil, "")
+		s.must(s.as(h2.creds, h1, client.PathWhoAmI, nil, nil))
+	})
+}

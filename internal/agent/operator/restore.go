@@ -1,0 +1,89 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/ledger/backup"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// restoreLedger replaces the ledger by a backup, as the next generation.
+func (cm *Commands) restoreLedger(ctx context.Context, _ *api.Call, q client.Act) (answer client.Done, err error) {
+	h, state, err := backup.Read(q.File)
+	if err != nil {
+		return answer, api.BadRequest(err)
+	}
+	if h.Cluster != cm.d.Config.Current().Cluster {
+		return answer, api.Refused("the backup is from cluster %q, but this is %q", h.Cluster, cm.d.Config.Current().Cluster)
+	}
+	if why := cm.d.Consensus.PendingOperations(); why != "" && !q.Force {
+		return answer, api.Refused("%s, and the restored ledger would not know of it; wait until it has finished, or use --force", why)
+	}
+	saved, _, err := ledger.ReadSnapshot(state)
+	if err != nil {
+		return answer, api.Refused("cannot read the ledger in the backup: %s", err)
+	}
+	hosts := cm.d.Hosts.All()
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Notes = restoreNotes(saved, s, hosts) })
+	return answer, cm.d.Master.ReplaceLedger(ctx, h, state, q, cm.audit.begin)
+}
+
+// restoreNotes describes the changes since a backup that its restore does not undo, and what needs an
+// operator afterwards. It follows [ledger.State.Renew].
+func restoreNotes(saved, present *ledger.State, configured []haven.HostID) (notes []string) {
+	note := func(format string, names []string) {
+		if len(names) > 0 {
+			notes = append(notes, fmt.Sprintf(format, plain.JoinSome(slices.Sorted(slices.Values(names)), 20)))
+		}
+	}
+	var unprotected, protected, maintained, removed []string
+	for id, vm := range saved.VMs {
+		if protects(saved, id) && optedOut(present, id) {
+			unprotected = append(unprotected, vm.Name)
+		}
+	}
+	for id, vm := range present.VMs {
+		if protects(present, id) && !protects(saved, id) {
+			protected = append(protected, vm.Name)
+		}
+	}
+	for id, was := range saved.Hosts {
+		switch now := present.Hosts[id]; {
+		case now == nil && !slices.Contains(configured, id):
+			removed = append(removed, string(id))
+		case now != nil && now.Maintenance != nil && was.Maintenance == nil:
+			maintained = append(maintained, string(id))
+		}
+	}
+	note("Still unprotected, unlike in the backup: %s. Change that with 'haven vm protect'.", unprotected)
+	note("Still protected, unlike in the backup: %s. Change that with 'haven vm unprotect'.", protected)
+	note("Still in maintenance, unlike in the backup: %s. End that with 'haven maintenance off'.", maintained)
+	note("The backup has hosts that were removed since: %s. If they run no VM, use 'haven host release' and then 'haven host remove' for each.", removed)
+	note("These tokens of the backup are not restored: %s. Replace any that you need with 'haven token create'.",
+		slices.DeleteFunc(saved.TokenNames(), func(name string) bool { return present.Tokens[name] != nil }))
+	if saved.Settings != nil && present.Settings != nil && !maps.Equal(saved.Settings.Values, present.Settings.Values) {
+		notes = append(notes, fmt.Sprintf("The present settings stay, and differ from the backup's version %d. See 'haven config history'.", saved.Settings.Version))
+	}
+	if saved.Disarm != nil || present.Disarm != nil {
+		notes = append(notes, "Recovery is disarmed. Enable it with 'haven arm'.")
+	}
+	return notes
+}
+
+// optedOut reports whether an operator has ended the protection of a VM.
+func optedOut(s *ledger.State, id haven.VMID) bool {
+	w := s.Wishes[id]
+	return w != nil && w.Protect != nil && !*w.Protect
+}
+
+func protects(s *ledger.State, id haven.VMID) bool {
+	vm := s.VMs[id]
+	return vm != nil && !vm.Passenger && !optedOut(s, id)
+}
