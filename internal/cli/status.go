@@ -173,7 +173,7 @@ func problemsToShow(st client.Status, verbose bool) (shown []client.ReadinessPro
 		case p.Cause == client.CauseShutdown, p.Cause == client.CauseDisarmed && len(st.Summaries) > 0:
 			continue
 		case st.Stale && incident && p.Cause == client.CauseNoQuorum, !st.Stale && incident, away && summary.FollowsFromAbsence(p),
-			p.Cause == client.CauseUnreliable && len(p.Hosts) == 1 && slices.Contains(hosts, p.Hosts[0]):
+			(p.Cause == client.CauseUnreliable || p.Cause == client.CauseFenceUntrusted) && len(p.Hosts) == 1 && slices.Contains(hosts, p.Hosts[0]):
 			left++
 			continue
 		}

@@ -72,8 +72,8 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 		return restoreMaster()
 	case a.Step != holds.StepConfirmOff && a.Step != holds.StepReleaseHost:
 	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
-		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. In a minute, run:", a.Host).
-			run("haven status")
+		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. "+
+			"If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", a.Host).run(startAgent)
 	case showsLife(h):
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
 			run("haven explain %s --verbose", a.Host)

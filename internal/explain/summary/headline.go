@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
@@ -21,7 +22,8 @@ func Healthy(st client.Status) bool {
 // many VMs are down.
 func (f Facts) Headline(st client.Status) string {
 	live := slices.DeleteFunc(slices.Clone(st.Summaries), func(s client.Summary) bool {
-		return s.Severity == client.SeverityOK || s.Of == "vm" || s.Of == "readiness"
+		worksNow := s.Of == "host" && s.Severity != client.SeverityCritical && f.host(s.Host).Verdict == haven.VerdictHealthy
+		return worksNow || s.Severity == client.SeverityOK || s.Of == "vm" || s.Of == "readiness"
 	})
 	switch {
 	case st.Stale:
@@ -70,14 +72,15 @@ func allRun(st client.Status) string {
 // outageHeadline names the cause, and counts the VMs that do not run.
 func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
 	count, worst := f.notRunning()
+	hold := strings.Replace(plain.HoldTitle(worst.Hold), "the VM", worst.Name, 1)
 	i := slices.IndexFunc(live, f.explainsOutage)
 	switch {
 	case i >= 0 && (worst.Hold == "" || live[i].Of == OfPlanned || followsFromHost(worst.Hold)):
 		count = live[i].Title + "; " + count
 	case i >= 0:
-		count = live[i].Title + "; " + count + ": " + plain.HoldTitle(worst.Hold)
+		count = live[i].Title + "; " + count + ": " + hold
 	case worst.Hold != "":
-		count += ": " + plain.HoldTitle(worst.Hold)
+		count += ": " + hold
 	case len(st.Holds) > 0:
 		return count + ": " + plain.HoldTitle(st.Holds[0].Reason) + "."
 	case worst.Condition == Unknown:

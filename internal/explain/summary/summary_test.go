@@ -229,7 +229,7 @@ func TestHeadlineCountsVMsAndNamesTheCause(t *testing.T) {
 		"The agent on h3 is down; the protected VM runs.":    {[]ProtectedVM{{Condition: Running}}, []client.Summary{other}},
 		"h2 has failed; 2 VMs are down and 1 is starting.":   {[]ProtectedVM{{Condition: Down}, {Condition: Starting}, {Condition: Down}}, []client.Summary{other, failed}},
 		"h2 has failed; 1 VM is down: no suitable host.":     {[]ProtectedVM{{Condition: Down, Hold: haven.HoldNoHost}}, []client.Summary{failed}},
-		"1 VM is down: the VM did not start.":                {[]ProtectedVM{{Condition: Down, Hold: haven.HoldStartFailed}}, []client.Summary{other}},
+		"1 VM is down: db did not start.":                    {[]ProtectedVM{{Name: "db", Condition: Down, Hold: haven.HoldStartFailed}}, []client.Summary{other}},
 	} {
 		st := client.Status{Armed: true, Hosts: 3, HostsUp: 3 - len(tt.summaries), VMs: len(tt.vms), Summaries: tt.summaries}
 		if len(tt.vms) > 0 && tt.vms[0].Condition == Running {
@@ -280,7 +280,7 @@ func TestHostThatRebootsIsWaitedFor(t *testing.T) {
 		t.Error(text(s))
 	}
 	s = factsOf(client.Host{Storage: client.PathView{State: "alive"}}).ofAction(a)
-	if !strings.HasPrefix(s.Next, "Do not treat atlas as off: it is still shutting down") || s.Command != "haven status" {
+	if !strings.HasPrefix(s.Next, "Do not treat atlas as off: it is still shutting down") || s.Command != startAgent {
 		t.Error(text(s))
 	}
 }

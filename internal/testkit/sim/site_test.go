@@ -18,6 +18,7 @@ func TestSiteSeeds(t *testing.T) {
 	failedBefore := []uint64{
 		47,  // P12: no VM started from a busy NAS.
 		108, // The status blamed the only host whose storage worked.
+		154, // The status blamed the storage for an agent that hung on its system disk.
 	}
 	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -98,14 +98,15 @@ func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
 
 // conditionOn returns the condition of a VM about which its host says nothing.
 func conditionOn(h client.Host) summary.VMCondition {
-	switch {
-	case h.Connected, h.Hold.Reason == haven.HoldAfterOutage, h.Hold.Reason == haven.HoldContradiction:
+	waits := slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident != "" })
+	switch doubtful := h.Hold.Reason == haven.HoldAfterOutage || h.Hold.Reason == haven.HoldContradiction; {
+	case h.Connected, doubtful && !waits:
 		return summary.Unknown
-	case h.Verdict == haven.VerdictFailed && h.Power.State == string(haven.PowerOn):
+	case doubtful, h.Verdict == haven.VerdictFailed && h.Power.State == string(haven.PowerOn):
 		return summary.PresumedDown
 	case h.Verdict == haven.VerdictFailed, h.Verdict == haven.VerdictDead, h.Verdict == haven.VerdictShutdown:
 		return summary.Down
-	case slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident == h.Incident }):
+	case waits:
 		return summary.PresumedDown
 	}
 	return summary.Unknown

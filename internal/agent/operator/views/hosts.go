@@ -104,6 +104,10 @@ func (r *reading) host(id haven.HostID) client.Host {
 	}
 	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
 	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
+	if v.Verdict == haven.VerdictStorageLost && !r.facts.Stale && !v.Connected && v.Helper.State == "alive" {
+		// The storage works. An agent that is stuck, as on a hung system disk, may still answer gossip.
+		v.Verdict, v.Explanation = haven.VerdictAgentDown, "its agent sends neither reports nor storage heartbeats, but its helper can use the store"
+	}
 	v.Explanation = explanation(&v, jh.SilentFor)
 	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
 		v.Explanation += "; it is confirmed off, so no restart waits for it"
