@@ -158,13 +158,12 @@ func problemsToShow(st client.Status, verbose bool) (shown []client.ReadinessPro
 	if st.Readiness == nil {
 		return nil, 0
 	}
-	incident, away := false, false
+	incident, away := false, summary.AbsenceIn(st)
 	var hosts []haven.HostID
 	for _, s := range st.Summaries {
 		if s.Severity != client.SeverityOK && s.Of != "readiness" {
 			hosts = append(hosts, s.Host)
 			incident = incident || s.Severity == client.SeverityCritical || s.Of == "incident"
-			away = away || s.Of == summary.OfPlanned || s.Of == "host" && st.HostsUp < st.Hosts
 		}
 	}
 	for _, p := range st.Readiness.Problems {
@@ -172,7 +171,7 @@ func problemsToShow(st client.Status, verbose bool) (shown []client.ReadinessPro
 		case verbose:
 		case p.Cause == client.CauseShutdown, p.Cause == client.CauseDisarmed && len(st.Summaries) > 0:
 			continue
-		case st.Stale && incident && p.Cause == client.CauseNoQuorum, !st.Stale && incident, away && summary.FollowsFromAbsence(p),
+		case st.Stale && incident && p.Cause == client.CauseNoQuorum, !st.Stale && incident, away.Explains(p),
 			(p.Cause == client.CauseUnreliable || p.Cause == client.CauseFenceUntrusted) && len(p.Hosts) == 1 && slices.Contains(hosts, p.Hosts[0]):
 			left++
 			continue

@@ -28,7 +28,8 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 		}
 	}
 	all = slices.Concat(f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
-	all = append(all, ofReadiness(st.Readiness, all)...)
+	st.Summaries = all
+	all = append(all, ofReadiness(st)...)
 	for _, v := range f.Troubled {
 		if s, ok := f.ofTrouble(v); ok {
 			all = append(all, s)
@@ -104,7 +105,8 @@ func (f Facts) explains(incidents []client.Incident, reason string) bool {
 }
 
 // ofReadiness reports the worst obstacle to a failover, unless something else is wrong already.
-func ofReadiness(r *client.Readiness, others []client.Summary) []client.Summary {
+func ofReadiness(st client.Status) []client.Summary {
+	r, others := st.Readiness, st.Summaries
 	wrong := func(s client.Summary) bool { return s.Severity != client.SeverityOK && s.Of != OfPlanned }
 	if r == nil || r.State != client.ReadinessNotReady || len(r.Problems) == 0 || slices.ContainsFunc(others, wrong) {
 		return nil
@@ -112,10 +114,10 @@ func ofReadiness(r *client.Readiness, others []client.Summary) []client.Summary 
 	p, happened := r.Problems[0], r.Summary
 	if slices.ContainsFunc(others, func(s client.Summary) bool { return s.Of == OfPlanned }) {
 		var found bool
-		if p, found = unplannedProblem(r); !found {
+		if p, found = AbsenceIn(st).Unexplained(r); !found {
 			return nil
 		}
-		happened = "Failover is at risk: " + p.Text() + "."
+		happened = problemSentence(p)
 	}
 	if p.Cause == client.CauseVMStorage {
 		return []client.Summary{{

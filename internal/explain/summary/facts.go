@@ -33,6 +33,8 @@ type Facts struct {
 	VMs func(haven.HostID) (protected, unprotected []string)
 	// Protected returns the protected VMs that should run, by the host on which they last did.
 	Protected func() map[haven.HostID][]ProtectedVM
+	// Outages are the open outages of the whole cluster. Only the status needs them.
+	Outages []haven.IncidentID
 	// Lone is the master, if it reaches no other host. Its own network may then be at fault.
 	Lone haven.HostID
 	// Own is needed only without a master.

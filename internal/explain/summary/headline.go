@@ -1,7 +1,6 @@
 package summary
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -41,8 +40,8 @@ func (f Facts) Headline(st client.Status) string {
 	case len(st.Holds) > 0:
 		return fmt.Sprintf("Failover is paused: %s.", plain.HoldTitle(st.Holds[0].Reason))
 	case len(live) > 0 && live[0].Of == OfPlanned:
-		if p, found := unplannedProblem(st.Readiness); found {
-			return fmt.Sprintf("Failover is at risk: %s. %s.", p.Text(), live[0].Title)
+		if p, found := AbsenceIn(st).Unexplained(st.Readiness); found {
+			return problemSentence(p) + " " + live[0].Title + "."
 		}
 		return live[0].Title + "; " + allRun(st) + "."
 	case st.HostsUp < st.Hosts && len(live) > 0:
@@ -69,49 +68,71 @@ func allRun(st client.Status) string {
 	return plain.Pick(st.VMs, "the protected VM runs", fmt.Sprintf("all %d protected VMs run", st.VMs))
 }
 
-// outageHeadline names the cause, and counts the VMs that do not run.
+// namedCauses is how many causes a headline names. The VMs of any others are only counted.
+const namedCauses = 2
+
+// outageHeadline has a sentence for each cause of VMs that do not run, and then what stops their recovery.
 func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
-	count, worst := f.notRunning()
-	hold := strings.Replace(plain.HoldTitle(worst.Hold), "the VM", worst.Name, 1)
-	i := slices.IndexFunc(live, f.explainsOutage)
+	var rest []ProtectedVM
+	for _, host := range slices.Sorted(maps.Keys(f.protected())) {
+		rest = append(rest, f.protected()[host]...)
+	}
+	rest = slices.DeleteFunc(rest, func(vm ProtectedVM) bool { return vm.Condition == Running })
+	var sentences, named []string
+	for _, s := range live {
+		explained := func(vm ProtectedVM) bool { return f.explainsVM(s, vm) }
+		if len(named) == namedCauses || !slices.ContainsFunc(rest, explained) {
+			continue
+		}
+		count, worst := countVMs(slices.DeleteFunc(slices.Clone(rest), func(vm ProtectedVM) bool { return !explained(vm) }))
+		if worst.Hold != "" && s.Of != OfPlanned && !followsFromHost(worst.Hold) {
+			count += ": " + f.whyNotRunning(worst)
+		}
+		sentences, named = append(sentences, s.Title+"; "+count+"."), append(named, s.Title)
+		rest = slices.DeleteFunc(rest, explained)
+	}
+	if count, worst := countVMs(rest); len(named) > 0 && len(rest) > 0 {
+		sentences = append(sentences, "Besides, "+count+": "+f.whyNotRunning(worst)+".")
+	} else if len(rest) > 0 {
+		sentences = append(sentences, count+": "+f.whyNotRunning(worst)+".")
+	}
+	if len(live) > 0 && live[0].Severity == client.SeverityCritical && !slices.Contains(named, live[0].Title) {
+		sentences = append(sentences, live[0].Title+".")
+	}
+	if !st.Armed {
+		sentences = append(sentences, fmt.Sprintf("Recovery is disarmed by %s.", st.DisarmedBy))
+	}
+	return strings.Join(sentences, " ")
+}
+
+// whyNotRunning returns a clause about a VM's own trouble.
+func (f Facts) whyNotRunning(vm ProtectedVM) string {
 	switch {
-	case i >= 0 && (worst.Hold == "" || live[i].Of == OfPlanned || followsFromHost(worst.Hold)):
-		count = live[i].Title + "; " + count
-	case i >= 0:
-		count = live[i].Title + "; " + count + ": " + hold
-	case worst.Hold != "":
-		count += ": " + hold
-	case len(st.Holds) > 0:
-		return count + ": " + plain.HoldTitle(st.Holds[0].Reason) + "."
-	case worst.Condition == Unknown:
-		count += fmt.Sprintf(": %s does not list its VMs", worst.Host)
-	case worst.Condition == Paused:
-		count += fmt.Sprintf(": libvirt on %s reports %s as paused", worst.Host, worst.Name)
-	default:
-		count += fmt.Sprintf(": %s stopped on %s", worst.Name, worst.Host)
+	case vm.Hold != "":
+		return strings.Replace(plain.HoldTitle(vm.Hold), "the VM", vm.Name, 1)
+	case !f.host(vm.Host).Connected:
+		return fmt.Sprintf("%s does not report", vm.Host)
+	case vm.Condition == Unknown:
+		return fmt.Sprintf("libvirt on %s does not list %s", vm.Host, vm.Name)
+	case vm.Condition == Paused:
+		return fmt.Sprintf("libvirt on %s reports %s as paused", vm.Host, vm.Name)
 	}
-	if len(live) > 0 && i != 0 && live[0].Severity == client.SeverityCritical {
-		return count + ". " + live[0].Title + "."
-	}
-	return count + "."
+	return fmt.Sprintf("%s stopped on %s", vm.Name, vm.Host)
 }
 
-// followsFromHost reports whether a VM's hold says no more than the summary of its host.
+// followsFromHost reports whether a VM's hold says no more than the rest of the headline.
 func followsFromHost(reason string) bool {
-	return reason == haven.HoldHostShutDown || reason == haven.HoldMaybeElsewhere
+	return reason == haven.HoldHostShutDown || reason == haven.HoldMaybeElsewhere || reason == haven.HoldDisarmed
 }
 
-// notRunning returns a clause such as "3 VMs are down and 1 is starting", and the VM that shows the cause best.
-func (f Facts) notRunning() (clause string, worst ProtectedVM) {
+// countVMs returns a clause such as "3 VMs are down and 1 is starting", and the VM that shows the cause best.
+func countVMs(vms []ProtectedVM) (clause string, worst ProtectedVM) {
 	var counts [conditions]int
 	worst.Condition = Running
-	all := f.protected()
-	for _, host := range slices.Sorted(maps.Keys(all)) {
-		for _, vm := range all[host] {
-			counts[vm.Condition]++
-			if vm.Condition < worst.Condition || vm.Condition == worst.Condition && worst.Hold == "" && vm.Hold != "" {
-				worst = vm
-			}
+	for _, vm := range vms {
+		counts[vm.Condition]++
+		if vm.Condition < worst.Condition || vm.Condition == worst.Condition && worst.Hold == "" && vm.Hold != "" {
+			worst = vm
 		}
 	}
 	var parts []string
@@ -126,16 +147,30 @@ func (f Facts) notRunning() (clause string, worst ProtectedVM) {
 		}
 		parts = append(parts, subject+plain.Pick(n, " is ", " are ")+state)
 	}
-	return cmp.Or(plain.List(parts), "no VM is down"), worst
+	return plain.List(parts), worst
+}
+
+// explainsVM reports whether a summary is about the reason why a VM does not run.
+func (f Facts) explainsVM(s client.Summary, vm ProtectedVM) bool {
+	switch {
+	case vm.Condition == Running:
+		return false
+	case f.isSiteWide(s):
+		return true
+	case s.Host != vm.Host:
+		return false
+	case s.Of == OfPlanned:
+		return vm.Condition != Paused && (vm.Hold == "" || vm.Hold == haven.HoldMaintenance || vm.Hold == haven.HoldDisarmed)
+	}
+	return s.Of != "host" || f.host(s.Host).Verdict != haven.VerdictHealthy
+}
+
+// isSiteWide reports whether a summary is about a shutdown or an open outage of the whole cluster.
+func (f Facts) isSiteWide(s client.Summary) bool {
+	return s.Of == OfPlanned && s.Host == "" || s.Incident != "" && slices.Contains(f.Outages, s.Incident)
 }
 
 // explainsOutage reports whether a summary is about the reason why some VM does not run.
 func (f Facts) explainsOutage(s client.Summary) bool {
-	if s.Host == "" { // a shutdown or an outage of the whole cluster
-		return s.Of == OfPlanned || s.Of == "incident"
-	}
-	if s.Of == "host" && f.host(s.Host).Verdict == haven.VerdictHealthy {
-		return false
-	}
-	return slices.ContainsFunc(f.protected()[s.Host], func(vm ProtectedVM) bool { return vm.Condition != Running })
+	return f.isSiteWide(s) || slices.ContainsFunc(f.protected()[s.Host], func(vm ProtectedVM) bool { return f.explainsVM(s, vm) })
 }

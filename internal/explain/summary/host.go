@@ -79,6 +79,8 @@ func (t trouble) happened(id haven.HostID, ago string) string {
 	return text + "."
 }
 
+func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e.Value == haven.Yes }
+
 // adviceFor returns the advice for a host that is not proved down.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	t := f.troubleNow(verdict)
@@ -87,6 +89,9 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
 	case verdict == haven.VerdictHealthy:
 		return waitFor("the incident closes if %s stays healthy.", h.Host)
+	case verdict == haven.VerdictAgentDown && slices.ContainsFunc(h.Evidence, gossips):
+		return advise(client.SeverityWarning, "Leave %s on. Its agent is stuck: check its system disk and 'journalctl -u havend' there, then run there:", h.Host).
+			run("systemctl restart havend")
 	case verdict == haven.VerdictStorageLost && f.holds(haven.HoldStorageOutage):
 		return clusterHold(haven.HoldStorageOutage).advice
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):

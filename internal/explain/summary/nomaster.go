@@ -60,7 +60,9 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 		Affected: "This host starts no protected VM without a master.",
 	}
 	isolated := st.Local.State == string(haven.VerdictIsolated)
-	if names := f.Own.Running; len(names) > 0 && isolated {
+	if names, w := f.Own.Running, st.Local.Watchdog; len(names) > 0 && w != nil && w.ResetsIn > 0 {
+		s.Affected = counted(names, len(names), "goes", "go") + " down when the watchdog resets this host. " + s.Affected
+	} else if len(names) > 0 && isolated {
 		s.Affected = counted(names, len(names), "keeps", "keep") + " running here, unless an isolation policy says otherwise. " + s.Affected
 	} else if len(names) > 0 {
 		s.Affected = counted(names, len(names), "keeps", "keep") + " running here. " + s.Affected

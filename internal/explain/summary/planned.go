@@ -25,27 +25,8 @@ type Shutdown struct {
 	client.Shutdown
 	// StartsBy is when the wait for the hosts ends. It is zero while the cluster is going down.
 	StartsBy time.Time
-}
-
-// FollowsFromAbsence reports whether a readiness problem is to be expected while a host is away.
-func FollowsFromAbsence(p client.ReadinessProblem) bool {
-	return slices.Contains([]client.Cause{
-		client.CauseQuorum, client.CauseMaintenance, client.CauseHostSilent, client.CauseSafetyLimit,
-		client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested, client.CauseShutdown,
-	}, p.Cause)
-}
-
-// unplannedProblem returns the first obstacle to a failover that planned work does not explain.
-func unplannedProblem(r *client.Readiness) (p client.ReadinessProblem, found bool) {
-	if r == nil {
-		return p, false
-	}
-	for _, p := range r.Problems {
-		if p.Level == client.LevelBlocking && !FollowsFromAbsence(p) {
-			return p, true
-		}
-	}
-	return p, false
+	// NotReady names the hosts that are back and cannot run VMs, each with the reason.
+	NotReady []string
 }
 
 // planned returns the summary of the work that has a host in maintenance.
@@ -71,6 +52,10 @@ func (f Facts) expected(h client.Host) bool {
 		return false
 	}
 	if r := f.Work.Roll; r != nil && r.Host == h.Host && r.Step == "drain" && !h.Connected {
+		return false
+	}
+	unseen := func(vm ProtectedVM) bool { return vm.Condition == Unknown || vm.Condition == PresumedDown }
+	if h.Verdict == haven.VerdictStorageLost || !h.Connected && f.Work.Shutdown == nil && slices.ContainsFunc(f.protected()[h.Host], unseen) {
 		return false
 	}
 	return h.VMs == 0 || slices.Contains([]haven.Verdict{haven.VerdictHealthy, haven.VerdictStopped, haven.VerdictShutdown}, h.Verdict)
@@ -107,9 +92,14 @@ func (f Facts) withWorkingAdvice(a advice, host haven.HostID) advice {
 // stoppedOn returns a sentence about the VMs of some hosts that do not run.
 func (f Facts) stoppedOn(hosts ...haven.HostID) string {
 	var names []string
+	total := 0
 	for _, id := range hosts {
 		for _, vm := range f.protected()[id] {
-			if vm.Condition == Down {
+			if vm.Condition != Down {
+				continue
+			}
+			total++
+			if total <= namedItems {
 				names = append(names, vm.Name)
 			}
 		}
@@ -117,7 +107,7 @@ func (f Facts) stoppedOn(hosts ...haven.HostID) string {
 	if len(names) == 0 {
 		return "No protected VM is down because of this."
 	}
-	return counted(names, len(names), "is down, and starts again afterwards.", "are down, and start again afterwards.")
+	return counted(names, total, "is down, and starts again afterwards.", "are down, and start again afterwards.")
 }
 
 func (f Facts) ofMaintenance(h client.Host) client.Summary {
@@ -168,6 +158,10 @@ func (f Facts) ofShutdown() client.Summary {
 	if away := slices.DeleteFunc(slices.Clone(d.Hosts), func(id haven.HostID) bool { return f.host(id).Connected }); len(away) > 0 {
 		s.Title += ", and waits for " + some(away, len(away))
 		first = fmt.Sprintf("Power %s on. ", some(away, len(away)))
+	}
+	if len(d.NotReady) > 0 {
+		s.Happened += " Back, but not ready: " + some(d.NotReady, len(d.NotReady)) + "."
+		first += "If a host does not become ready, run 'haven doctor'. "
 	}
 	left := max(time.Second, d.StartsBy.Sub(f.Now).Round(time.Second))
 	return advise(client.SeverityWorking, "%sThe VMs start when all hosts are ready, or in %s (%s UTC) at the latest. To start them now, run:",

@@ -230,10 +230,17 @@ func TestHeadlineCountsVMsAndNamesTheCause(t *testing.T) {
 		"h2 has failed; 2 VMs are down and 1 is starting.":   {[]ProtectedVM{{Condition: Down}, {Condition: Starting}, {Condition: Down}}, []client.Summary{other, failed}},
 		"h2 has failed; 1 VM is down: no suitable host.":     {[]ProtectedVM{{Condition: Down, Hold: haven.HoldNoHost}}, []client.Summary{failed}},
 		"1 VM is down: db did not start.":                    {[]ProtectedVM{{Name: "db", Condition: Down, Hold: haven.HoldStartFailed}}, []client.Summary{other}},
+		"h2 is in maintenance; 1 VM is down. Besides, 1 VM is down: db did not start.": {
+			[]ProtectedVM{{Condition: Down, Hold: haven.HoldMaintenance}, {Name: "db", Condition: Down, Hold: haven.HoldStartFailed}},
+			[]client.Summary{{Of: OfPlanned, Host: "h2", Title: "h2 is in maintenance", Severity: client.SeverityWorking}},
+		},
 	} {
 		st := client.Status{Armed: true, Hosts: 3, HostsUp: 3 - len(tt.summaries), VMs: len(tt.vms), Summaries: tt.summaries}
 		if len(tt.vms) > 0 && tt.vms[0].Condition == Running {
 			st.VMsUp = 1
+		}
+		for i := range tt.vms {
+			tt.vms[i].Host = "h2"
 		}
 		f := Facts{Protected: func() map[haven.HostID][]ProtectedVM { return map[haven.HostID][]ProtectedVM{"h2": tt.vms} }}
 		if got := f.Headline(st); got != want || Healthy(st) != strings.HasPrefix(want, "All 3 hosts") {

@@ -17,7 +17,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 	var a advice
 	s.Title, s.Affected, a = f.vmState(v)
 	s.Happened = fmt.Sprintf("Haven has no record of a host failure that affected %s.", v.Name)
-	if v.State == haven.VMUnknown && v.Phase == "owned" {
+	if (v.State == haven.VMUnknown || v.Reason == client.ReasonHeartbeat) && v.Phase == "owned" {
 		s.Happened = fmt.Sprintf("Haven has no current report from %s.", v.Owner)
 	}
 	if v.FirmwareWarning != "" && a.severity == client.SeverityOK {
@@ -85,9 +85,11 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 		is = "is on no host that reports"
 	case v.State == haven.VMUnknown:
 		is = "was last seen on " + string(v.Owner)
-		a = advise(client.SeverityWarning, "Its host does not report. To see why, run:").run("haven explain %s", v.Owner)
 	case v.State == haven.VMShutOff:
 		is = "is shut off on " + string(v.Owner)
+	}
+	if a.severity == client.SeverityOK && v.Owner != "" && (v.State == haven.VMUnknown || v.Reason == client.ReasonHeartbeat) {
+		a = advise(client.SeverityWarning, "Its host does not report. To see why, run:").run("haven explain %s", v.Owner)
 	}
 	title = v.Name + " " + is
 	switch {

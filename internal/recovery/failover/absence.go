@@ -2,11 +2,13 @@ package failover
 
 import (
 	"slices"
+	"time"
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // oneProblemPerCause removes the findings that only repeat that a host is away. If a failure would
@@ -49,8 +51,16 @@ func duringShutdown() client.Readiness {
 	}
 }
 
-// WithoutRoll leaves out the problems that a running roll causes by taking one host away.
-func WithoutRoll(r client.Readiness) client.Readiness {
-	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), summary.FollowsFromAbsence)
-	return r
+// StepDuring is Step while hosts may be in maintenance. What a running roll causes is not announced,
+// because a roll that pauses announces that itself. A maintenance can be forgotten, so its effect is.
+func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []haven.HostID, rolling bool) (recovery.Notice, bool) {
+	away := summary.Absence{Hosts: maintenance, Crowded: rolling || len(r.Hosts) <= 2}
+	if rolling {
+		r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), away.Explains)
+	}
+	n, due := a.Step(now, r)
+	if _, other := away.Unexplained(&r); n.Alarm && !other {
+		n.Title = "Failover is limited during the maintenance of " + plain.JoinSome(maintenance, noticeProblems)
+	}
+	return n, due
 }

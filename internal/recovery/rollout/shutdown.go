@@ -112,6 +112,17 @@ func StartsBy(d *ledger.Shutdown, now time.Time, masterFor time.Duration) time.T
 	return now.Add(d.StartWait - f.waited(d.Since))
 }
 
+// NotReady returns why each of the hosts that are back from a shutdown could not run VMs yet.
+func NotReady(s *ledger.State, in recovery.Input) (reasons []string) {
+	f := Facts{Input: in}
+	for _, id := range s.HostIDs() {
+		if why := f.notWorking(s.Hosts[id]); why != "" && in.Hosts[id].Connected && s.Shutdown.Boots[id] != "" {
+			reasons = append(reasons, fmt.Sprintf("%s (%s)", id, why))
+		}
+	}
+	return reasons
+}
+
 func advance(d *ledger.Shutdown, f *Facts, to ledger.ShutdownPhase) Decision {
 	return Decision{Command: ledger.AdvanceShutdown{Begun: d.At, From: d.Phase, To: to, At: f.Now}}
 }

@@ -1,6 +1,7 @@
 package sim_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,6 +46,16 @@ func TestStatusOfTwoHosts(t *testing.T) {
 				d.Broken("want one problem")
 			}
 		},
+		"one is in maintenance": func(d *desk) {
+			d.expect("haven maintenance on {host} --migrate", 0)
+			d.Sleep(90 * time.Second)
+			d.expect("haven status", 0, `^{host} is in maintenance; all 2 protected VMs run\. PLANNED`, "may stay down", "!PROBLEM")
+			d.mail.mu.Lock()
+			defer d.mail.mu.Unlock()
+			if !slices.ContainsFunc(d.mail.events, func(e notify.Event) bool { return strings.Contains(e.Title, "limited during the maintenance") }) {
+				d.Broken("no mail names the maintenance: %+v", d.mail.events)
+			}
+		},
 		"the cable is cut": func(d *desk) {
 			d.Isolate(d.h, true)
 			d.Sleep(time.Minute)
@@ -75,6 +86,10 @@ func TestStatusAfterClusterShutdown(t *testing.T) {
 			`or in \d min.* at the latest.* haven cluster start`, "!armed and ready|maintenance off|WARNING|PROBLEM")
 		d.expect("haven explain vm1", 0, "haven cluster start")
 		d.expect("haven explain kvm-1", 0, "haven cluster start")
+		d.At(2).HangLibvirt(true)
+		d.Sleep(30 * time.Second)
+		d.expect("haven status", 0, `not ready: kvm-2 \(libvirt`)
+		d.At(2).HangLibvirt(false)
 		d.expect("haven cluster start", 0)
 		d.Recovered(time.Minute, 1, 2, 3)
 	})

@@ -34,22 +34,25 @@ func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 	master.Repeat(ctx, readinessInterval, func() time.Duration {
 		worked := pl.planEachFailure(ctx, m)
 		begun := time.Now()
-		if n, due := alarm.Step(begun, pl.readinessToAnnounce()); due && ctx.Err() == nil {
+		maintenance, rolling := pl.plannedWork()
+		if n, due := alarm.StepDuring(begun, pl.Readiness(), maintenance, rolling); due && ctx.Err() == nil {
 			pl.d.Notices.Publish(n)
 		}
 		return readinessIdle * (worked + time.Since(begun))
 	})
 }
 
-// readinessToAnnounce leaves out what is expected of a roll. A roll that pauses announces that itself.
-func (pl *Planner) readinessToAnnounce() client.Readiness {
-	r := pl.Readiness()
+// plannedWork returns the hosts in maintenance, and whether a running roll has one of them.
+func (pl *Planner) plannedWork() (maintenance []haven.HostID, rolling bool) {
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		if roll := s.Rollout; roll.Active() && roll.State == ledger.RollRunning && roll.Holds(s.Hosts[roll.Host]) {
-			r = failover.WithoutRoll(r)
+		for _, id := range s.HostIDs() {
+			if h := s.Hosts[id]; h.Maintenance != nil {
+				maintenance = append(maintenance, id)
+				rolling = rolling || s.Rollout.Holds(h) && s.Rollout.State == ledger.RollRunning
+			}
 		}
 	})
-	return r
+	return maintenance, rolling
 }
 
 // planEachFailure plans for the failure of each host. It returns the time spent computing, without

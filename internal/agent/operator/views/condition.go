@@ -19,7 +19,8 @@ func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
-	if info := vw.InfoOf(vm); info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
+	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest
+	if info := vw.InfoOf(vm); paused || info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
 		return info
 	}
 	return vw.byHeartbeat(vm.Owner, vm.ID)
@@ -138,6 +139,9 @@ func (vw *Views) plannedWork(s *ledger.State, now time.Time) (w summary.Work) {
 	case m == nil:
 	case s.Shutdown.Active():
 		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s.Shutdown, now, now.Sub(m.Since))}
+		if in := m.LastInput(); in != nil {
+			w.Shutdown.NotReady = rollout.NotReady(s, *in)
+		}
 	case s.Rollout.Active():
 		w.Roll = new(rollout.ViewRoll(s, s.Rollout, ""))
 	}

@@ -255,14 +255,14 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		return nil
 	}
 	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
-	for _, id := range s.VMIDs() {
-		vm := s.VMs[id]
+	for id, vm := range s.VMs {
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
 			!h.ProvedDead()
 		if here {
 			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
 		}
 	}
+	slices.SortFunc(v.Left, func(a, b client.LeftVM) int { return cmp.Compare(a.VM, b.VM) })
 	rep := vw.d.Evidence.ReportOf(h.ID)
 	if rep == nil {
 		return v

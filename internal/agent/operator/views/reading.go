@@ -128,6 +128,9 @@ func (r *reading) summarise(st *client.Status) {
 		}
 	}
 	for i, c := range r.s.ClusterOutages {
+		if c.ClosedAt.IsZero() {
+			r.facts.Outages = append(r.facts.Outages, c.ID)
+		}
 		if c.ClosedAt.IsZero() || r.facts.Now.Sub(c.ClosedAt) <= summary.Recent {
 			incidents = append(incidents, r.clusterOutage(&r.s.ClusterOutages[i]))
 		}

@@ -94,7 +94,7 @@ func (vw *Views) Status() client.Status {
 	if len(st.ActionRequired) > 0 && !st.Stale {
 		st.Sentence, st.Healthy = st.Sentence+" Action is required.", false
 	}
-	addProblem(&st, detect.WatchdogProblem(st.Self, st.Local.Watchdog))
+	addWatchdogProblem(&st)
 	return st
 }
 
@@ -120,13 +120,21 @@ func addProblem(st *client.Status, sentence string) {
 	}
 }
 
+// addWatchdogProblem adds what is wrong with the answering host's watchdog. A coming reset goes first.
+func addWatchdogProblem(st *client.Status) {
+	problem := detect.WatchdogProblem(st.Self, st.Local.Watchdog)
+	if problem != "" && st.Local.Watchdog.ResetsIn > 0 && !st.Healthy {
+		st.Sentence = problem + " " + st.Sentence
+		return
+	}
+	addProblem(st, problem)
+}
+
 // AsOwn adds this host's own state to the master's status.
 func (vw *Views) AsOwn(st client.Status) client.Status {
-	if theirs := "This host, " + string(st.Self); strings.HasPrefix(st.Sentence, theirs) { // from an older master
-		st.Sentence = "The master, " + string(st.Self) + strings.TrimPrefix(st.Sentence, theirs)
-	}
+	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // from an older master
 	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
-	addProblem(&st, detect.WatchdogProblem(st.Self, st.Local.Watchdog))
+	addWatchdogProblem(&st)
 	return st
 }
 
