@@ -120,7 +120,18 @@ func (a *app) code(err error) int {
 	return ExitFailed
 }
 
-const about = `haven inspects and controls a Haven cluster.
+const about = `haven inspects and controls a Haven cluster. These commands are for daily use:
+
+  haven status                         Show health, and what to do next
+  haven hosts                          List the hosts
+  haven vms                            List the VMs and where they run
+  haven vm start VM                    Start a VM
+  haven vm shutdown VM                 Shut a VM down
+  haven vm migrate VM                  Move a VM to another host
+  haven maintenance on HOST --migrate  Empty a host before you work on it
+  haven maintenance off HOST           Put it back into service
+  haven explain HOST                   Show what happened to a host or a VM
+  haven doctor                         Check the setup of every host
 
 It talks to the local agent over a socket that only root can use, or with
 --server to any host's agent over TLS. Every agent answers for the whole

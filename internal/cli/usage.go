@@ -62,42 +62,6 @@ func (a *app) guardBuiltins(root *cobra.Command) {
 	}
 }
 
-// unknownCommand suggests a similar command of the group, or else one of that name in another group.
-func unknownCommand(group *cobra.Command, word string) error {
-	var names []string
-	for _, c := range group.Commands() {
-		if !c.Hidden {
-			names = append(names, c.Name())
-		}
-	}
-	near := suggest.Closest(word, names)
-	for i, name := range near {
-		near[i] = "'" + group.CommandPath() + " " + name + "'"
-	}
-	elsewhere := commandsNamed(group.Root(), word)
-	if len(elsewhere) > 0 && len(elsewhere) <= 3 && (len(near) == 0 || !group.HasParent()) {
-		near = elsewhere
-	}
-	switch {
-	case len(near) > 0:
-		return usagef("unknown command %q; did you mean %s?", word, suggest.Or(near))
-	case group.HasParent():
-		return usagef("unknown command %q; '%s' takes %s", word, group.CommandPath(), suggest.Or(names))
-	}
-	return usagef("unknown command %q", word)
-}
-
-func commandsNamed(group *cobra.Command, name string) []string {
-	var paths []string
-	for _, c := range group.Commands() {
-		if c.Name() == name && !c.Hidden {
-			paths = append(paths, "'"+c.CommandPath()+"'")
-		}
-		paths = append(paths, commandsNamed(c, name)...)
-	}
-	return paths
-}
-
 // placeholders returns the arguments in a command's usage line, such as VM and [HOST].
 func placeholders(c *cobra.Command) []string {
 	words := regexp.MustCompile(`\[[^]]*]|\{[^}]*}|\([^)]*\)|\S+`).FindAllString(c.Use, -1)[1:]
@@ -177,7 +141,7 @@ func unknownFlag(c *cobra.Command, dashes, name string) error {
 			names = append(names, f.Name)
 		}
 	})
-	near := suggest.Closest(name, names)
+	near := safeSuggestions(name, names, destructiveFlag)
 	for i := range near {
 		near[i] = "--" + near[i]
 	}

@@ -76,7 +76,7 @@ func TestUsageErrors(t *testing.T) {
 	for line, want := range map[string]string{
 		"stauts":                               `haven: unknown command "stauts"; did you mean 'haven status'?` + "\nSee 'haven --help'.\n",
 		"stauts --help":                        "did you mean 'haven status'?",
-		"confirm kvm-03":                       "did you mean 'haven fence confirm' or 'haven roll confirm'?",
+		"migrate web":                          "did you mean 'haven vm migrate'?",
 		"maintenance kvm-03":                   `unknown command "kvm-03"; 'haven maintenance' takes off or on`,
 		"completion bsh":                       "'haven completion bash'",
 		"hosts --json":                         "unknown flag --json; did you mean -o json?",
