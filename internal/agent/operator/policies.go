@@ -43,5 +43,6 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
 	cm.notifyActed(c, q.Act, auditOf(ctx).with)
+	cm.d.Planner.Replan(ctx)
 	return cm.d.Views.VM(string(vm.VM))
 }
