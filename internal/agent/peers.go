@@ -41,6 +41,12 @@ func (a *Agent) servePeers() {
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 
+	a.serveMastersCalls()
+}
+
+// serveMastersCalls connects the calls from the master to a host.
+func (a *Agent) serveMastersCalls() {
+	p := a.peers
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise
@@ -51,6 +57,9 @@ func (a *Agent) servePeers() {
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
+	p.StartDefined.Serve = a.vms.Stopped.ServeStart
+	p.StoppedHistory.Serve = a.vms.Stopped.ServeHistory
+	p.ReceiveStopped.Serve = a.vms.Stopped.ServeReceive
 	p.CanRoll.Serve, p.RunJob.Serve, p.Halt.Serve = a.rolling.ServeCanRoll, a.rolling.ServeJob, a.rolling.ServeHalt
 	p.Stop.Serve = a.vms.Responses.ServeStop
 	p.StopStale.Serve = a.readmit.ServeStopStale

@@ -25,8 +25,10 @@ continues; repeat it to follow again, or use --cancel. The host's agent then
 stops for good, and VMs that are still there keep running.
 
 A host that is down must be confirmed off ('haven fence confirm'), and its VMs
-must have other hosts. VMs that were shut off on a host are dropped from the
-cluster, with their definitions, only with --forget.
+must have other hosts.
+
+--drain also moves the protected VMs that are shut off, and does not start them.
+With --forget they are dropped from the cluster instead.
 
 If the host list is in the hosts' files, only a dead host can be removed, and
 you must also delete it from each file and run 'haven pki revoke HOST'.`,

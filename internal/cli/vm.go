@@ -15,8 +15,8 @@ import (
 )
 
 func (a *app) vm() *cobra.Command {
-	return group("vm", "Manage a VM's protection, policy and location",
-		"  haven vm show web-1\n  haven vm set web-1 priority=high\n  haven vm unprotect scratch", a.vmList(), a.vmShow(), a.vmURI(), a.vmSet(), a.vmUnset(), a.vmRetry(), a.vmStart(), a.vmFirmware(), a.vmProtect(), a.vmUnprotect(), a.vmMigrate())
+	return group("vm", "Start, stop and move VMs, and set their protection and policy",
+		"  haven vm show web-1\n  haven vm set web-1 priority=high\n  haven vm unprotect scratch", a.vmList(), a.vmShow(), a.vmURI(), a.vmSet(), a.vmUnset(), a.vmRetry(), a.vmStart(), a.vmShutdown(), a.vmFirmware(), a.vmProtect(), a.vmUnprotect(), a.vmMigrate())
 }
 
 func (a *app) vmShow() *cobra.Command {

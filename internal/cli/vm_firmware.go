@@ -129,7 +129,7 @@ func (a *app) showRestored(v client.VM) error {
 	case r == nil && v.Desired == "running":
 		a.progress("The VM was started meanwhile. To see whether it lost the state, run: haven vms " + name)
 	case r == nil:
-		a.progress(fmt.Sprintf("The state is in place. To start the VM, run on %s: virsh start %s", v.Owner, name))
+		a.progress("The state is in place. To start the VM, run: haven vm start " + name)
 	case r.Problem != "":
 		return fmt.Errorf("%s cannot write the state, and keeps trying: %s", v.Owner, r.Problem)
 	case hostIsAway(v):

@@ -15,14 +15,17 @@ import (
 
 func (a *app) vmMigrate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "migrate VM [HOST]", Short: "Live-migrate a VM to another host", Args: cobra.RangeArgs(1, 2),
+		Use: "migrate VM [HOST]", Short: "Move a VM to another host, live if it runs", Args: cobra.RangeArgs(1, 2),
 		Long: `Live-migrate a VM to HOST, or to the best host if none is given, within the VM's
 policy. Follow the progress with --wait or 'haven vms VM', and stop the
 migration with --cancel.
 
 A migration that cannot be carried out now is refused, with the reason. With
 --when-possible it is accepted and waits. Use that for each VM of a strict
-keep-together group: they migrate once you have requested it for all of them.`,
+keep-together group: they migrate once you have requested it for all of them.
+
+A VM that is shut off moves at once, with its UEFI and TPM state and its
+snapshots, and stays off.`,
 		Example: "  haven vm migrate web-1\n  haven vm migrate web-1 kvm-02 --reason \"a quieter host\"\n  haven vm migrate web-1 --cancel",
 	}
 	f := a.act(cmd, "the reason, for the audit log")
@@ -50,15 +53,16 @@ keep-together group: they migrate once you have requested it for all of them.`,
 		if *cancel {
 			done = "The migration of " + args[0] + " is cancelled."
 		}
+		vm, err := f.oneVM(cmd.Context(), args[0])
+		if err != nil && *wait { // Otherwise the request itself reports what is wrong.
+			return err
+		}
+		if err == nil && isOff(vm.VM) && !*cancel {
+			done, *wait = args[0]+" is shut off, so it moves without being started.", true
+		}
 		var last time.Time
-		if *wait {
-			vm, err := f.oneVM(cmd.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			if vm.Migration != nil {
-				last = vm.Migration.BegunAt
-			}
+		if vm.Migration != nil {
+			last = vm.Migration.BegunAt
 		}
 		if err := f.do(cmd.Context(), "/v1/vms/"+url.PathEscape(args[0])+"/migrate", act, done); err != nil || !*wait {
 			return err
@@ -112,9 +116,12 @@ func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (
 			return err
 		}
 	}
-	if vm.State == haven.VMPaused {
+	switch {
+	case vm.State == haven.VMPaused:
 		a.progress(fmt.Sprintf("%s is on %s, and stays paused.", vm.Name, host))
-	} else {
+	case isOff(vm.VM):
+		a.progress(fmt.Sprintf("%s is on %s, and stays shut off.", vm.Name, host))
+	default:
 		a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, host))
 	}
 	return nil

@@ -174,6 +174,9 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 		if vm.Owner != host || vm.OwnerBoot != boot || vm.Phase == PhaseFreed {
 			continue
 		}
+		if vm.StopRequested() {
+			s.leaveOff(vm)
+		}
 		if vm.Desired != DesiredRunning {
 			continue
 		}

@@ -31,6 +31,9 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 			ID: c.VM, Name: c.Name, MemoryMiB: c.MemoryMiB, VCPUs: c.VCPUs, Definition: c.Definition, Facts: c.Facts, Autostart: c.Autostart,
 			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch, Passenger: c.Passenger,
 		}
+		if c.Stopped {
+			s.VMs[c.VM].Desired = DesiredStopped
+		}
 		s.factsRead(s.VMs[c.VM])
 		s.sourceRead(s.VMs[c.VM])
 		return nil
@@ -171,6 +174,10 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	if err := vm.settled(); err != nil {
 		return err
 	}
+	if vm.StopRequested() {
+		s.leaveOff(vm)
+		return nil
+	}
 	by := cmp.Or(c.By, FreedByGone)
 	switch by {
 	case FreedByGone:
@@ -191,7 +198,11 @@ func (c FreeVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not freed by %q with this command", c.VM, by)
 	}
 	why := Freed{By: by, Host: c.Host, Boot: c.Boot, At: c.At, Detail: c.Detail}
-	s.beginOutage(vm, why, vm.Incident)
+	cause := why
+	if c.FailedStart {
+		cause.By = FreedByFailure
+	}
+	s.beginOutage(vm, cause, vm.Incident)
 	vm.free(why)
 	return nil
 }

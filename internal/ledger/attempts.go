@@ -79,8 +79,8 @@ type RetryVM struct {
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty" level:"4"`
 }
 
-// StartVM is an operator's request that a VM which its user stopped is to run again, though
-// the host where it was is gone.
+// StartVM is an operator's request that a VM which its user stopped is to run again. Below
+// LifecycleLevel, the host where it was must be gone.
 type StartVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -185,7 +185,7 @@ func (c StartVM) apply(s *State, _ Position) error {
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
 		return reworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
-	case s.Boots(vm.Owner, vm.OwnerBoot):
+	case s.Boots(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
 		return reworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
 	if err := vm.settled(); err != nil {

@@ -69,7 +69,7 @@ func decodeAboutClaim(e envelope) (Command, error) {
 	case ReportGuard{}.kind():
 		return body[ReportGuard](e)
 	}
-	return decodeAboutRoll(e)
+	return decodeAboutLifecycle(e)
 }
 
 // Guarded reports whether a host, in its registered boot, starts no protected VM without the master.

@@ -95,6 +95,8 @@ type ProtectVM struct {
 	Autostart bool `json:"autostart,omitempty"`
 	// Passenger is [VM.Passenger]. It never ends the protection of a VM that has it.
 	Passenger bool `json:"passenger,omitempty" level:"2"`
+	// Stopped says that a VM which the ledger does not have yet is shut off.
+	Stopped bool `json:"stopped,omitempty" level:"5"`
 }
 
 // ForgetVM ends the protection of a VM that its user undefined at its owner.
@@ -147,6 +149,8 @@ type FreeVM struct {
 	By     FreedBy      `json:"by,omitempty"`
 	Detail string       `json:"detail"`
 	At     time.Time    `json:"at"`
+	// FailedStart says that the VM did not crash: libvirt stopped it for a user, and failed to start it again.
+	FailedStart bool `json:"failed_start,omitempty" level:"5"`
 }
 
 // HoldVM records why a VM is not started, or that nothing holds it any more.

@@ -189,6 +189,9 @@ func scriptedHistory() (all []happened) {
 	)...) {
 		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
 	}
+	for _, c := range operatedHistory() {
+		all = append(all, happened{c, Position{Index: uint64(len(all) + 1), Term: pos.Term}})
+	}
 	return all
 }
 

@@ -165,7 +165,7 @@ func (c StartVM) events(s *State) []Event {
 	if vm := s.VMs[c.VM]; vm == nil || vm.Phase != PhaseOwned {
 		return nil
 	}
-	return operatorEvent(c.At, "", c.VM, "", "%s asked to start %s, which was stopped on a host that is down", c.By, s.nameOf(c.VM))
+	return operatorEvent(c.At, "", c.VM, "", "%s asked to start %s", c.By, s.nameOf(c.VM))
 }
 
 func (c HoldVM) events(s *State) []Event {
@@ -180,13 +180,21 @@ func (c HoldVM) events(s *State) []Event {
 	return one(e)
 }
 
+// StartVerb is "started" for a VM that an operator starts, and otherwise "restarted".
+func (vm *VM) StartVerb() string {
+	if vm.Freed != nil && vm.Freed.By == FreedByOperator {
+		return "started"
+	}
+	return "restarted"
+}
+
 func (c CommitOrder) events(s *State) []Event {
 	o := c.Order
 	vm := s.VMs[o.VM]
 	if vm == nil || vm.Epoch >= o.Epoch {
 		return nil
 	}
-	return one(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s is being restarted on %s", s.nameOf(o.VM), o.Target) + ExplainDark(c.Dark)})
+	return one(Event{Kind: "vm-ordered", At: c.At, Host: o.Target, VM: o.VM, Incident: vm.Incident, Text: fmt.Sprintf("%s is being %s on %s", s.nameOf(o.VM), vm.StartVerb(), o.Target) + ExplainDark(c.Dark)})
 }
 
 func (c ReportOrder) events(s *State) []Event {

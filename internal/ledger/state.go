@@ -278,42 +278,14 @@ type VM struct {
 	ChangedDisksAccepted bool `json:"changed_disks_accepted,omitempty" level:"3"`
 	// Save is its latest stop with saved memory; see [VM.Saved].
 	Save Save `json:"save,omitzero" level:"4"`
+	// Stop is an operator's latest request to shut it down; see [VM.StopRequested].
+	Stop StopRequest `json:"stop,omitzero" level:"5"`
+	// RelocatedIn is the epoch that began with its latest move while stopped.
+	RelocatedIn haven.Epoch `json:"relocated_in,omitempty" level:"5"`
 	// History is the copy of its snapshot and checkpoint metadata.
 	History HistoryCopy `json:"history,omitzero" level:"4"`
 	// Outages are the latest periods in which it was down, the latest at the end.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
-}
-
-// FreedBy says what allows a new start.
-type FreedBy string
-
-// The ways in which a VM loses its owner.
-const (
-	FreedByProof  FreedBy = "owner-proved-dead"
-	FreedByReboot FreedBy = "owner-rebooted"
-	FreedByGone   FreedBy = "owner-says-gone"
-	FreedByBeat   FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
-	FreedByStop   FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
-	// FreedByRemedy is for a VM that did not go on, and was stopped to be started again. It
-	// counts as a failure of its host.
-	FreedByRemedy FreedBy = "stopped-in-trouble"
-	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
-	FreedByShutdown FreedBy = "shut-down-for-planned-work"
-	// FreedByOperator is for a VM that its user had stopped on a host which is gone.
-	FreedByOperator FreedBy = "wanted-by-an-operator"
-	FreedByRefusal  FreedBy = "order-refused"
-	FreedByFailure  FreedBy = "start-failed"
-	// FreedByFence is for a VM that can no longer write on a host that may be alive; see FreeFenced.
-	FreedByFence FreedBy = "fenced-on-its-owner"
-)
-
-// Freed says why, on what evidence and when a VM lost its owner.
-type Freed struct {
-	By     FreedBy      `json:"by"`
-	Host   haven.HostID `json:"host"`
-	Boot   haven.BootID `json:"boot"`
-	At     time.Time    `json:"at"`
-	Detail string       `json:"detail,omitempty"`
 }
 
 // OrderRecord is an order with what became of it.

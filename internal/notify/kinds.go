@@ -199,7 +199,7 @@ func vmKinds() []Kind {
 		{"vm-unprotected", ClassVM, Info, false, "{subject} is no longer protected", "If it should be protected, run: haven vm show {vm}"},
 		{
 			"vm-autostart-waits", ClassVM, Warning, true, "The autostart of {subject} is still off",
-			"Resolve what it waits for. Until then, after each boot of {host}, run there: virsh start {vm}",
+			"Resolve what it waits for. Until then, after each boot of {host}, run: haven vm start {vm}",
 		},
 		{
 			KindAutostartLost, ClassVM, Warning, false, "The autostart of {subject} stays off",

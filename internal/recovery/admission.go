@@ -47,11 +47,11 @@ func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	return Admission{c.VM, c.Host, before, lookWithStarts(&trial, in, cfg)}
 }
 
-// AdmitStranded prepares the admission check of "haven vm start". It admits what the ledger will
+// AdmitStopped prepares the admission check of "haven vm start". It admits what the ledger will
 // reject, because the ledger's reason is the useful one.
-func AdmitStranded(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
+func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
 	vm := s.VMs[id]
-	if !Stranded(s, vm) || s.ClaimOn(id).Host != "" {
+	if !vm.IsStopped() || s.ClaimOn(id).Host != "" {
 		return Admission{}
 	}
 	before := lookWithStarts(s, in, cfg)

@@ -161,10 +161,10 @@ func TestAdmissionOfAStrandedVM(t *testing.T) {
 		}
 	}
 	const noRoom = "there would be no room for web if b failed (restart.host_failures is 1)"
-	check(AdmitStranded(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
-	check(AdmitStranded(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
+	check(AdmitStopped(w.state, withRoom(1, 1), w.cfg, w.web.ID), Shortage{})
+	check(AdmitStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{"b", noRoom})
 	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{})
 	w.must(t, ledger.StartVM{VM: w.web.ID, Epoch: w.web.Epoch, By: "op", At: w.now})
-	check(AdmitStranded(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
+	check(AdmitStopped(w.state, withRoom(1, 0), w.cfg, w.web.ID), Shortage{})
 	check(Admit(w.state, withRoom(1, 1), w.cfg, w.claimOf("two", "c")), Shortage{"c", noRoom})
 }

@@ -104,6 +104,9 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if s.Disarm != nil {
 		return errDisarmed(s)
 	}
+	if err := checkAtRest(s, in, cfg, vm); err != nil {
+		return err
+	}
 	if err := checkDisksFree(s, in, cfg, vm); err != nil {
 		return err
 	}

@@ -75,6 +75,9 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	case present == haven.Yes && listed:
 		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
 		mon.locations.trackStay(vm, migrating)
+		if vm.StopRequested() && mon.now.Sub(vm.Stop.At).Abs() > stopPatience {
+			mon.propose(ledger.WithdrawStop{VM: vm.ID, At: vm.Stop.At})
+		}
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
@@ -138,6 +141,8 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		return
 	}
 	switch {
+	case vm.StopRequested() && listed && view.Hung == "":
+		mon.recordStop(vm, info)
 	case mon.shutdowns.goingDown(s, vm, view): // see shutDownAll
 	case view.Leave == haven.LeaveShutdown:
 		// The host takes its VMs down with it. Their users did not stop them.
@@ -146,12 +151,11 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
 	case !listed && mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
 		// It arrived without its definition a moment ago, so nobody undefined it.
-		mon.freeGone(vm, "it ended on a host that had no definition of it yet")
+		mon.freeGone(vm, "it ended on a host that had no definition of it yet", false)
 	case !listed:
 		mon.forgetVM(vm)
 	case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):
-		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped, Saved: info.Reason == "saved" || info.ManagedSave})
-		mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
+		mon.recordStop(vm, info)
 	case view.Hung != "":
 		// That its process is gone proves nothing on storage that hangs, whatever
 		// the verdict is at this moment (P1).
@@ -172,14 +176,22 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
 		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
 		mon.wake(time.Millisecond)
+	case info.Reason == "failed": // libvirt's reason for a start that did not succeed
+		mon.freeGone(vm, "a snapshot revert or a restart by hand failed or was refused", true)
 	default:
-		mon.freeGone(vm, info.Reason)
+		mon.freeGone(vm, info.Reason, false)
 	}
 }
 
+// recordStop records that a VM was stopped on purpose.
+func (mon *vmMonitor) recordStop(vm *ledger.VM, info haven.VMInfo) {
+	mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredStopped, Saved: info.Reason == "saved" || info.ManagedSave})
+	mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
+}
+
 // freeGone frees a VM that stopped unexpectedly.
-func (mon *vmMonitor) freeGone(vm *ledger.VM, why string) {
-	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why})
+func (mon *vmMonitor) freeGone(vm *ledger.VM, why string, failedStart bool) {
+	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why, FailedStart: failedStart})
 	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " stopped unexpectedly (" + why + ")"})
 	mon.wake(time.Millisecond)
 }

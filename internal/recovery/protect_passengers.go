@@ -153,7 +153,7 @@ func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 			return id == vm.Owner || view.Verdict != haven.VerdictShutdown
 		}
 		_, listed := view.Inventory.Find(vm.ID)
-		stale := listed && vm.Runs() && vm.Migration != nil && vm.Migration.From == id && s.LeftDefinition(vm, id)
+		stale := listed && (vm.Runs() || vm.Relocated()) && vm.Migration != nil && vm.Migration.From == id && s.LeftDefinition(vm, id)
 		return id != vm.Owner && (stale || view.Inventory.Has(vm.ID) != haven.No)
 	})
 }

@@ -8,12 +8,14 @@ import (
 )
 
 // isStale reports whether a host's definition of a VM may be set aside: the VM left it there, and
-// runs on its owner. Any other definition is an operator's, who may be about to start the VM from it.
+// runs on its owner or was moved there while stopped. Any other definition is an operator's,
+// who may be about to start the VM from it.
 func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	if s.Disarm != nil {
 		return false
 	}
-	runsElsewhere := vm.Runs() && vm.Owner != host && !vm.OnTheMove() && s.Boots(vm.Owner, vm.OwnerBoot)
+	settled := vm.Runs() || vm.Relocated() && s.ClaimOn(vm.ID).Host == ""
+	runsElsewhere := settled && vm.Owner != host && !vm.OnTheMove() && s.Boots(vm.Owner, vm.OwnerBoot)
 	return runsElsewhere && s.LeftDefinition(vm, host) || neverArrived(s, vm, host)
 }
 

@@ -71,7 +71,7 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 		if info.Reason == "unknown" {
 			why = "QEMU paused it after an error; see its log on the host"
 		}
-		return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("%s. Check it, then run 'virsh resume %s', or 'virsh destroy %[2]s' and 'virsh start %[2]s'", why, plain.ShellWord(vm.Name))}
+		return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("%s. Check it, then run 'virsh resume %s' on its host, or 'haven vm shutdown %[2]s --force' and 'haven vm start %[2]s'", why, plain.ShellWord(vm.Name))}
 	case haven.StandingRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}

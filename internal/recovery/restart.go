@@ -168,7 +168,8 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
 	want := Wanted(s, vm, rs.cfg)
 	want.Lacks = rs.placement.lacks(s, vm)
-	if nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now).inPlace {
+	atHome := vm.Freed.By == ledger.FreedByOperator && s.Boots(vm.Owner, vm.OwnerBoot) && refuses(s, s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]) == ""
+	if atHome || nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now).inPlace {
 		want.Preferred = []haven.HostID{vm.Owner}
 	} else {
 		want.Failed = rs.failures(vm)

@@ -27,7 +27,7 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 	}
 	listed, roll := s.Fold(vm, said.absent)
 	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: said.dark, At: rs.now, Displaced: displacedByFailure(vm)})
-	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being restarted on %s: %s", vm.Name, h.ID, p.Why) + ledger.ExplainDark(said.dark)})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(said.dark)})
 	rs.wake(time.Millisecond)
 }
 

@@ -75,7 +75,7 @@ func TestFirmwareStateIsRestored(t *testing.T) {
 	boots(3, 2, blank)
 	s.havenOK(first, "vm", "migrate", g.Name, first.Name, "--wait") // This overwrites the last good files.
 	restore := printed(s.havenOK(first, "vms", g.Name))
-	says(4, "virsh shutdown db", restore...)
+	says(4, "haven vm shutdown db", restore...)
 	says(4, "haven vm firmware list db", "vm", "firmware", "restore", g.Name, "99")
 	says(2, "not the number", "vm", "firmware", "restore", g.Name, "latest")
 	stop(first)

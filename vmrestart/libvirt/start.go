@@ -117,6 +117,30 @@ func (c *Client) Start(ctx context.Context, id haven.VMID, xml []byte, o StartOp
 	return err
 }
 
+// StartDefined starts a VM from the definition that this host has, as "virsh start" does. Unlike Start,
+// it resumes a managed-save image. Its errors are those of Start.
+func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
+	const op = "start VM"
+	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
+		d, err := lookup(l, id)
+		if err != nil {
+			return err
+		}
+		xml, err := l.DomainGetXMLDesc(d, definitionFlags)
+		if err != nil {
+			return err
+		}
+		if err := refuseManaged(op, []byte(xml)); err != nil {
+			return err
+		}
+		if err := c.refuseLocked(ctx, l, xml); err != nil || !send() {
+			return err
+		}
+		return bootStored(l, d, false)
+	})
+	return changed(op, sent, err)
+}
+
 // startWith is Start. With an adaptation it runs an adapted copy if the definition does not
 // fit this host, and returns a note for each change.
 func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o StartOptions, a *Adaptation) ([]string, error) {

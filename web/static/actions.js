@@ -25,6 +25,12 @@ const onHost = (host, verb) => `/v1/hosts/${encodeURIComponent(host)}/${verb}`;
 const onVM = (vm, verb) => `/v1/vms/${encodeURIComponent(vm)}/${verb}`;
 const itsVMs = (host) => plural(host.vms || 0, "protected VM");
 
+// targetField asks for the host to which a VM should move.
+function targetField(vm) {
+  const others = (value("/v1/hosts") || []).filter((h) => h.role !== "witness" && h.host !== vm.owner && h.verdict === "healthy");
+  return { name: "to", label: "To which host?", options: [["", "Let Haven choose"], ...others.map((h) => [h.host, h.host])] };
+}
+
 // power sends a power command and says what became of it.
 async function power(host, action, body) {
   const answer = await act(onHost(host, "fence/" + action), body);
@@ -159,14 +165,40 @@ const ACTIONS = {
       fields: [REASON], send: (v) => act("/v1/fence/cap/reset", { reason: v.reason }), done: "The power-off limit is reset.",
     }),
   },
+  start: {
+    role: "operator", label: "Start …", run: ({ vm }) => {
+      const it = vmOf(vm);
+      ask({
+        title: `Start ${it.name}?`, submit: "Start",
+        says: [it.protected ? `It starts on ${it.owner} if it can, and otherwise on another host that fits.` : `It starts on ${it.owner}.`],
+        fields: [WHY], send: (v) => act(onVM(vm, "start"), { reason: v.reason }), done: `${it.name} is starting.`,
+      });
+    },
+  },
+  shutdown: {
+    role: "operator", label: "Shut down …", danger: true, run: ({ vm }) => ask({
+      title: `Shut ${vmOf(vm).name} down?`, danger: true, submit: "Shut down",
+      says: ["Its guest is asked to shut down, and the VM then stays off until you start it. A guest that ignores the request keeps running."],
+      fields: [WHY, { name: "force", tick: true, label: "Power it off at once; unsaved data is lost" }],
+      send: (v) => act(onVM(vm, "shutdown"), { reason: v.reason, force: v.force === "yes" }), done: `The shutdown of ${vmOf(vm).name} was requested.`,
+    }),
+  },
+  move: {
+    role: "operator", label: "Move …", run: ({ vm }) => {
+      const it = vmOf(vm);
+      ask({
+        title: `Move ${it.name}?`, submit: "Move", says: [`The VM moves from ${it.owner} with its UEFI and TPM state and its snapshots, and stays off.`],
+        fields: [targetField(it), WHY], send: (v) => act(onVM(vm, "migrate"), { to: v.to || undefined, reason: v.reason }), done: `${it.name} was moved.`,
+      });
+    },
+  },
   migrate: {
     role: "operator", label: "Migrate …", run: ({ vm }) => {
       const it = vmOf(vm);
-      const others = (value("/v1/hosts") || []).filter((h) => h.role !== "witness" && h.host !== it.owner && h.verdict === "healthy");
       ask({
         title: `Migrate ${it.name}?`, submit: "Migrate",
         says: [`The VM is live-migrated from ${it.owner}, with a short pause at the end. If no host satisfies its policy, the request is refused.`],
-        fields: [{ name: "to", label: "To which host?", options: [["", "Let Haven choose"], ...others.map((h) => [h.host, h.host])] }, WHY,
+        fields: [targetField(it), WHY,
           { name: "later", tick: true, label: "If it cannot migrate now, migrate it once it can" }],
         send: (v) => act(onVM(vm, "migrate"), { to: v.to || undefined, reason: v.reason, when_possible: v.later === "yes" || undefined }), done: `Migration of ${it.name} was requested.`,
       });
@@ -204,7 +236,7 @@ const ACTIONS = {
 };
 
 // Acts that undo each other share a button, so that the focus stays on it.
-const PAIRS = { arm: "disarm", "maintenance-end": "maintenance", "power-on": "power-off", "migrate-cancel": "migrate", "roll-resume": "roll-pause", "rebalance-cancel": "rebalance" };
+const PAIRS = { arm: "disarm", start: "shutdown", "maintenance-end": "maintenance", "power-on": "power-off", "migrate-cancel": "migrate", "roll-resume": "roll-pause", "rebalance-cancel": "rebalance" };
 
 // button makes the button of an action, or nothing for those who may not.
 export function button(name, names = {}) {

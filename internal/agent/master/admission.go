@@ -30,7 +30,7 @@ func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, co
 	}
 	defer func() { <-sv.claiming }()
 	shortage := sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
-		return recovery.AdmitStranded(s, in, cfg, id)
+		return recovery.AdmitStopped(s, in, cfg, id)
 	})
 	if shortage.Why != "" && sv.d.Config.Current().Restart.Admission == config.GuardEnforce {
 		return api.Refused("cannot start %s: %s. %s", name, shortage.Why, makeRoom)

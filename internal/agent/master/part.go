@@ -103,6 +103,7 @@ type Server struct {
 	guardLists guardLists
 	claiming   chan struct{} // held while a claim or an operator's start is decided
 	planning   sync.Mutex    // held while its admission check runs, which may take longer
+	operating  sync.Map      // the IDs of the VMs with a VMRequest in progress
 }
 
 // Surveyor asks hosts whether they meet the needs of VMs.

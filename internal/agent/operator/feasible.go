@@ -92,17 +92,6 @@ func (cm *Commands) checkMove(ctx context.Context, name string, id haven.VMID, u
 	})
 }
 
-// checkStart refuses to start a stopped VM that would only wait.
-func (cm *Commands) checkStart(v client.VM) error {
-	return cm.feasible("cannot start "+v.Name, false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
-		vm := s.VMs[v.VM]
-		if !recovery.Stranded(s, vm) {
-			return nil // The ledger answers these.
-		}
-		return recovery.CheckStart(s, in, cfg, vm)
-	})
-}
-
 // checkRetry refuses a retry that would start nothing.
 func (cm *Commands) checkRetry(v client.VM) error {
 	return cm.feasible("cannot retry "+v.Name, false, func(s *ledger.State, _ recovery.Input, _ recovery.Config) error {

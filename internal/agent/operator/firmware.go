@@ -19,9 +19,9 @@ func (cm *Commands) restoreFirmware(ctx context.Context, c *api.Call, q client.A
 	name := plain.ShellWord(vm.Name)
 	switch {
 	case vm.Phase == string(ledger.PhaseOwned) && vm.Desired == string(ledger.DesiredRunning):
-		return api.Refused("%s is not stopped; run 'virsh shutdown %s' on %s, and wait until 'haven vms %[2]s' shows it as shut off", vm.Name, name, vm.Owner)
+		return api.Refused("%s is not stopped; first run: haven vm shutdown %s --wait", vm.Name, name)
 	case vm.State == haven.VMShutOff && vm.Reason == "saved":
-		return api.Refused("%s is saved, and would resume with the state in its memory image; resume it on %s and shut it down first", vm.Name, vm.Owner)
+		return api.Refused("%s is saved, and would resume with the state in its memory image; resume it with 'haven vm start %s', and shut it down first", vm.Name, name)
 	}
 	digest, err := cm.d.Actions.FirmwareDigest(vm.VM, earlier.Copy.Data)
 	if err != nil {

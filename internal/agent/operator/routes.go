@@ -185,7 +185,7 @@ func (ap *API) actRoutes() []api.Route {
 		ap.act("/v1/disarm", api.NeedOperator, "Disarms recovery: Haven fences no host and restarts no VM.", ap.commands.arm(false)),
 		ap.act("/v1/hosts/{host}/maintenance", api.NeedOperator, "Puts a host into maintenance.", ap.commands.maintenance(true)),
 		ap.act("/v1/hosts/{host}/maintenance/end", api.NeedOperator, "Ends a host's maintenance.", ap.commands.maintenance(false)),
-		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Requests the migration of a VM, or cancels it.", ap.commands.askMove),
+		ap.act("/v1/vms/{vm}/migrate", api.NeedOperator, "Requests the migration of a VM, or cancels it. A stopped VM moves at once, and stays off.", ap.commands.askMove),
 		ap.act("/v1/hosts/{host}/confirm-dead", api.NeedOperator,
 			"Confirms that a host is off, so that its VMs can restart elsewhere.", ap.commands.confirmDead),
 		ap.act("/v1/hosts/{host}/release", api.NeedAdmin, "Stops waiting for a host to report after the ledger was restored.", ap.commands.releaseHost),
@@ -328,7 +328,8 @@ func (ap *API) policyRoutes() []api.Route {
 			Errors: mayBeRefused,
 		},
 		ap.act("/v1/vms/{vm}/retry", api.NeedOperator, "Retries the start of a waiting VM now.", ap.commands.retryVM),
-		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a VM that was stopped before its host failed.", ap.commands.startVM),
+		ap.act("/v1/vms/{vm}/start", api.NeedOperator, "Starts a stopped VM.", ap.commands.startVM),
+		ap.act("/v1/vms/{vm}/shutdown", api.NeedOperator, "Asks a VM's guest to shut down or, with force, powers the VM off.", ap.commands.shutDownVM),
 		ap.act("/v1/vms/{vm}/firmware/restore", api.NeedOperator, "Gives a stopped VM an earlier UEFI and TPM state.", ap.commands.restoreFirmware),
 		ap.act("/v1/vms/{vm}/firmware/discard", api.NeedAdmin, "Deletes an earlier UEFI and TPM state of a VM.", ap.commands.discardFirmware),
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
-	"github.com/haven-ha/haven/internal/plain"
 )
 
 // retryVM retries the start of a waiting VM now.
@@ -64,27 +63,7 @@ func (cm *Commands) checkDefinitionFrom(ctx context.Context, vm client.VM, host 
 	return nil
 }
 
-// startVM starts a VM that its user had stopped before its host died.
-func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
-	vm, err := cm.d.Views.FindVM(c.Path("vm"))
-	if err != nil {
-		return err
-	}
-	if vm.State == haven.VMRunning {
-		return api.Refused("%s is already running on %s", vm.Name, vm.Owner)
-	}
-	if vm.Hold.Reason != "" && vm.Desired == string(ledger.DesiredRunning) {
-		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.HoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
-	}
-	if err := cm.checkStart(vm); err != nil {
-		return err
-	}
-	return cm.d.Admission.AdmitStart(ctx, vm.VM, vm.Name, func() error {
-		return cm.audit.commitOne(ctx, ledger.StartVM{VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now()})
-	})
-}
-
-// askMove records or cancels an operator's request to migrate a VM.
+// askMove records or cancels an operator's request to migrate a VM. A stopped VM moves at once.
 func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) error {
 	name := c.Path("vm")
 	var found []haven.VMID
@@ -100,6 +79,9 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	}
 	if _, known := cm.d.Config.Current().Host(q.To); q.To != "" && !known {
 		return fmt.Errorf("host %q: %w", q.To, haven.ErrNotFound)
+	}
+	if !q.Cancel && cm.movesStopped(name) {
+		return cm.onVM(ctx, name, q, cm.d.Admission.MoveStopped)
 	}
 	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {

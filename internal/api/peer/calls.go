@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // Calls holds every call that an agent can make and must answer.
@@ -47,6 +48,11 @@ type Calls struct {
 	// Before a migration: the master to the source, and the source to the target.
 	MigrationNeeds   *Endpoint[MigrationNeedsRequest, MigrationNeeds]
 	PrepareMigration *Endpoint[PrepareRequest, haven.NeedCheck]
+
+	// The master to a host, about a stopped VM.
+	StartDefined   *Endpoint[StoppedRequest, None]
+	StoppedHistory *Endpoint[StoppedRequest, vmrestart.History]
+	ReceiveStopped *Endpoint[ReceiveRequest, None]
 
 	// A host to the master.
 	SignerChain        *Endpoint[None, Chain]
@@ -167,6 +173,9 @@ func (c *Calls) addMastersCalls() {
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)
 	c.FinishMigration = add[LandRequest, bool](c, "POST "+PathLand, small, large, strict)
 	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
+	c.StartDefined = add[StoppedRequest, None](c, "POST "+PathStartDefined, small, small, strict)
+	c.StoppedHistory = add[StoppedRequest, vmrestart.History](c, "POST "+PathStoppedHistory, small, large, strict)
+	c.ReceiveStopped = add[ReceiveRequest, None](c, "POST "+PathReceiveStopped, large, small, strict)
 	c.CanRoll = add[CanRollRequest, string](c, "POST "+PathCanRoll, small, small, lenient)
 	c.RunJob = add[JobRequest, JobAnswer](c, "POST "+PathRunJob, small, small, strict)
 	c.Halt = add[HaltRequest, None](c, "POST "+PathHalt, small, small, strict)

@@ -40,7 +40,7 @@ type StandsRequest struct {
 }
 
 // ShutDownRequest has an agent ask a VM's guest to shut down, for planned work on its
-// host. The answer is a StopAnswer.
+// host or for an operator. The answer is a StopAnswer.
 type ShutDownRequest struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
@@ -49,4 +49,6 @@ type ShutDownRequest struct {
 	Term  haven.Term   `json:"term"`
 	// Resume allows the host to resume a guest that its user paused.
 	Resume bool `json:"resume,omitempty" level:"5"`
+	// StayOff says that an operator asks, so that the stop counts as one by the VM's user.
+	StayOff bool `json:"stay_off,omitempty" level:"5"`
 }

@@ -71,9 +71,10 @@ func vmAction(route, vm string, d details) action {
 		return policyAction(vm, d)
 	}
 	return map[string]action{
-		"migrate": {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
-		"retry":   {"retry", "retried", "the start of " + vm},
-		"start":   {"start", "started", vm},
+		"migrate":  {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
+		"retry":    {"retry", "retried", "the start of " + vm},
+		"start":    {"start", "started", vm},
+		"shutdown": {"request", "requested", "the shutdown of " + vm},
 	}[route]
 }
 

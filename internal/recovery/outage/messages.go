@@ -194,6 +194,9 @@ func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 	}
 	began := event("vm-ended")
 	began.Severity, began.Text = notify.Warning, fmt.Sprintf("%s stopped unexpectedly on %s.", first.VM.Name, first.Host)
+	if first.Cause == ledger.FreedByFailure {
+		began.Text = fmt.Sprintf("%s stopped on %s, because a snapshot revert or a restart by hand failed or was refused.", first.VM.Name, first.Host)
+	}
 	if first.WithHost() {
 		var names []string
 		for _, a := range down {

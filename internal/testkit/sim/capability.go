@@ -236,6 +236,17 @@ func (h hypervisor) Keep(ctx context.Context, id haven.VMID) error {
 	return h.change(ctx, "define", id, func() error { return h.v.Keep(ctx, id) })
 }
 
+func (h hypervisor) Define(ctx context.Context, xml []byte) error {
+	if err := h.l.gate(ctx); err != nil {
+		return err
+	}
+	return h.v.Define(ctx, xml)
+}
+
+func (h hypervisor) StartDefined(ctx context.Context, id haven.VMID) error {
+	return h.change(ctx, "start", id, func() error { return h.l.h.Machine.HookedStart(id, nil, h.l.h.hook) })
+}
+
 func (h hypervisor) SetAside(ctx context.Context, id haven.VMID) error {
 	return h.change(ctx, "set aside", id, func() error { return h.v.SetAside(ctx, id) })
 }

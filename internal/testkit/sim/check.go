@@ -31,6 +31,7 @@ type checker struct {
 	starts        map[haven.OrderID]int         // how often an order made a VM run
 	runs          map[haven.VMID]haven.OrderID  // by which order a VM runs
 	holders       map[haven.VMID]holder
+	stopped       map[haven.VMID]bool // its holder has reported that it is off
 	dark          *darkRule
 	uptime        uptime
 	downs         []powerDown
@@ -101,7 +102,7 @@ const (
 func newChecker(c *Cluster) *checker {
 	return &checker{
 		c: c, boots: map[haven.HostID]haven.BootID{}, applied: map[uint64]ledger.Position{}, terms: map[uint64]time.Duration{},
-		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, dark: newDarkRule(),
+		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, stopped: map[haven.VMID]bool{}, dark: newDarkRule(),
 		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{}, guarded: map[haven.VMID]bool{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
 		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},

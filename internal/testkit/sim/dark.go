@@ -74,6 +74,9 @@ func (k *checker) followDark(e Event) {
 		d.last[c.VM] = c.Host
 		d.given[c.VM] = holder{c.Host, c.Boot}
 		delete(d.moving, c.VM)
+	case ledger.RelocateVM:
+		d.last[c.VM] = c.To
+		d.given[c.VM] = holder{c.To, c.ToBoot}
 	case ledger.BeginMigration:
 		d.moving[c.VM] = c.Migration
 	case ledger.EndMigration:

@@ -30,7 +30,13 @@ func (k *checker) followProofs(c ledger.Command) {
 		k.holders[c.VM] = holder{c.Host, c.Boot}
 	case ledger.ObserveVM:
 		k.holders[c.VM] = holder{c.Host, c.Boot}
+		k.stopped[c.VM] = c.Desired == ledger.DesiredStopped
+	case ledger.StartVM:
+		if k.stopped[c.VM] {
+			delete(k.holders, c.VM)
+		}
 	case ledger.MoveVM:
+		delete(k.stopped, c.VM)
 		k.holders[c.VM] = holder{c.Host, c.Boot}
 	case ledger.FreeVM:
 		says(c.VM, holder{c.Host, c.Boot})
@@ -58,5 +64,6 @@ func (k *checker) followProofs(c ledger.Command) {
 			k.broken("P2", "%s is ordered to %s, and no proof is recorded that it is gone from %s in %s", shortVM(o.VM), o.Target, h.host, h.boot)
 		}
 		k.holders[o.VM] = holder{o.Target, o.TargetBoot}
+		delete(k.stopped, o.VM)
 	}
 }

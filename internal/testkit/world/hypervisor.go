@@ -232,6 +232,29 @@ func (h *Hypervisor) SetAutostart(ctx context.Context, id haven.VMID, on bool) e
 	return nil
 }
 
+// Define stores the definition of a VM that is not active.
+func (h *Hypervisor) Define(ctx context.Context, xml []byte) error {
+	v, err := parse(xml)
+	if err != nil {
+		return err
+	}
+	if err := h.enter(ctx); err != nil {
+		return err
+	}
+	defer h.m.w.mu.Unlock()
+	if old := h.m.vms[v.info.ID]; old != nil && old.info.State.Present() {
+		return errors.New("it is active")
+	}
+	h.m.define(v)
+	h.m.hint()
+	return nil
+}
+
+// StartDefined starts a VM as its user would on a host without a hook.
+func (h *Hypervisor) StartDefined(_ context.Context, id haven.VMID) error {
+	return h.m.HookedStart(id, nil, func(haven.VMInfo, []byte) error { return nil })
+}
+
 // Keep defines a VM that is active.
 func (h *Hypervisor) Keep(ctx context.Context, id haven.VMID) error {
 	if err := h.enter(ctx); err != nil {

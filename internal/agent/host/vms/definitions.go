@@ -17,6 +17,8 @@ import (
 type DefinitionEditor interface {
 	// SetAutostart sets whether libvirt starts the VM at boot.
 	SetAutostart(ctx context.Context, id haven.VMID, on bool) error
+	// Define stores a definition, and starts nothing.
+	Define(ctx context.Context, xml []byte) error
 	// Keep makes a transient VM persistent, with its current configuration.
 	Keep(ctx context.Context, id haven.VMID) error
 	// SetAside removes the definition of a VM that moved away. It must fail if the VM is active.
@@ -82,7 +84,16 @@ func SetAsideDir(cfg *config.Config) string { return filepath.Join(cfg.DataDir, 
 
 // setAside removes stale definitions of VMs that run elsewhere.
 func (df *Definitions) setAside(ctx context.Context, w instructions) {
+	select {
+	case df.replacing <- struct{}{}:
+		defer func() { <-df.replacing }()
+	default:
+		return // The next instructions repeat it.
+	}
 	for _, id := range w.setAside {
+		if time.Since(df.received[id]) < receivedFor {
+			continue
+		}
 		inv, _, _, _ := df.d.Inventory.Get()
 		info, listed := inv.Find(id)
 		if !listed || info.Manager != "" || inv.Has(id) != haven.No || df.orderPending(id) || time.Since(w.At) > instructionsTTL {

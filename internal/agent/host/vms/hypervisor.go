@@ -14,6 +14,8 @@ import (
 type Hypervisor interface {
 	vmrestart.Hypervisor
 	DefinitionEditor
+	// StartDefined starts a VM as this host has it, and resumes its saved memory if there is any.
+	StartDefined(ctx context.Context, id haven.VMID) error
 	// Definition returns a VM's definition as its next start will use it.
 	Definition(ctx context.Context, id haven.VMID) ([]byte, error)
 	// Facts parses the definition of a VM on this host. An invalid policy is reported in the facts,

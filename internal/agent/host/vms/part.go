@@ -98,6 +98,9 @@ type Definitions struct {
 	takeovers    *takeovers
 	protected    atomic.Pointer[[]haven.VMStanding] // the master's latest list of VMs protected here
 	instructions chan instructions                  // holds the latest instructions only
+
+	replacing chan struct{}            // held while definitions are set aside or received
+	received  map[haven.VMID]time.Time // when stopped VMs moved here; guarded by replacing
 }
 
 // Migrations runs both ends of live migrations.
@@ -138,11 +141,12 @@ type Parts struct {
 	Migrations  *Migrations
 	Health      *Health
 	Responses   *Responses
+	Stopped     *Stopped
 }
 
 // New returns the parts without starting them. It does no I/O.
 func New(d Deps) *Parts {
-	definitions := &Definitions{d: &d, instructions: make(chan instructions, 1)}
+	definitions := &Definitions{d: &d, instructions: make(chan instructions, 1), replacing: make(chan struct{}, 1), received: map[haven.VMID]time.Time{}}
 	orders := &Orders{d: &d, definitions: definitions}
 	histories := &historysync.Syncer{Host: d.Host, Boot: d.Boot, Libvirt: d.Histories, Master: historyMaster{&d}, Keys: orders.FirmwareKeys, Log: d.Log}
 	migrations := &Migrations{d: &d, definitions: definitions, histories: histories, moves: newOutgoing(), arrivals: newArrivals()}
@@ -156,5 +160,6 @@ func New(d Deps) *Parts {
 			Conditions: newConditions(), Guests: newGuestChecks(d.Config.Current().Response.GuestHung.Silence),
 		},
 		Responses: &Responses{d: &d, definitions: definitions, migrations: migrations},
+		Stopped:   &Stopped{d: &d, definitions: definitions, migrations: migrations, orders: orders},
 	}
 }

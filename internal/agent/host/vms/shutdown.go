@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/recovery"
 )
 
 // shutdownGrace is how long after a request a guest counts as shutting down. The master repeats the
@@ -34,9 +35,8 @@ func (m *outgoing) noteShutdown(id haven.VMID) {
 	m.shuttingDown[id] = time.Now().Add(shutdownGrace)
 }
 
-// ServeShutDown asks a guest to shut down for planned work on this host, and reports whether the VM
-// is gone. The request is journaled first, so that the stop is not mistaken for one by the VM's
-// user.
+// ServeShutDown asks a guest to shut down, and reports whether the VM is gone. A request for planned
+// work is journaled first, so that the stop is not mistaken for one by the VM's user.
 func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q peer.ShutDownRequest) (peer.StopAnswer, error) {
 	if rs.d.Hypervisor == nil {
 		return peer.StopAnswer{}, api.Refused("this host cannot stop VMs")
@@ -56,11 +56,13 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 		}
 		return goneAnswer(inv, q.VM, rs.d.Heartbeats.HungStore()), nil
 	}
-	rs.migrations.moves.noteShutdown(q.VM)
-	if err := rs.d.Executor.Release(q.VM); err != nil {
-		return peer.StopAnswer{}, err
+	if !q.StayOff {
+		rs.migrations.moves.noteShutdown(q.VM)
+		if err := rs.d.Executor.Release(q.VM); err != nil {
+			return peer.StopAnswer{}, err
+		}
 	}
-	if info, _ := inv.Find(q.VM); q.Resume && pausedByUser(info) {
+	if info, _ := inv.Find(q.VM); q.Resume && recovery.PausedByUser(info) {
 		if err := rs.d.Remediator.Resume(ctx, q.VM); err != nil {
 			return peer.StopAnswer{}, err
 		}
@@ -69,11 +71,6 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 		return peer.StopAnswer{}, err
 	}
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
-}
-
-// pausedByUser reports whether a VM is paused on purpose, and not for an error or a job of libvirt.
-func pausedByUser(info haven.VMInfo) bool {
-	return info.State == haven.VMPaused && (info.Reason == "user" || info.Reason == "from-snapshot")
 }
 
 var errNotEmpty = errors.New("VMs are still being moved or shut down")

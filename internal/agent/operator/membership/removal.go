@@ -21,12 +21,16 @@ import (
 // removalEvery is how often the master looks at a removal.
 const removalEvery = time.Second
 
+// moveAgain is the pause after a stopped VM could not move. Each attempt makes hosts check its disks.
+const moveAgain = 10 * time.Second
+
 type action int
 
 const (
-	wait     action = iota
-	handOver        // make another voter the master
-	finish          // take the host out of the ledger and the settings
+	wait        action = iota
+	moveStopped        // move the host's stopped VMs to other hosts
+	handOver           // make another voter the master
+	finish             // take the host out of the ledger and the settings
 )
 
 // step is what the master does next about the host that is being removed. It follows from the
@@ -61,8 +65,10 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
 	case len(running) > 0:
 		return then(wait, "VMs are still on it: %s", plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
+	case len(stopped) > 0 && !h.Removal.Stopped && h.Maintenance != nil && h.Maintenance.VMs == ledger.MaintenanceMigrate:
+		return then(moveStopped, "VMs that are shut off are moving to other hosts: %s", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case len(stopped) > 0 && !h.Removal.Stopped:
-		return then(wait, "protected VMs are shut off on it: %s; start them, or repeat the command with --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
+		return then(wait, "protected VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case s.CheckEmpty(h, h.Removal.Stopped) != nil:
 		return then(wait, "an incident or a migration of it is still open")
 	case h.Over():
@@ -144,8 +150,12 @@ func (k *Keeper) nextStep() (next step) {
 func (k *Keeper) RunRemovals(ctx context.Context) {
 	defer k.failure.Store(nil)
 	for sleep.For(ctx, removalEvery) {
-		if err := k.take(ctx, k.nextStep()); err != nil {
+		next := k.nextStep()
+		if err := k.take(ctx, next); err != nil {
 			k.failure.Store(&err)
+			if next.do == moveStopped {
+				sleep.For(ctx, moveAgain)
+			}
 		} else {
 			k.failure.Store(nil)
 		}
@@ -155,6 +165,8 @@ func (k *Keeper) RunRemovals(ctx context.Context) {
 func (k *Keeper) take(ctx context.Context, s step) error {
 	switch s.do {
 	case wait:
+	case moveStopped:
+		return k.d.Commands.DrainStopped(ctx, s.host, s.removal.By, s.removal.Reason)
 	case handOver:
 		k.d.Log.Info("this master is being removed, and hands over to another voter")
 		return k.d.Consensus.Election.Transfer(ctx, "")

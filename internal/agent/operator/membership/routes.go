@@ -94,6 +94,11 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	if err := k.d.Commands.CheckConfirmation(ctx, id, q); err != nil {
 		return false, err
 	}
+	if q.Drain && !q.Stopped {
+		if err := k.d.Commands.DrainStopped(ctx, id, q.By, q.Reason); err != nil {
+			return false, err
+		}
+	}
 	cmd := ledger.RemoveHost{Host: id, Boot: h.Boot, Stopped: q.Stopped, Listed: managed, By: q.By, At: c.At}
 	if managed {
 		return false, k.unlist(ctx, id, q.By, q.Reason, false, cmd)
@@ -114,9 +119,15 @@ func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *ap
 			again = *h.Removal
 		}
 	})
+	mustMove := len(stopped) > 0 && !q.Stopped && !again.Stopped
+	if mustMove && q.Drain {
+		if err := k.d.Commands.CheckDrainStopped(id); err != nil {
+			return err
+		}
+	}
 	switch {
-	case len(stopped) > 0 && !q.Stopped && !again.Stopped:
-		return api.Refused("protected VMs are shut off on %s: %s. Start them, so that --drain moves them, or add --forget to leave them there unprotected. Nothing was changed",
+	case mustMove && !q.Drain:
+		return api.Refused("protected VMs are shut off on %s: %s. Add --drain to move them, or --forget to leave them there unprotected. Nothing was changed",
 			id, plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case again.By != "" && (!q.Drain || !alive):
 	case q.Drain:

@@ -65,13 +65,15 @@ func outageView(s *ledger.State, o ledger.Outage, now time.Time) client.Outage {
 		v.Cause, what = "host-rebooted", "%s rebooted"
 	case ledger.FreedByGone:
 		v.Cause, what = "vm-stopped", "Stopped unexpectedly on %s"
+	case ledger.FreedByFailure:
+		v.Cause, what = "vm-stopped", "A snapshot revert or a restart by hand failed on %s"
 	case ledger.FreedByRemedy:
 		v.Cause, what = "remediation", "Stopped on %s because it was hung or paused"
 	case ledger.FreedByShutdown:
 		v.Cause, what = "maintenance", "Shut down for maintenance of %s"
 	case ledger.FreedByBeat, ledger.FreedByStop:
 		what = "Stopped because %s lost its network or storage"
-	case ledger.FreedByProof, ledger.FreedByFence, ledger.FreedByOperator, ledger.FreedByRefusal, ledger.FreedByFailure:
+	case ledger.FreedByProof, ledger.FreedByFence, ledger.FreedByOperator, ledger.FreedByRefusal:
 	}
 	if c := outage.Cause(s, o); c != nil {
 		v.Incident, what = c.ID, "%s went down with the whole cluster"

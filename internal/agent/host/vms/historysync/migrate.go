@@ -89,3 +89,14 @@ func (s *Syncer) Receive(ctx context.Context, id haven.VMID, name string) error 
 	// Now rather than in the next round, when a backup tool may be deleting checkpoints.
 	return s.repair(ctx, t, &ans.Copy)
 }
+
+// Flush brings the ledger's copy of a stopped VM's metadata up to date, and returns the metadata.
+func (s *Syncer) Flush(ctx context.Context, id haven.VMID) (vmrestart.History, error) {
+	t := s.track(id)
+	if err := t.lock(ctx); err != nil {
+		return vmrestart.History{}, err
+	}
+	defer t.unlock()
+	t.running = false
+	return s.sync(ctx, t, false)
+}

@@ -1,0 +1,128 @@
+package vms
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/vmrestart"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
+)
+
+// receivedFor is how long the definition of a stopped VM that has moved here is not set aside. Until the
+// move is committed, the master may take it for one that the VM left here earlier.
+const receivedFor = 20 * time.Second
+
+// Stopped starts, sends and receives stopped VMs at an operator's request.
+type Stopped struct {
+	d           *Deps
+	definitions *Definitions
+	migrations  *Migrations
+	orders      *Orders
+}
+
+// check returns a fresh inventory if the master asks about a VM that is neither active nor starting here.
+func (st *Stopped) check(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (haven.Inventory, error) {
+	if err := st.migrations.checkRequest(from, q.Boot, q.Term); err != nil {
+		return haven.Inventory{}, err
+	}
+	inv := st.d.Inventory.Refresh(ctx)
+	switch {
+	case !inv.Complete:
+		return inv, api.Refused("libvirt does not list its VMs: %s", inv.Why)
+	case inv.Has(q.VM) != haven.No || st.definitions.orderPending(q.VM):
+		return inv, api.Refused("the VM is running or starting there")
+	}
+	return inv, st.definitions.refuseManaged(q.VM)
+}
+
+// ServeStart does what "virsh start" does, so libvirt's hook asks the start guard.
+func (st *Stopped) ServeStart(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (peer.None, error) {
+	if _, err := st.check(ctx, from, q); err != nil {
+		return peer.None{}, err
+	}
+	err := st.d.Hypervisor.StartDefined(ctx, q.VM)
+	if err != nil && !errors.Is(err, libvirt.ErrOutcomeUnknown) {
+		err = api.Refused("%s", err)
+	}
+	return peer.None{}, err
+}
+
+// ServeHistory returns the snapshot and checkpoint metadata of a stopped VM that is about to move away.
+func (st *Stopped) ServeHistory(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (vmrestart.History, error) {
+	if _, err := st.check(ctx, from, q); err != nil {
+		return vmrestart.History{}, err
+	}
+	history, err := st.migrations.histories.Flush(ctx, q.VM)
+	if err != nil {
+		return history, api.Refused("cannot save the VM's snapshot metadata: %s", err)
+	}
+	return history, nil
+}
+
+// ServeReceive prepares this host as for the start of a VM, and then only defines it.
+func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.ReceiveRequest) (peer.None, error) {
+	df := st.definitions
+	select {
+	case df.replacing <- struct{}{}:
+		defer func() { <-df.replacing }()
+	case <-ctx.Done():
+		return peer.None{}, ctx.Err()
+	}
+	inv, err := st.check(ctx, from, q.StoppedRequest)
+	if err != nil {
+		return peer.None{}, err
+	}
+	// This comes before any change, because libvirt names the file of UEFI variables after the VM.
+	if slices.ContainsFunc(inv.VMs, func(vm haven.VMInfo) bool { return vm.Name == q.Name && vm.ID != q.VM }) {
+		return peer.None{}, api.Refused("another VM there is named %s; rename or undefine it", q.Name)
+	}
+	if err := st.prepare(ctx, q); err != nil {
+		return peer.None{}, api.Refused("%s", err)
+	}
+	maps.DeleteFunc(df.received, func(_ haven.VMID, at time.Time) bool { return time.Since(at) > receivedFor })
+	df.received[q.VM] = time.Now()
+	if err := st.define(ctx, q); err != nil {
+		return peer.None{}, api.Refused("%s", err)
+	}
+	st.d.Inventory.Refresh(ctx)
+	st.d.Log.Info("defined a stopped VM that is moving to this host", "vm", q.Name, "uuid", q.VM)
+	return peer.None{}, nil
+}
+
+// prepare verifies a VM's disks, and puts its firmware state in place.
+func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
+	defer st.d.DiskProbe.Reads.Used()
+	vm := haven.Order{VM: q.VM, Name: q.Name}
+	err := st.d.Starts.Starter(vm, q.XML, q.Details, st.orders.FirmwareKeys()).Prepare(ctx)
+	if err == nil && q.Details.CheckDisks != nil {
+		err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks)
+	}
+	if errors.Is(err, vmrestart.ErrSuperseded) { // Its advice is for a VM that waits for a start.
+		return fmt.Errorf("the storage has newer images than the VM's recorded disks; bring its host back, or run 'haven vm start %s' and follow its advice", plain.ShellWord(q.Name))
+	}
+	return err
+}
+
+// define replaces whatever this host has of a VM. An old definition, its snapshots and its saved memory
+// are set aside, so that none of them can be taken for the VM's current state (P10).
+func (st *Stopped) define(ctx context.Context, q peer.ReceiveRequest) error {
+	xml, err := libvirt.Persistent(q.XML)
+	if err != nil {
+		return err
+	}
+	if err := st.d.Hypervisor.SetAside(ctx, q.VM); err != nil {
+		return err
+	}
+	if err := st.d.Hypervisor.Define(ctx, xml); err != nil || q.History.Empty() {
+		return err
+	}
+	return st.d.Histories.RestoreHistory(ctx, q.VM, q.History, true)
+}

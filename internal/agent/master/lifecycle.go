@@ -1,0 +1,265 @@
+package master
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/internal/sys/sleep"
+)
+
+const (
+	// lifecycleTimeout bounds one request. It leaves time to answer before the API gives up.
+	lifecycleTimeout = 13 * time.Second
+	// catchUpWithin is how long a request waits for the ledger to record a stop or an edit.
+	catchUpWithin = 6 * time.Second
+	catchUpEvery  = 200 * time.Millisecond
+)
+
+// VMRequest is an operator's request to start a VM, to shut it down, or to move it while it is stopped.
+type VMRequest struct {
+	VM   haven.VMID
+	Name string
+	Host haven.HostID // where it is
+	Act  client.Act
+	// Commit commits commands together with the request's audit entry.
+	Commit func(context.Context, ...ledger.Command) error
+}
+
+// vmOperation is a VMRequest in progress.
+type vmOperation struct {
+	VMRequest
+	sv   *Server
+	term *Term
+	verb string
+	// record is a copy of the VM's record in the ledger, or nil.
+	record *ledger.VM
+	// inventory is a fresh one of the VM's host, and info its entry. Both are empty if the host is off.
+	inventory haven.Inventory
+	info      haven.VMInfo
+}
+
+// operate runs one request for a VM at a time, with the VM's present state.
+func (sv *Server) operate(ctx context.Context, q VMRequest, verb string, do func(*vmOperation, context.Context) error) error {
+	op := &vmOperation{VMRequest: q, sv: sv, term: sv.reconciler.CurrentTerm(), verb: verb}
+	if op.term == nil {
+		return haven.ErrNotMaster
+	}
+	if _, busy := sv.operating.LoadOrStore(q.VM, true); busy {
+		return op.refuse("another request for it is in progress; try again in a moment")
+	}
+	defer sv.operating.Delete(q.VM)
+	ctx, cancel := context.WithTimeout(ctx, lifecycleTimeout)
+	defer cancel()
+	for began := time.Now(); ; {
+		if err := op.observe(ctx); err != nil {
+			return err
+		}
+		if op.record == nil || recovery.CaughtUp(op.record, op.inventory) {
+			return do(op, ctx)
+		}
+		if time.Since(began) > catchUpWithin || !sleep.For(ctx, catchUpEvery) {
+			return op.refuse("Haven has not yet recorded its stop or its latest definition on %s. Try again, or run: haven vms %s", op.Host, plain.ShellWord(q.Name))
+		}
+	}
+}
+
+// readRecord copies the VM's record, and reports whether its host may be on.
+func (op *vmOperation) readRecord() (hostOn bool) {
+	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		op.record = nil
+		if vm := s.VMs[op.VM]; vm != nil {
+			op.record, op.Host = new(*vm), vm.Owner
+		}
+		hostOn = s.Hosts[op.Host] != nil && !s.Hosts[op.Host].Over()
+	})
+	return hostOn
+}
+
+// observe reads the VM's record, and asks its host, because a report may be older than a user's last change.
+func (op *vmOperation) observe(ctx context.Context) error {
+	op.inventory, op.info = haven.Inventory{}, haven.VMInfo{}
+	if !op.readRecord() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+	defer cancel()
+	inv, err := op.sv.d.Peers.Inventory.Call(ctx, op.Host, op.sv.d.Ledger.Generation())
+	switch {
+	case err != nil:
+		return op.refuse("its host %s does not respond and is not confirmed off. For the next step, run: haven explain %[1]s", op.Host)
+	case inv.Has(op.VM) == haven.Unknown:
+		return op.refuse("libvirt on %s does not report its state. For the next step, run: haven explain %[1]s", op.Host)
+	}
+	op.inventory = inv
+	op.info, _ = inv.Find(op.VM)
+	return nil
+}
+
+func (op *vmOperation) active() bool { return op.inventory.Has(op.VM) == haven.Yes }
+
+func (op *vmOperation) refuse(format string, args ...any) error {
+	return api.Refused("cannot %s %s: %s", op.verb, op.Name, fmt.Sprintf(format, args...))
+}
+
+// check applies a rule to the cluster as it is now.
+func (op *vmOperation) check(rule func(*ledger.State, recovery.Input, recovery.Config) error) (err error) {
+	var input recovery.Input
+	op.sv.view(op.term, func(s *ledger.State, in recovery.Input, cfg recovery.Config) { input, err = in, rule(s, in, cfg) })
+	switch {
+	case err == nil:
+		return nil
+	case op.sv.reconciler.CollectsReports(op.term, input):
+		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
+	}
+	return op.refuse("%s", err)
+}
+
+// hostRefusal returns the reason with which a host refused a call, or "" if the outcome is unknown.
+func hostRefusal(err error) string {
+	if e, ok := errors.AsType[*client.Error](err); ok && e.Status == http.StatusConflict {
+		return e.Detail
+	}
+	return ""
+}
+
+// hostError describes the result of a call that makes the VM's host start or stop it.
+func (op *vmOperation) hostError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case hostRefusal(err) != "":
+		return op.refuse("%s: %s", op.Host, hostRefusal(err))
+	}
+	return fmt.Errorf("%s has not confirmed the request (%s), and may still %s %s; check with 'haven vms %s': %w",
+		op.Host, plain.Error(err), op.verb, op.Name, plain.ShellWord(op.Name), haven.ErrUnavailable)
+}
+
+func (op *vmOperation) stoppedRequest(boot haven.BootID) peer.StoppedRequest {
+	return peer.StoppedRequest{VM: op.VM, Boot: boot, Term: op.term.Term}
+}
+
+func (op *vmOperation) verifyLeadership(ctx context.Context) error {
+	return op.sv.d.Consensus.VerifyLeadership(ctx, op.term.Leadership)
+}
+
+// fetch reads the VM's definition from its host.
+func (op *vmOperation) fetch(ctx context.Context) (d recovery.Done, err error) {
+	if !op.info.Persistent {
+		return d, op.refuse("it is not protected, and no host that responds has its definition")
+	}
+	op.sv.reconciler.actions.FetchDefinition(ctx, recovery.Fetch{Host: op.Host, VM: op.VM}, &d)
+	if d.Err != nil {
+		return d, op.refuse("%s cannot read its definition: %s", op.Host, plain.Error(d.Err))
+	}
+	return d, nil
+}
+
+// StartVM starts a stopped VM. A protected one is freed, and recovery then orders its start.
+func (sv *Server) StartVM(ctx context.Context, q VMRequest) error {
+	return sv.operate(ctx, q, "start", (*vmOperation).start)
+}
+
+func (op *vmOperation) start(ctx context.Context) error {
+	vm, inPlace := op.record, false
+	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inPlace = recovery.StartsInPlace(s, vm, op.info) })
+	switch {
+	case op.active() && op.info.State == haven.VMPaused:
+		return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellWord(op.Name))
+	case op.active():
+		return api.Refused("%s is already running on %s", op.Name, op.Host)
+	case inPlace:
+		return op.startInPlace(ctx)
+	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning:
+		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.HoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
+	}
+	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		if !s.VMs[op.VM].IsStopped() {
+			return nil // The ledger answers these.
+		}
+		return recovery.CheckStart(s, in, cfg, s.VMs[op.VM])
+	})
+	if err != nil {
+		return err
+	}
+	return op.sv.AdmitStart(ctx, op.VM, op.Name, func() error {
+		return op.Commit(ctx, ledger.StartVM{VM: op.VM, Epoch: vm.Epoch, By: op.Act.By, At: time.Now()})
+	})
+}
+
+// startInPlace has libvirt on the VM's host start it. It checks for a second writer first, which the
+// start guard then repeats if it is on.
+func (op *vmOperation) startInPlace(ctx context.Context) error {
+	d, err := op.fetch(ctx)
+	if err != nil {
+		return err
+	}
+	claim := ledger.Claim{VM: op.VM, Name: op.Name, Host: op.Host, Boot: d.Boot, Writes: d.Facts.Needs.Writes}
+	err = op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		return recovery.CheckStartInPlace(s, in, cfg, claim)
+	})
+	if err != nil {
+		return err
+	}
+	if err := op.verifyLeadership(ctx); err != nil {
+		return err
+	}
+	_, err = op.sv.d.Peers.StartDefined.Call(ctx, op.Host, op.stoppedRequest(d.Boot))
+	return op.hostError(err)
+}
+
+// ShutDownVM asks a VM's guest to shut down or, with Act.Force, powers the VM off. A VM that is off
+// already is no error.
+func (sv *Server) ShutDownVM(ctx context.Context, q VMRequest) error {
+	return sv.operate(ctx, q, "shut down", (*vmOperation).shutDown)
+}
+
+func (op *vmOperation) shutDown(ctx context.Context) error {
+	if !op.active() {
+		return op.keepOff(ctx)
+	}
+	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		return recovery.CheckStop(s, in, cfg, op.Host, op.info, op.Act.Force)
+	})
+	if err != nil {
+		return err
+	}
+	q := peer.ShutDownRequest{VM: op.VM, Boot: op.inventory.Boot, Term: op.term.Term, Force: op.Act.Force, Resume: !op.Act.Force, StayOff: true}
+	if op.record != nil { // This comes first, so that no master restarts the VM if its host fails now.
+		q.Epoch = op.record.Epoch
+		if err := op.Commit(ctx, op.stopCommand()); err != nil {
+			return err
+		}
+	}
+	if err := op.verifyLeadership(ctx); err != nil {
+		return err
+	}
+	_, err = op.sv.d.Peers.ShutDown.Call(ctx, op.Host, q)
+	return op.hostError(err)
+}
+
+func (op *vmOperation) stopCommand() ledger.StopVM {
+	return ledger.StopVM{VM: op.VM, Epoch: op.record.Epoch, By: op.Act.By, At: time.Now()}
+}
+
+// keepOff answers the request to shut down a VM that is not active on its host.
+func (op *vmOperation) keepOff(ctx context.Context) error {
+	cancels := false
+	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) (err error) {
+		cancels, err = recovery.CheckStaysOff(s, in, cfg, op.Host, op.VM)
+		return err
+	})
+	if err != nil || !cancels || op.record == nil {
+		return err
+	}
+	return op.Commit(ctx, op.stopCommand())
+}

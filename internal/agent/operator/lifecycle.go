@@ -1,0 +1,99 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
+	"github.com/haven-ha/haven/internal/api"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/recovery"
+)
+
+// startVM starts a stopped VM.
+func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) error {
+	return cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.StartVM)
+}
+
+// shutDownVM shuts a VM down or powers it off.
+func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) error {
+	return cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.ShutDownVM)
+}
+
+// onVM carries out a request for a VM, unless that belongs to a cloud manager.
+func (cm *Commands) onVM(ctx context.Context, name string, q client.Act, do func(context.Context, master.VMRequest) error) error {
+	vm, err := cm.d.Views.FindVM(name)
+	switch {
+	case err != nil:
+		return err
+	case vm.Manager != "":
+		return api.Refused("%s belongs to %s; start, stop and move it there", vm.Name, vm.Manager.Title())
+	case vm.Owner == "":
+		return fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
+	}
+	return do(ctx, master.VMRequest{VM: vm.VM, Name: vm.Name, Host: vm.Owner, Act: q, Commit: cm.audit.commitOne})
+}
+
+// movesStopped reports whether a request to migrate a VM is about one that is off, and is to stay so.
+func (cm *Commands) movesStopped(name string) (stopped bool) {
+	vm, err := cm.d.Views.FindVM(name)
+	if err != nil {
+		return false // The caller reports that.
+	}
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		known := s.VMs[vm.VM]
+		if known == nil {
+			stopped = !vm.State.Present()
+			return
+		}
+		justStopped := known.Runs() && !known.OnTheMove() && haven.VMInfo{State: vm.State, Reason: vm.Reason}.Standing() == haven.StandingStopped
+		stopped = known.IsStopped() || justStopped
+	})
+	return stopped
+}
+
+// stoppedOn returns the ledger's VMs that are stopped on a host.
+func stoppedOn(s *ledger.State, host haven.HostID) (all []*ledger.VM) {
+	for _, id := range s.VMIDs() {
+		if vm := s.VMs[id]; vm.Owner == host && vm.IsStopped() {
+			all = append(all, vm)
+		}
+	}
+	return all
+}
+
+// CheckDrainStopped refuses the removal of a host that has a stopped VM which can move nowhere.
+func (cm *Commands) CheckDrainStopped(host haven.HostID) error {
+	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
+		for _, vm := range stoppedOn(s, host) {
+			if _, err := recovery.PlaceStopped(s, in, cfg, vm, "", nil); err != nil {
+				return fmt.Errorf("%s is shut off and cannot move (%w); --forget leaves such VMs there, unprotected", vm.Name, err)
+			}
+		}
+		return nil
+	})
+}
+
+// DrainStopped moves the stopped VMs of a host that is being removed, and returns the first failure.
+func (cm *Commands) DrainStopped(ctx context.Context, host haven.HostID, by, reason string) (first error) {
+	var all []master.VMRequest
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		for _, vm := range stoppedOn(s, host) {
+			all = append(all, master.VMRequest{VM: vm.ID, Name: vm.Name, Host: host, Act: client.Act{By: by, Reason: reason}, Commit: cm.audit.commitOne})
+		}
+	})
+	ctx = context.WithValue(ctx, auditKey{}, nil) // The audit entry belongs to the removal itself.
+	for _, q := range all {
+		err := cm.d.Admission.MoveStopped(ctx, q)
+		if errors.Is(err, haven.ErrNotMaster) {
+			return err
+		}
+		if first == nil {
+			first = err
+		}
+	}
+	return first
+}

@@ -1,0 +1,43 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestNoSuggestionIsMoreDestructiveThanTheInput(t *testing.T) {
+	for line, want := range map[string]string{
+		"host shutdown kvm-01":   "'haven host' takes",
+		"vm remove mail":         "'haven vm' takes",
+		"vm delete mail":         "'haven vm' takes",
+		"vm off mail":            "'haven vm' takes",
+		"vm reset mail":          "did you mean 'haven vm set'?",
+		"vm restore mail":        "'haven vm' takes",
+		"shutdown mail":          "unknown command \"shutdown\"\n",
+		"restart mail":           "unknown command \"restart\"\n",
+		"cluster sh":             "'haven cluster' takes",
+		"vm nprotect mail":       "did you mean 'haven vm protect'?",
+		"vm shutdown mail --for": "unknown flag --for\n",
+		"disarm --no":            "unknown flag --no\n",
+		"vm stop mail":           "did you mean 'haven vm shutdown'?",
+		"vm shutdwon mail":       "did you mean 'haven vm shutdown'?",
+		"vm shutdown x --froce":  "did you mean --force?",
+	} {
+		wantUsageError(t, want, strings.Fields(line)...)
+	}
+}
+
+func TestHelpLeadsWithTenCommands(t *testing.T) {
+	root := (&app{Env: Env{Getenv: func(string) string { return "" }}}).tree()
+	daily := regexp.MustCompile(`(?m)^  haven (.*?)  `).FindAllStringSubmatch(strings.Split(root.Long, "\n\n")[1], -1)
+	if len(daily) != 10 {
+		t.Errorf("the help begins with %d commands, want 10", len(daily))
+	}
+	for _, line := range daily {
+		c, rest, err := root.Find(strings.Fields(line[1]))
+		if err != nil || c.ParseFlags(rest) != nil || c.ValidateArgs(c.Flags().Args()) != nil {
+			t.Errorf("haven %s is not a valid command line", line[1])
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package ledger
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// FreedBy says what allows a new start.
+type FreedBy string
+
+// The ways in which a VM loses its owner.
+const (
+	FreedByProof  FreedBy = "owner-proved-dead"
+	FreedByReboot FreedBy = "owner-rebooted"
+	FreedByGone   FreedBy = "owner-says-gone"
+	FreedByBeat   FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
+	FreedByStop   FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
+	// FreedByRemedy is for a VM that did not go on, and was stopped to be started again. It
+	// counts as a failure of its host.
+	FreedByRemedy FreedBy = "stopped-in-trouble"
+	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
+	FreedByShutdown FreedBy = "shut-down-for-planned-work"
+	// FreedByOperator is for a VM that was stopped, and that an operator starts.
+	FreedByOperator FreedBy = "wanted-by-an-operator"
+	FreedByRefusal  FreedBy = "order-refused"
+	FreedByFailure  FreedBy = "start-failed"
+	// FreedByFence is for a VM that can no longer write on a host that may be alive; see FreeFenced.
+	FreedByFence FreedBy = "fenced-on-its-owner"
+)
+
+// Freed says why, on what evidence and when a VM lost its owner.
+type Freed struct {
+	By     FreedBy      `json:"by"`
+	Host   haven.HostID `json:"host"`
+	Boot   haven.BootID `json:"boot"`
+	At     time.Time    `json:"at"`
+	Detail string       `json:"detail,omitempty"`
+}

@@ -1,0 +1,60 @@
+package ledger
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+const operatedVM haven.VMID = "99999999-0000-4000-8000-000000000009"
+
+// operatedHistory has a VM on host x that ignores one shutdown, follows the next, and then moves to y.
+func operatedHistory() []Command {
+	record := protect(operatedVM, "x", "x1")
+	return []Command{
+		RegisterHost{Host: "x", Boot: "x1", State: "sx", Incarnation: 1, Level: Newest},
+		RegisterHost{Host: "y", Boot: "y1", State: "sy", Incarnation: 1, Level: Newest},
+		RaiseLevel{Level: LifecycleLevel, At: stamp},
+		record,
+		StopVM{VM: operatedVM, Epoch: 1, By: "op", At: stamp},
+		WithdrawStop{VM: operatedVM, At: stamp},
+		StopVM{VM: operatedVM, Epoch: 1, By: "op", At: stamp.Add(time.Hour)},
+		FreeVM{VM: operatedVM, Epoch: 1, Host: "x", Boot: "x1", At: stamp.Add(time.Hour)},
+		RelocateVM{VM: operatedVM, Epoch: 1, DefinitionSHA: record.Definition.SHA, To: "y", ToBoot: "y1", At: stamp.Add(time.Hour)},
+	}
+}
+
+func TestOperatorsStopMoveAndStartVMs(t *testing.T) {
+	all := with([]Command{Found{Cluster: "c", Generation: 1}}, operatedHistory()...)
+	running, asked, ignored, stopped := slices.Clip(all[:5]), slices.Clip(all[:6]), slices.Clip(all[:7]), slices.Clip(all[:9])
+	stop, move := all[5], all[9]
+	start := StartVM{VM: operatedVM, Epoch: 1, By: "op", At: stamp}
+	reboot := RegisterHost{Host: "x", Boot: "x2", State: "sx", Incarnation: 2, Level: Newest}
+	migrates := ObserveVM{VM: operatedVM, Epoch: 1, Host: "x", Boot: "x1", Desired: DesiredRunning, Migrating: true}
+	edit := protect(operatedVM, "x", "x1")
+	edit.Definition = def("edited")
+	freed, offAtHome := phase(operatedVM, PhaseFreed, "x", 1), phase(operatedVM, PhaseOwned, "x", 1)
+	for _, tt := range []struct {
+		name     string
+		before   []Command
+		do       Command
+		rejected string
+		check    func(*State) string
+	}{
+		{"a reboot during the shutdown", asked, reboot, "", offAtHome},
+		{"a reboot after an ignored shutdown", ignored, reboot, "", freed},
+		{"a reboot while it may be elsewhere", with(asked, migrates), reboot, "", freed},
+		{"a start on a live host", stopped, start, "", freed},
+		{"a cancelled start", with(stopped, start), stop, "", offAtHome},
+		{"a shutdown during a failover", with(running, reboot), stop, "being started", nil},
+		{"a move", stopped, move, "", phase(operatedVM, PhaseOwned, "y", 2)},
+		{"a move while it runs", running, move, "started meanwhile", nil},
+		{"a move after a claim", with(stopped, ClaimStart{Claim{VM: operatedVM, Host: "x", Boot: "x1"}}), move, "started meanwhile", nil},
+		{"a move after an edit", with(stopped, edit), move, "changed meanwhile", nil},
+		{"a move into a maintenance", with(stopped, SetMaintenance{Host: "y", On: true, By: "op"}), move, "in maintenance", nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) { tryOne(t, tt.before, tt.do, tt.rejected, tt.check) })
+	}
+}

@@ -1,0 +1,214 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/vmrestart"
+)
+
+// These are the rules for an operator's requests to start a VM, to shut it down, and to move it while
+// it is stopped. They change nothing.
+
+// stopPatience is how long a guest may keep running after an operator's request to shut down. After
+// that it has ignored the request, and is restarted after a failure as before.
+const stopPatience = 5 * time.Minute
+
+// CaughtUp reports whether the ledger has recorded the stop and the definition that a VM's owner shows.
+func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
+	info, listed := inv.Find(vm.ID)
+	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() || !listed || inv.Has(vm.ID) != haven.No {
+		return true
+	}
+	return vm.IsStopped() && (info.DefinitionSHA == vm.Definition.SHA || lostLiveChanges(vm, info))
+}
+
+// StartsInPlace reports whether libvirt on a VM's own host must start it, because no order can. An
+// order needs a VM that Haven restarts, and discards saved memory. vm may be nil.
+func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
+	if vm == nil || vm.Passenger {
+		return true
+	}
+	return info.Persistent && (vm.IsStopped() && info.ManagedSave || s.PolicyOf(vm).Priority == haven.PriorityOff)
+}
+
+// CheckStartInPlace returns why libvirt on the claim's host should not be asked to start a VM.
+func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) error {
+	if err := checkLifecycle(s); err != nil {
+		return err
+	}
+	if err := CheckReachable(s, in, c.Host); err != nil {
+		return err
+	}
+	h, view := s.Hosts[c.Host], in.Hosts[c.Host]
+	view.Quarantine = "" // It only ranks a host last.
+	if why := refuses(s, h, view); why != "" {
+		return fmt.Errorf("it can start only on %s, which takes no VMs: %s", h.ID, why)
+	}
+	vm := s.VMs[c.VM]
+	if vm != nil && !vm.Passenger && !h.Guarded() { // Nothing else would reserve the VM for this start (P1).
+		return fmt.Errorf("it has saved memory or the priority off, and %s does not enforce the start guard. Run there: virsh start %s", h.ID, vmArgument(c.Name))
+	}
+	if err := CheckClaim(s, in, cfg, c, false); err != nil {
+		return err
+	}
+	return checkDefinedOnce(s, in, c.VM)
+}
+
+// checkLifecycle returns why the cluster starts and moves no stopped VM now.
+func checkLifecycle(s *ledger.State) error {
+	if s.Level < ledger.LifecycleLevel {
+		return errOldLevel(s)
+	}
+	return movesAllowed(s)
+}
+
+func errOldLevel(s *ledger.State) error {
+	return fmt.Errorf("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first, or use virsh on the VM's host", ledger.LifecycleLevel, s.Level)
+}
+
+// checkDefinedOnce returns an error for a VM that the ledger lacks and several hosts have.
+func checkDefinedOnce(s *ledger.State, in Input, id haven.VMID) error {
+	hosts := slices.DeleteFunc(s.HostIDs(), func(host haven.HostID) bool {
+		_, listed := in.Hosts[host].Inventory.Find(id)
+		return !listed
+	})
+	if s.VMs[id] != nil || len(hosts) < 2 {
+		return nil
+	}
+	return fmt.Errorf("it is not protected and is defined on %s, so Haven cannot tell which definition is the newest. Undefine the others with virsh", plain.Join(hosts))
+}
+
+// checkAtRest returns an error unless a stopped VM is known to run nowhere.
+func checkAtRest(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
+	view := in.Hosts[vm.Owner]
+	switch {
+	case !s.Boots(vm.Owner, vm.OwnerBoot):
+	case !view.Connected:
+		return fmt.Errorf("its host %s does not respond and is not confirmed off (see 'haven explain %[1]s')", vm.Owner)
+	case view.Hung != "":
+		return fmt.Errorf("the storage of %s hangs, so the VM's last writes may still be on their way (see 'haven explain %[1]s')", vm.Owner)
+	}
+	other := s.ClaimOn(vm.ID).Host
+	if other == "" {
+		other = dryRun(s, in, cfg).otherHost(s, ledger.Claim{VM: vm.ID, Host: vm.Owner})
+	}
+	if other != "" {
+		return fmt.Errorf("it may be running or starting on %s", other)
+	}
+	return nil
+}
+
+// CheckStop returns why a VM that is active on a host should not be shut down now.
+func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info haven.VMInfo, force bool) error {
+	vm, standing := s.VMs[info.ID], info.Standing()
+	switch {
+	case s.Level < ledger.LifecycleLevel:
+		return errOldLevel(s)
+	case standing == haven.StandingMoving || vm != nil && vm.OnTheMove():
+		return errors.New("it is migrating; try again when that has ended")
+	case !force && info.State == haven.VMPaused && !PausedByUser(info):
+		return fmt.Errorf("it is paused (%s), so its guest cannot shut down; --force powers it off", info.Reason)
+	}
+	// When a VM ends, libvirt takes its images away from any other VM that uses them (P4).
+	m := dryRun(s, in, cfg)
+	m.writers.step(s)
+	writer := &ledger.VM{ID: info.ID, LastHost: host}
+	for _, w := range in.Hosts[host].Inventory.Writers {
+		if w.VM == info.ID {
+			writer.Facts.Needs.Writes = append(writer.Facts.Needs.Writes, w.Disk)
+		}
+	}
+	shared := m.restarts.disks.conflict(s, writer).Detail
+	if other := m.otherHost(s, ledger.Claim{VM: info.ID, Host: host}); other != "" {
+		shared = "it may also be running on " + string(other)
+	}
+	if shared != "" {
+		return fmt.Errorf("%s, which could lose access to the disks (see 'haven status')", shared)
+	}
+	return nil
+}
+
+// CheckStaysOff returns an error if a VM that is not active on its host may be running, or will be
+// restarted. cancel says that it stays off only if an operator's start is cancelled.
+func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id haven.VMID) (cancel bool, err error) {
+	if other := dryRun(s, in, cfg).otherHost(s, ledger.Claim{VM: id, Host: host}); other != "" {
+		return false, fmt.Errorf("it is starting on %s or migrating there; try again in a moment", other)
+	}
+	switch vm := s.VMs[id]; {
+	case vm == nil || vm.IsStopped() || vm.Passenger:
+		return false, nil
+	case s.StartCancellable(vm):
+		return true, nil
+	case vm.Phase == ledger.PhaseOrdered || vm.OnTheMove():
+		return false, errors.New("it is starting or migrating; try again in a moment")
+	case s.PolicyOf(vm).Priority == haven.PriorityOff:
+		return false, nil
+	default:
+		return false, fmt.Errorf("it is down, and Haven is going to restart it. To keep it off, run: haven vm set %s priority=off", vmArgument(vm.Name))
+	}
+}
+
+// PausedByUser reports whether a VM is paused on purpose, and not for an error or a job of libvirt.
+func PausedByUser(info haven.VMInfo) bool {
+	return info.State == haven.VMPaused && (info.Reason == "user" || info.Reason == "from-snapshot")
+}
+
+// PlaceStopped returns the host to which a stopped VM should move, which is to if that is set. refused
+// has the reasons of the hosts that were tried. The VM need not be in the ledger.
+//
+// It prefers a host on which the VM could start now. A stopped VM uses no memory and breaks no
+// group's rule, so it may also go to another one.
+func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.HostID, refused map[haven.HostID]string) (haven.HostID, error) {
+	if err := checkMovable(s, in, cfg, vm); err != nil {
+		return "", err
+	}
+	hosts := slices.DeleteFunc(Candidates(s, in, cfg), func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner || to != "" && h.ID != to })
+	switch {
+	case to == vm.Owner:
+		return "", fmt.Errorf("it is already on %s", to)
+	case len(hosts) == 0 && to != "":
+		return "", fmt.Errorf("%s is not a hypervisor of this cluster", to)
+	case len(hosts) == 0:
+		return "", errors.New("the cluster has no other hypervisor")
+	}
+	for i := range hosts {
+		hosts[i].Starting = 0
+	}
+	want := Wanted(s, vm, cfg)
+	want.Priority, want.Lacks = haven.PriorityMedium, refused
+	p := vmrestart.Plan([]vmrestart.PlanVM{want}, hosts, cfg.Limits)[0]
+	if p.Host == "" {
+		want.MemoryMiB, want.OverheadMiB, want.VCPUs, want.Groups = 0, 0, 0, nil
+		p = vmrestart.Plan([]vmrestart.PlanVM{want}, hosts, cfg.Limits)[0]
+	}
+	if p.Host == "" {
+		return "", errors.New(p.Why)
+	}
+	return p.Host, nil
+}
+
+// checkMovable returns why a stopped VM can move to no host at all.
+func checkMovable(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
+	if err := checkLifecycle(s); err != nil {
+		return err
+	}
+	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
+	switch {
+	case !vm.IsStopped():
+		return errors.New("it is no longer stopped")
+	case info.ManagedSave || vm.Saved() && Stranded(s, vm):
+		return fmt.Errorf("its memory is saved on %s, and would be lost. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))
+	case vm.Revision.Blocks():
+		return fmt.Errorf("its disks changed on %s after its definition was recorded. Start it first with 'haven vm start %s'", vm.Owner, vmArgument(vm.Name))
+	}
+	if err := checkAtRest(s, in, cfg, vm); err != nil {
+		return err
+	}
+	return checkDefinedOnce(s, in, vm.ID)
+}
