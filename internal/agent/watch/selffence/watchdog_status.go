@@ -24,6 +24,12 @@ func (gd *Guard) superviseWatchdog(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
+			// The agent exits as soon as the device is off. The next one must not believe that it still runs.
+			if out := k.Out.Load(); !out.Record.Armed && out.Version != version {
+				if err := k.d.Save(out.Record); err != nil {
+					gd.d.Log.Warn("cannot record that the watchdog is stopped", "error", err)
+				}
+			}
 			return
 		case <-tick.C:
 			since := k.stuck()
