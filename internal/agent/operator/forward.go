@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -102,5 +103,9 @@ func (au *Audit) forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	auditOf(ctx).forwarded = true
 	var answer json.RawMessage
 	err := au.d.Client.PostFor(ctx, master, c.URI(), behalf(c), q, &answer)
+	if _, answered := errors.AsType[*client.Error](err); err != nil && !answered {
+		au.d.Log.Info("cannot forward a request to the master", "master", master, "error", err)
+		err = fmt.Errorf("the master did not answer, and may have accepted the request; see 'haven status': %w", haven.ErrUnavailable)
+	}
 	return answer, err
 }

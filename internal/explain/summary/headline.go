@@ -110,6 +110,8 @@ func (f Facts) whyNotRunning(vm ProtectedVM) string {
 	switch {
 	case vm.Hold != "":
 		return strings.Replace(plain.HoldTitle(vm.Hold), "the VM", vm.Name, 1)
+	case vm.Condition == Starting:
+		return vm.Name
 	case !f.host(vm.Host).Connected:
 		return fmt.Sprintf("%s does not report", vm.Host)
 	case vm.Condition == Unknown:

@@ -84,8 +84,6 @@ func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *c
 		answer, err := dr.d.Audit.Forward(ctx, c, request)
 		if e, answered := errors.AsType[*client.Error](err); answered && e.Status == http.StatusMisdirectedRequest {
 			err = fmt.Errorf("no master can be reached, so nothing was changed; see 'haven status': %w", haven.ErrUnavailable)
-		} else if err != nil && !answered {
-			err = fmt.Errorf("the master did not answer, and may have accepted the request; see 'haven status': %w", haven.ErrUnavailable)
 		}
 		return answer, err
 	}

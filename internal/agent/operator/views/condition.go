@@ -77,6 +77,8 @@ func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 
 func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
 	switch {
+	case vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
+		return summary.Starting
 	case vm.Phase == ledger.PhaseFreed:
 		return summary.Down
 	case vm.Phase == ledger.PhaseOrdered && r.host(vm.Owner).Connected:
