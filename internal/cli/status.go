@@ -80,7 +80,7 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 	a.showFacts(st, verbose)
 	switch {
 	case left > 0 && st.Stale:
-		a.field("Details", "'haven status --verbose' also says what to do if hosts are gone for good")
+		a.field("Details", "'haven status --verbose' also says what to do if hosts are lost permanently")
 	case left > 0:
 		a.field("Risks", plain.Count(left, "finding")+" about further failures ('haven status --verbose')")
 	}

@@ -127,7 +127,7 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 	if a.Reason == haven.HoldHostShutDown {
 		s.Of, s.Title = "host", fmt.Sprintf("%s was shut down", a.Host)
 		if showsLife(f.host(a.Host)) {
-			s.Happened = fmt.Sprintf("%s announced a shutdown. It shows signs of life, but its agent does not report.", a.Host)
+			s.Happened = fmt.Sprintf("%s announced a shutdown. It is up, but its agent does not report.", a.Host)
 		}
 	}
 	return f.forAction(a).into(s)

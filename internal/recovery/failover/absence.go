@@ -25,13 +25,17 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 			lastVotes = append(lastVotes, x.host)
 		}
 	}
-	if len(away) == 0 || len(lastVotes) == 0 {
+	if len(away) == 0 && len(f.Hosts) > 1 || len(lastVotes) == 0 {
 		return all
 	}
 	repeats := []client.Cause{client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseSafetyLimit}
 	all = slices.DeleteFunc(all, func(x finding) bool {
 		return slices.Contains(lastVotes, x.host) && (x.tooFewHosts || slices.Contains(repeats, x.cause))
 	})
+	if len(f.Hosts) == 1 {
+		only := &all[slices.IndexFunc(all, func(x finding) bool { return x.cause == client.CauseQuorum })]
+		only.detail, only.fix = "it is the only host", "Add a second host"
+	}
 	i := slices.IndexFunc(all, func(x finding) bool { return x.agentStopped && x.level == client.LevelBlocking })
 	if i < 0 || len(away) > 1 {
 		return all
