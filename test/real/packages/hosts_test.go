@@ -37,7 +37,7 @@ Their BMCs are 10.1.0.11 to 13, with the user haven and the password ` + bmcPass
   hosts connect HOST       bring the link up again
   exit                     remove the hosts
 
-Other terminals find these commands in build/hosts/. Continue with "Create the cluster" in docs/install.md.`
+Other terminals find these commands in build/hosts/. Continue with "Create the cluster" in docs/guide/tutorial.md.`
 
 // enterHost is the command that is named after a host.
 const enterHost = `#!/bin/sh

@@ -30,14 +30,13 @@ func (s *site) startGuest(name string) {
 	s.hosts[name].run("test $(stat -c %U /mnt/nfs1/db1.img) = libvirt-qemu") // Dynamic ownership is on.
 }
 
-// TestInstall does what docs/install.md says.
+// TestInstall runs the tutorial as written, and then changes the hosts and the settings.
 func TestInstall(t *testing.T) {
 	s := newSite(t, 3)
 	first := s.hosts["kvm-01"]
-	s.startGuest("kvm-03")
 	first.refuses("echo wrong >/root/wrong; haven init --cluster prod --store /mnt/nfs1 --bmc 10.1.0.11 --bmc-user haven --bmc-password-file /root/wrong", "FAIL  bmc")
 
-	out := s.follow("Create the cluster", "10.1.0.11", "haven", bmcPassword)
+	out := s.follow(tutorialPage, "Create the cluster", "10.1.0.11", "haven", bmcPassword)
 	if len(out) != 5 {
 		t.Fatalf("the page has %d commands", len(out))
 	}
@@ -52,14 +51,23 @@ func TestInstall(t *testing.T) {
 	s.addHost(4)
 	badJoinsLeaveNothing(s)
 
-	first.comes("haven status --check && haven vm list | grep db1")
-	if doctor := s.follow("Check it")[1]; strings.Contains(doctor, "ports:") {
+	// A blank image stands in for the one that the reader downloads.
+	s.hosts["kvm-02"].run("qemu-img create -f qcow2 /root/guest.qcow2 1G")
+	s.follow(tutorialPage, "Create a VM")
+	first.comes("haven status | grep '1 of 1 protected' && haven status --check")
+	if doctor := s.follow(tutorialPage, "Check the cluster")[2]; strings.Contains(doctor, "ports:") {
 		t.Fatal("a host does not reach one that joined after it")
 	}
 	secondStartIsRefused(s)
+	if now := s.processes("kvm-01", "kvm-02"); now != running {
+		t.Errorf("a service has restarted:\n%s\nbefore:\n%s", now, running)
+	}
+	running = s.processes("kvm-01")
 	failsOver(s)
+	running += s.processes("kvm-02")
+	tutorialIsComplete(s)
 
-	s.follow("Add and remove hosts")
+	s.follow(hostsPage, "Add or remove a host")
 	first.comes("haven status --check | grep '3 of 3 healthy'")
 	running += s.processes("kvm-04")
 	passwordChanges(s)
@@ -73,7 +81,7 @@ func TestInstall(t *testing.T) {
 
 func repeatsChangeNothing(s *site) {
 	s.t.Helper()
-	for _, out := range []string{s.follow("Automate it")[0], s.typeOn("kvm-03", "haven join TOKEN -o json")} {
+	for _, out := range []string{s.follow(installPage, "Automate it")[0], s.typeOn("kvm-03", "haven join TOKEN -o json")} {
 		if !strings.Contains(out, `"changed": false`) {
 			s.t.Errorf("a repeated command changed something:\n%s", out)
 		}
@@ -113,37 +121,51 @@ func badJoinsLeaveNothing(s *site) {
 	first.comes("haven status | grep '3 of 3 healthy'")
 }
 
-// secondStartIsRefused tries to start the VM of kvm-03 on kvm-02, and another VM on its disk.
+// secondStartIsRefused tries to start the VM of kvm-02 on kvm-03, and another VM on its disk.
 func secondStartIsRefused(s *site) {
 	s.t.Helper()
-	m := s.hosts["kvm-02"]
+	m := s.hosts["kvm-03"]
 	m.run("haven config show | grep -E 'restart.start_guard +enforce'")
 	if out := m.run("haven doctor --all -o json"); !strings.Contains(out, "libvirt asks Haven") || strings.Contains(out, "start guard does not work") {
 		s.t.Errorf("the hook does not work on all hosts:\n%s", out)
 	}
-	m.write("/root/db1.xml", s.hosts["kvm-03"].run("virsh dumpxml --inactive db1"))
-	m.refuses("virsh define /root/db1.xml; virsh start db1", "Haven refuses to start db1: it is running or starting on kvm-03")
-	m.refuses("virsh undefine db1; sed -i /uuid/d /root/db1.xml; virsh create /root/db1.xml", "in use by db1 on kvm-03")
+	m.write("/root/test1.xml", s.hosts["kvm-02"].run("virsh dumpxml --inactive test1"))
+	m.refuses("virsh define /root/test1.xml; virsh start test1", "Haven refuses to start test1: it is running or starting on kvm-02")
+	m.refuses("virsh undefine test1; sed -i /uuid/d /root/test1.xml; virsh create /root/test1.xml", "in use by test1 on kvm-02")
 }
 
-// failsOver hangs the host with the VM, and boots it again afterwards.
+// failsOver hangs the host with the VM, boots it again, and moves the VM back.
 func failsOver(s *site) {
 	s.t.Helper()
-	first := s.hosts["kvm-01"]
-	s.hang("kvm-03")
-	first.comes("haven vm list | grep -E 'db1 .*kvm-0[12]' && haven status | grep '1 of 1 protected'")
-	s.typeOn("kvm-01", "haven incidents")
-	if got := first.run("virsh list --name") + s.hosts["kvm-02"].run("virsh list --name"); got != "db1" {
-		s.t.Errorf("the other hosts run %q, want db1 once", got)
+	first, second, bmc := s.hosts["kvm-01"], s.hosts["kvm-02"], s.bmcs["kvm-02"]
+	s.follow(tutorialPage, "Crash a host")
+	first.comes("haven vm list | grep -E 'test1 +running +kvm-0[13]' && haven status | grep '1 of 1 protected'")
+	s.follow(tutorialPage, "See what happened")
+	if got := first.run("virsh list --name") + s.hosts["kvm-03"].run("virsh list --name"); got != "test1" {
+		s.t.Errorf("the other hosts run %q, want test1 once", got)
 	}
-	if bmc := s.bmcs["kvm-03"]; bmc.On() || len(bmc.Commands()) == 0 {
+	if bmc.On() || len(bmc.Commands()) == 0 {
 		s.t.Fatalf("the host was not powered off: %v", bmc.Commands())
 	}
-	s.bmcs["kvm-03"].SetPower(true)
-	s.powerOn("kvm-03")
-	first.comes("haven status | grep '3 of 3 healthy' && haven status | grep 'none open'")
-	if got := s.hosts["kvm-03"].run("virsh list --name"); got != "" {
+	s.follow(tutorialPage, "Bring the host back")
+	if !bmc.On() {
+		s.t.Fatalf("the host was not powered on: %v", bmc.Commands())
+	}
+	s.powerOn("kvm-02")
+	first.comes("haven status --check && haven status | grep '3 of 3 healthy' && haven status | grep 'none open'")
+	if got := second.run("virsh list --name"); got != "" {
 		s.t.Errorf("the returned host runs %q", got)
+	}
+	s.follow(tutorialPage, "Move the VM back")
+	second.run("virsh list --name | grep test1")
+}
+
+// tutorialIsComplete checks that every command of the tutorial has run, in the page's order.
+func tutorialIsComplete(s *site) {
+	s.t.Helper()
+	want := prompt.FindAllString(must(s.t, "cat", "../../../docs/"+tutorialPage), -1)
+	if !slices.Equal(s.tutorialCommands, want) {
+		s.t.Errorf("the test ran %q, but the tutorial has %q", s.tutorialCommands, want)
 	}
 }
 
@@ -156,7 +178,7 @@ func passwordChanges(s *site) {
 			s.t.Fatal(err)
 		}
 	}
-	s.follow("Change settings", next, next)
+	s.follow(hostsPage, "Change settings", next, next)
 	for _, name := range []string{"kvm-01", "kvm-02", "kvm-04"} {
 		m := s.hosts[name]
 		m.comes("haven fence test --all && haven status --check")
@@ -229,7 +251,7 @@ func TestInstallByFile(t *testing.T) {
 	}
 	work := t.TempDir()
 	must(t, "cp", s.hosts["kvm-01"].path("/root/bmc.password"), work)
-	for _, b := range s.blocks("Configure by file instead") {
+	for _, b := range blocks(t, installPage, "Configure by file instead") {
 		switch {
 		case b.kind == "yaml":
 			if err := os.WriteFile(filepath.Join(work, "haven.yaml"), []byte(b.text), 0o644); err != nil {

@@ -12,7 +12,7 @@ func newPair(t *testing.T) *site {
 	t.Helper()
 	s := newSite(t, 2)
 	s.startGuest("kvm-01")
-	s.follow("Automate it")
+	s.follow(installPage, "Automate it")
 	s.typeOn("kvm-01", "haven host add kvm-02 --bmc 10.1.0.12")
 	if out := s.typeOn("kvm-02", "haven join TOKEN"); !strings.Contains(out, "haven status --check") {
 		t.Errorf("join does not call the cluster complete:\n%s", out)
@@ -21,12 +21,12 @@ func newPair(t *testing.T) *site {
 	return s
 }
 
-// TestInstallOnTwoHosts does what docs/install.md says for two hosts, and hangs the master.
+// TestInstallOnTwoHosts does what docs/guide/two-hosts.md says, and hangs the master.
 func TestInstallOnTwoHosts(t *testing.T) {
 	s := newPair(t)
 	first, second := s.hosts["kvm-01"], s.hosts["kvm-02"]
 	first.run("haven doctor -o json | grep 'can lose acknowledged writes'")
-	s.follow("Stop at two hosts")
+	s.follow(twoHostsPage, "Let the store vote")
 	first.comes("! haven doctor -o json | grep 'can lose acknowledged writes'")
 
 	s.hang("kvm-01")
@@ -39,8 +39,7 @@ func TestInstallOnTwoHosts(t *testing.T) {
 	second.comes("haven status --check && haven status | grep '2 of 2 healthy'")
 
 	s.addHost(3)
-	s.typeOn("kvm-02", "haven host add kvm-03 --witness")
-	s.typeOn("kvm-03", "haven join TOKEN")
+	s.follow(twoHostsPage, "Add a witness")
 	second.comes("haven raft | grep -E 'kvm-03 +yes' && ! haven raft | grep 'third voter'")
 	s.typeOn("kvm-02", "haven host remove kvm-03 --drain")
 	second.comes("haven raft | grep 'is the third voter' && haven status --check")

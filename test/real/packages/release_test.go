@@ -32,13 +32,8 @@ func signRelease(m *machine) {
 // They get a PID namespace, because dnf leaves a GPG daemon running.
 func repositoryCommands(t *testing.T, manager string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/repositories.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := site{t: t, page: string(page)}
 	const prelude = `URL=file:///release; curl() { cp "${2#file://}" "$4"; }; `
-	return "unshare --pid --fork sh -ec '" + prelude + s.blocks(manager)[0].text + "'\n"
+	return "unshare --pid --fork sh -ec '" + prelude + blocks(t, "repositories.md", manager)[0].text + "'\n"
 }
 
 func TestReleaseRepositories(t *testing.T) {

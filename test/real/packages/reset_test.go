@@ -13,7 +13,7 @@ const autostarts = "virsh list --autostart --name | grep db1"
 func TestInstallUndone(t *testing.T) {
 	s := newSite(t, 3)
 	first, second, third := s.hosts["kvm-01"], s.hosts["kvm-02"], s.hosts["kvm-03"]
-	s.follow("Automate it")
+	s.follow(installPage, "Automate it")
 	s.startGuest("kvm-03")
 	const mistake = "mkdir /mnt/nfs1/$(hostname); haven init --cluster prod --store /mnt/nfs1/$(hostname) --bmc none"
 
@@ -35,7 +35,7 @@ func TestInstallUndone(t *testing.T) {
 	isReset(t, third)
 	third.run(autostarts + "; rmdir /mnt/nfs1/kvm-03; test -s /etc/haven/former-*/ca.key; test $(virsh domid db1) = " + guest)
 	third.run("virsh destroy db1; virsh start db1") // The start guard is off.
-	s.follow("Undo init or join")
+	s.follow(installPage, "Undo init or join")
 	first.comes("haven status --check | grep '1 of 1 protected'")
 
 	// A member is reset only if no protected VM depends on it.

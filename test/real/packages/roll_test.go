@@ -49,7 +49,7 @@ func slowProgramBlocksReboot(s *site) {
 func TestRoll(t *testing.T) {
 	s := newSite(t, 3)
 	s.startGuest("kvm-03")
-	s.follow("Create the cluster", "10.1.0.11", "haven", bmcPassword)
+	s.follow(tutorialPage, "Create the cluster", "10.1.0.11", "haven", bmcPassword)
 	s.hosts["kvm-01"].comes("haven status --check && haven vm list | grep db1")
 	rollUpgrades(s, "kvm-03")
 	clusterRestarts(s, "kvm-03")

@@ -3,8 +3,8 @@
 set -eu
 . test/common.sh
 
-# A small Debian system in which the packages are installed.
-PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts}
+# A small Debian system in which the packages are installed. A change to host.txt makes a new one.
+PACKAGE_ROOT=${PACKAGE_ROOT:-/var/cache/haven-lab/debian-hosts-$(grep -v '^#' test/real/packages/host.txt | sha256sum | cut -c1-12)}
 
 # The tests get their own namespaces, so that their mounts and interfaces end with them.
 isolated_test() {
@@ -29,7 +29,7 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 	PACKAGE_VERSION=99.1 packaging/package.sh build/newer
 	;;
 packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease|TestRoll' ;; # Install, upgrade and remove.
-installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow docs/install.md on two and three hosts; patch them.
+installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow the tutorial on two and three hosts; patch them.
 ansibletest) package_test -run TestAnsible ;;                                     # Follow docs/ansible.md.
 hosts) # Three hosts to use by hand, or from SCRIPT. "go test" would not pass the terminal on.
 	is_root || fail "make hosts needs root"

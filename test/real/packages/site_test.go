@@ -29,16 +29,25 @@ cgroup_controllers = [ ]
 
 const bmcPassword = "first-secret"
 
-// site has what docs/install.md asks for: hosts kvm-01 and so on with BMCs, a network and
+// The pages whose commands the tests run, relative to docs/.
+const (
+	tutorialPage = "guide/tutorial.md"
+	twoHostsPage = "guide/two-hosts.md"
+	hostsPage    = "guide/hosts.md"
+	installPage  = "install.md"
+)
+
+// site has what the tutorial asks for: hosts kvm-01 and so on with BMCs, a network and
 // shared storage. All of it is in the test's own network namespace.
 type site struct {
 	t       *testing.T
-	page    string
 	storage string
 	hosts   map[string]*machine
 	bmcs    map[string]*ipmitest.BMC
 	// token is the last one that a command printed.
 	token string
+	// tutorialCommands are the lines of the tutorial that follow has run.
+	tutorialCommands []string
 	// power keeps a BMC from cutting the power of a host that TestHosts is booting.
 	power sync.Mutex
 	// poweredOn receives the hosts that their BMCs power on. Only TestHosts boots them.
@@ -50,11 +59,7 @@ func newSite(t *testing.T, hosts int) *site {
 	if *debian == "" {
 		t.Skip("make installtest runs this")
 	}
-	page, err := os.ReadFile("../../../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &site{t: t, page: string(page), storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
+	s := &site{t: t, storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
 	s.poweredOn = make(chan string, hosts)
 	must(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
 	t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
@@ -68,7 +73,7 @@ func newSite(t *testing.T, hosts int) *site {
 func (s *site) addHost(n int) {
 	s.t.Helper()
 	m := s.addBareHost(n)
-	for _, b := range s.blocks("Install the packages") {
+	for _, b := range blocks(s.t, tutorialPage, "Install the packages") {
 		m.run("cd /packages; " + b.text)
 	}
 }
@@ -173,32 +178,54 @@ func (s *site) hang(name string) {
 	must(s.t, "ip", "link", "set", m.port(), "down")
 }
 
-// block is a fenced code block of the page.
+// block is a fenced code block of a page.
 type block struct{ kind, where, text string }
 
 // blocks returns those of one section.
-func (s *site) blocks(section string) []block {
-	s.t.Helper()
-	_, text, _ := strings.Cut(s.page, "\n## "+section+"\n")
+func blocks(t *testing.T, page, section string) []block {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join("../../../docs", page))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, text, _ := strings.Cut(string(content), "\n## "+section+"\n")
 	text, _, _ = strings.Cut(text, "\n## ")
 	var all []block
 	for _, m := range regexp.MustCompile("(?ms)^```(\\w+)(?: (\\S+))?\n(.*?)^```$").FindAllStringSubmatch(text, -1) {
 		all = append(all, block{m[1], m[2], m[3]})
 	}
 	if len(all) == 0 {
-		s.t.Fatalf("the page has no commands in a section %q", section)
+		t.Fatalf("%s has no commands in a section %q", page, section)
 	}
 	return all
 }
 
+// prompt matches a host's name and a command, which may continue after a backslash.
+var prompt = regexp.MustCompile(`(?m)^(kvm-\d+)# ((?:.*\\\n)*.*)`)
+
+// crashCommand panics a real host. These machines share a kernel, so follow hangs one instead.
+const crashCommand = "echo c >/proc/sysrq-trigger"
+
 // follow types the commands of a section on the hosts' terminals, and returns their output.
-// answers are typed after the first one.
-func (s *site) follow(section string, answers ...string) (outputs []string) {
+// answers are typed after the first one. Lines without a prompt are sample output.
+func (s *site) follow(page, section string, answers ...string) (outputs []string) {
 	s.t.Helper()
-	for line := range strings.Lines(s.blocks(section)[0].text) {
-		name, command, _ := strings.Cut(strings.TrimSpace(line), "# ")
-		outputs = append(outputs, s.typeOn(name, command, answers...))
-		answers = nil
+	for _, b := range blocks(s.t, page, section) {
+		for _, m := range prompt.FindAllStringSubmatch(b.text, -1) {
+			name, command, out := m[1], m[2], ""
+			if command == crashCommand {
+				s.hang(name)
+			} else {
+				out = s.typeOn(name, command, answers...)
+			}
+			outputs, answers = append(outputs, out), nil
+			if page == tutorialPage {
+				s.tutorialCommands = append(s.tutorialCommands, m[0])
+			}
+		}
+	}
+	if len(outputs) == 0 {
+		s.t.Fatalf("%s has no prompt in the section %q", page, section)
 	}
 	return outputs
 }
@@ -208,7 +235,8 @@ func (s *site) typeOn(name, command string, answers ...string) string {
 	s.t.Helper()
 	m := s.hosts[name]
 	m.write("/root/answers", strings.Join(append(answers, ""), "\n"))
-	out := m.run("script -qec '" + strings.Replace(command, "TOKEN", s.token, 1) + "' /dev/null </root/answers")
+	quoted := strings.NewReplacer("TOKEN", s.token, "'", `'\''`).Replace(command)
+	out := m.run("script -qec '" + quoted + "' /dev/null </root/answers")
 	s.t.Logf("%s# %s\n%.3000s", name, command, out)
 	if found := regexp.MustCompile(`haven join (havenjoin\S+)`).FindStringSubmatch(out); found != nil {
 		s.token = found[1]
