@@ -13,6 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/agent/core/notices"
 	"github.com/haven-ha/haven/internal/agent/core/paths"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/host/keyring"
 	"github.com/haven-ha/haven/internal/agent/host/lockcheck"
@@ -25,6 +26,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/master/platform"
 	"github.com/haven-ha/haven/internal/agent/master/predict"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
@@ -62,6 +64,7 @@ type Agent struct {
 	inventory  *inventory.Capabilities
 	consensus  *consensus.Node
 	settings   *settings.Store
+	revoked    *revoked.List
 	notices    *notices.Sender
 	datadisk   *datadisk.Monitor
 	paths      *paths.Monitor
@@ -86,6 +89,7 @@ type Agent struct {
 
 	// These serve operators.
 	planner   *predict.Planner
+	bugreport *bugreport.Collector
 	diagnose  *diagnose.Doctor
 	views     *views.Views
 	operator  *operator.Parts

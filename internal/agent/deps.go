@@ -74,6 +74,8 @@ type Deps struct {
 	LastAlive report.StampStore
 	// PendingActsFile keeps audit entries until there is a master; empty keeps them in memory.
 	PendingActsFile string
+	// RevokedFile keeps the revoked certificates; empty keeps them in memory.
+	RevokedFile string
 	// Hypervisor is nil on a witness, and only there.
 	Hypervisor *Hypervisor `dep:"optional"`
 	// Disks reads the disks of other hosts' VMs.
@@ -93,6 +95,8 @@ type Deps struct {
 	Platform platform.Opener `dep:"optional"`
 	// Recordings stores the recordings of incidents.
 	Recordings flight.Disk `dep:"optional"`
+	// ReadLog returns the recent log of Haven's services on this host.
+	ReadLog func(context.Context) ([]byte, error) `dep:"optional"`
 	// Helper probes a host's haven-helper.
 	Helper detect.HelperProbe `dep:"optional"`
 	// Machine inspects this host's files and kernel for the doctor; nil on a simulated host.

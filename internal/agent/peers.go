@@ -8,6 +8,7 @@ func (a *Agent) servePeers() {
 	p.Withdrawn.Serve = a.consensus.ServeWithdrawn
 	p.Power.Serve = a.power.ServePower
 	p.Facts.Serve = a.diagnose.ServeFacts
+	p.BugReport.Serve = a.bugreport.ServeHost
 	p.LockPlaces.Serve = a.diagnose.ServeLockPlaces
 	p.HoldLock.Serve = a.diagnose.ServeHoldLock
 	p.TryLock.Serve = a.diagnose.ServeTryLock
@@ -21,6 +22,7 @@ func (a *Agent) servePeers() {
 	p.TrustsSigner.Serve = a.join.ServeTrustsSigner
 	p.SignerChain.Serve = a.join.ServeSignerChain
 	p.RenewCertificate.Serve = a.join.ServeRenew
+	p.Certificate.Serve, p.Revocations.Serve = a.revoked.ServeCertificate, a.revoked.ServeExchange
 
 	p.Report.Serve = a.master.Server.ServeReport
 	p.ConfirmOrder.Serve = a.master.Server.ServeConfirmOrder
@@ -39,6 +41,12 @@ func (a *Agent) servePeers() {
 	p.Audit.Serve = a.operator.Audit.ServeAudit
 	p.LookUpToken.Serve = a.operator.Commands.ServeLookUpToken
 
+	a.serveMastersCalls()
+}
+
+// serveMastersCalls connects the calls from the master to a host.
+func (a *Agent) serveMastersCalls() {
+	p := a.peers
 	p.Inventory.Serve = a.vms.Orders.ServeInventory
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise
@@ -49,6 +57,9 @@ func (a *Agent) servePeers() {
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration
 	p.RestoreHistory.Serve = a.vms.Migrations.ServeRestoreHistory
 	p.ShutDown.Serve = a.vms.Responses.ServeShutDown
+	p.StartDefined.Serve = a.vms.Stopped.ServeStart
+	p.StoppedHistory.Serve = a.vms.Stopped.ServeHistory
+	p.ReceiveStopped.Serve = a.vms.Stopped.ServeReceive
 	p.CanRoll.Serve, p.RunJob.Serve, p.Halt.Serve = a.rolling.ServeCanRoll, a.rolling.ServeJob, a.rolling.ServeHalt
 	p.Stop.Serve = a.vms.Responses.ServeStop
 	p.StopStale.Serve = a.readmit.ServeStopStale

@@ -15,6 +15,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
 	"github.com/haven-ha/haven/internal/agent/operator/overview"
@@ -93,6 +94,9 @@ var rights = map[string]string{
 	"POST /v1/agent/migrate/stands":         "host",
 	"POST /v1/agent/stop-stale":             "host",
 	"POST /v1/agent/unfence":                "host",
+	"POST /v1/agent/stopped/start":          "host",
+	"POST /v1/agent/stopped/history":        "host",
+	"POST /v1/agent/stopped/receive":        "host",
 	"POST /v1/agent/shut-down":              "host",
 	"POST /v1/agent/roll/check":             "host",
 	"POST /v1/agent/roll/run":               "host",
@@ -121,6 +125,7 @@ var rights = map[string]string{
 	"POST /v1/vms/{vm}/firmware/restore":    "operator admin local",
 	"POST /v1/vms/{vm}/firmware/discard":    "admin local",
 	"POST /v1/vms/{vm}/retry":               "operator admin local",
+	"POST /v1/vms/{vm}/shutdown":            "operator admin local",
 	"POST /v1/vms/{vm}/start":               "operator admin local",
 	"GET /v1/fence/log":                     "host viewer operator admin local",
 	"POST /v1/fence/cap/reset":              "operator admin local",
@@ -158,6 +163,9 @@ var rights = map[string]string{
 	"GET /v1/stores":                        "host viewer operator admin local",
 	"GET /v1/downtime":                      "host viewer operator admin local",
 	"GET /v1/doctor":                        "host viewer operator admin local",
+	"GET /v1/report":                        "admin local",
+	"GET /v1/hosts/{host}/report":           "admin local",
+	"POST /v1/agent/bug-report":             "host",
 	"GET /v1/drill":                         "operator admin local",
 	"GET /metrics":                          "host viewer operator admin local",
 	"GET /v1/whoami":                        "host viewer operator admin local",
@@ -179,6 +187,9 @@ var rights = map[string]string{
 	"GET /v1/tokens":                        "host viewer operator admin local",
 	"POST /v1/tokens":                       "admin local",
 	"POST /v1/tokens/{name}/revoke":         "admin local",
+	"POST /v1/certificates/revoke":          "admin local",
+	"GET /v1/agent/certificate/current":     "host",
+	"POST /v1/agent/revocations":            "host",
 	"POST /v1/master/token":                 "host",
 	"POST /v1/master/record":                "host",
 	"GET /v1/audit":                         "host viewer operator admin local",
@@ -191,6 +202,7 @@ func apiRoutes() []api.Route {
 	routes.Add(settings.New(settings.Deps{}).Routes()...)
 	routes.Add(membership.New(membership.Deps{}).Routes()...)
 	routes.Add(rebalance.New(rebalance.Deps{}).Routes()...)
+	routes.Add(bugreport.New(bugreport.Deps{}).Routes()...)
 	routes.Add(rolling.New(rolling.Deps{}).Routes()...)
 	routes.Add(join.New(join.Deps{}).Routes()...)
 	routes.Add(overview.New(overview.Deps{}).Routes()...)

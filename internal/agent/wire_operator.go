@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/haven-ha/haven/internal/agent/operator"
+	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
 	"github.com/haven-ha/haven/internal/agent/operator/join"
 	"github.com/haven-ha/haven/internal/agent/operator/membership"
@@ -23,6 +24,17 @@ func (a *Agent) newDiagnose() *diagnose.Doctor {
 	})
 }
 
+func (a *Agent) newBugReport() *bugreport.Collector {
+	co := bugreport.New(bugreport.Deps{
+		Config: a.cfg, Host: a.d.Host, Hypervisor: a.hyp.Libvirt, Machine: a.d.Machine, ReadLog: a.d.ReadLog,
+		Recordings: a.d.Recordings, Secrets: a.d.Secrets, Version: a.d.Version,
+		Client: a.client, Inventory: a.watch, Ledger: a.ledger, Peers: a.peers,
+		Audit: a.operator.Audit, Consensus: a.consensus, Doctor: a.diagnose, Views: a.views,
+	})
+	a.operator.API.Add(co.Routes()...)
+	return co
+}
+
 func (a *Agent) newViews() *views.Views {
 	return views.New(views.Deps{
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Hypervisor: a.hyp.Libvirt,
@@ -41,7 +53,7 @@ func (a *Agent) newOperator() *operator.Parts {
 		Actions: a.master.Actions, Consensus: a.consensus, Detector: a.detect.Loop, Doctor: a.diagnose,
 		Fencer: a.fence, Heartbeats: a.heartbeat, Hosts: a.members, Keyring: a.keyring, Master: a.master.Reconciler,
 		Notices: a.notices, Planner: a.planner, Power: a.power, SelfCheck: a.detect.SelfCheck,
-		Views: a.views, Admission: a.master.Server,
+		Views: a.views, Admission: a.master.Server, Credentials: a.d.Credentials, Revoked: a.revoked,
 	})
 }
 
@@ -77,7 +89,7 @@ func (a *Agent) newJoin() *join.Server {
 
 func (a *Agent) newMembership() *membership.Keeper {
 	k := membership.New(membership.Deps{
-		Config: a.cfg, Host: a.d.Host, Log: a.log,
+		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log,
 		Evidence: a.ev, Ledger: a.ledger, Mux: a.mux,
 		Audit: a.operator.Audit, Commands: a.operator.Commands, Consensus: a.consensus, Hosts: a.members,
 		Reporter: a.report, Settings: a.settings,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
@@ -88,6 +89,9 @@ func everyCommand() []Command {
 		HoldVM{VM: vm1, Epoch: 3, Hold: haven.Hold{Reason: haven.HoldCap, Detail: "d", Since: stamp}},
 		GiveUpVM{VM: vm1, Epoch: 3, Why: "why", At: stamp},
 		RetryVM{VM: vm1, Epoch: 3, By: "op", At: stamp},
+		StopVM{VM: vm1, Epoch: 3, By: "op", At: stamp},
+		WithdrawStop{VM: vm1, At: stamp},
+		RelocateVM{VM: vm1, Epoch: 3, DefinitionSHA: "sha", FirmwareDigest: "digest", To: "b", ToBoot: "b1", Errand: Errand{Cause: MoveOperator, Since: stamp, By: "op"}, At: stamp},
 		StartVM{VM: vm1, Epoch: 3, By: "op", At: stamp},
 		order(vm1, 4, "b", "b1", not("b", "b1")),
 		report(vm1, 4, "b", "b1", haven.OrderStarted),
@@ -110,6 +114,7 @@ func everyCommand() []Command {
 		UseInvitation{Host: "c", Hash: strings.Repeat("0a", 32), Key: "k", At: stamp},
 		WithdrawJoin{Host: "c", Hash: strings.Repeat("0a", 32), Key: "k", At: stamp},
 		RevokeInvitation{Host: "c", Hash: strings.Repeat("0a", 32), By: "op", At: stamp},
+		RevokeCertificates{List: pki.Revocations{{Name: "n", HostOnly: true, Key: "k", At: stamp, Until: stamp}}},
 		SetSigner{Signer{Chain: "chain", Sealed: []byte("sealed"), By: "op", At: stamp}},
 		RevokeToken{Name: "ci", Hash: strings.Repeat("0a", 32), By: "op", At: stamp},
 		BeginOn{ID: "i1", On: PowerOn{Term: haven.Term{Generation: 1, Term: 7}, By: "b", BegunAt: stamp, EndedAt: stamp, Failed: true, Detail: "why"}},

@@ -13,6 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
+	"github.com/haven-ha/haven/vmrestart"
 )
 
 // Calls holds every call that an agent can make and must answer.
@@ -22,6 +24,7 @@ type Calls struct {
 	Promise      *Endpoint[election.PromiseRequest, election.PromiseReply]
 	Withdrawn    *Endpoint[election.Promise, bool]
 	Power        *Endpoint[PowerRequest, PowerAnswer]
+	BugReport    *Endpoint[BugReportRequest, client.BugReportPart]
 	Facts        *Endpoint[None, doctor.Facts]
 	LockPlaces   *Endpoint[haven.HostID, []doctor.LockPlace]
 	HoldLock     *Endpoint[LockRequest, []doctor.LockTest]
@@ -29,6 +32,8 @@ type Calls struct {
 	Keys         *Endpoint[None, client.HostKeys]
 	ChangeKeys   *Endpoint[KeyChange, client.HostKeys]
 	TrustsSigner *Endpoint[Chain, None]
+	Certificate  *Endpoint[None, pki.CertificateID]
+	Revocations  *Endpoint[Revocations, Revocations]
 
 	// About the cluster's settings.
 	FetchSettings *Endpoint[SettingsID, Settings]
@@ -43,6 +48,11 @@ type Calls struct {
 	// Before a migration: the master to the source, and the source to the target.
 	MigrationNeeds   *Endpoint[MigrationNeedsRequest, MigrationNeeds]
 	PrepareMigration *Endpoint[PrepareRequest, haven.NeedCheck]
+
+	// The master to a host, about a stopped VM.
+	StartDefined   *Endpoint[StoppedRequest, None]
+	StoppedHistory *Endpoint[StoppedRequest, vmrestart.History]
+	ReceiveStopped *Endpoint[ReceiveRequest, None]
 
 	// A host to the master.
 	SignerChain        *Endpoint[None, Chain]
@@ -105,6 +115,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Promise = add[election.PromiseRequest, election.PromiseReply](c, "POST "+PathPromise, small, large, strict)
 	c.Withdrawn = add[election.Promise, bool](c, "POST "+PathWithdrawn, small, large, strict)
 	c.Power = add[PowerRequest, PowerAnswer](c, "POST "+PathPower, small, large, strict)
+	c.BugReport = add[BugReportRequest, client.BugReportPart](c, "POST "+PathBugReport, small, client.MaxAnswerBytes, lenient)
 	c.Facts = add[None, doctor.Facts](c, "GET "+PathFacts, 0, large, noRequest)
 	c.LockPlaces = add[haven.HostID, []doctor.LockPlace](c, "GET "+PathLockPlaces, 0, large, decodeLockPlaces)
 	c.HoldLock = add[LockRequest, []doctor.LockTest](c, "POST "+PathLockHold, small, large, lenient)
@@ -112,6 +123,8 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.Keys = add[None, client.HostKeys](c, "GET "+PathHostKeys, 0, large, noRequest)
 	c.ChangeKeys = add[KeyChange, client.HostKeys](c, "POST "+PathHostKeys, small, large, strict)
 	c.TrustsSigner = add[Chain, None](c, "POST "+PathTrustsSigner, small, small, lenient)
+	c.Certificate = add[None, pki.CertificateID](c, "GET "+PathCertificate, 0, small, noRequest)
+	c.Revocations = add[Revocations, Revocations](c, "POST "+PathRevocations, MaxOrderBytes, MaxOrderBytes, strict)
 
 	c.FetchSettings = add[SettingsID, Settings](c, "POST "+PathSettingsFetch, small, client.MaxSettingsBytes, lenient)
 	c.CheckSettings = add[SettingsCheck, SettingsVerdict](c, "POST "+PathSettingsCheck, client.MaxSettingsBytes, small, lenient)
@@ -160,6 +173,9 @@ func (c *Calls) addMastersCalls() {
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)
 	c.FinishMigration = add[LandRequest, bool](c, "POST "+PathLand, small, large, strict)
 	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
+	c.StartDefined = add[StoppedRequest, None](c, "POST "+PathStartDefined, small, small, strict)
+	c.StoppedHistory = add[StoppedRequest, vmrestart.History](c, "POST "+PathStoppedHistory, small, large, strict)
+	c.ReceiveStopped = add[ReceiveRequest, None](c, "POST "+PathReceiveStopped, large, small, strict)
 	c.CanRoll = add[CanRollRequest, string](c, "POST "+PathCanRoll, small, small, lenient)
 	c.RunJob = add[JobRequest, JobAnswer](c, "POST "+PathRunJob, small, small, strict)
 	c.Halt = add[HaltRequest, None](c, "POST "+PathHalt, small, small, strict)

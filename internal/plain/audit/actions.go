@@ -47,6 +47,7 @@ func hostAction(route, host string, d details) action {
 		"confirm-dead":    {"confirm", "confirmed", "that " + host + " is off"},
 		"release":         {"stop", "stopped", "waiting for " + host + " after a restore"},
 		"trust-bmc":       {"mark", "marked", "the BMC of " + host + " as trusted"},
+		"report":          {"collect", "collected", "a bug report from " + host},
 		"remove":          {"remove", "removed", host + " from the cluster"},
 		"fence/on":        {"power", "powered", "on " + host},
 		"fence/off":       {"power", "powered", "off " + host},
@@ -70,9 +71,10 @@ func vmAction(route, vm string, d details) action {
 		return policyAction(vm, d)
 	}
 	return map[string]action{
-		"migrate": {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
-		"retry":   {"retry", "retried", "the start of " + vm},
-		"start":   {"start", "started", vm},
+		"migrate":  {"request", "requested", "the migration of " + vm + with(" to %s", d.To)},
+		"retry":    {"retry", "retried", "the start of " + vm},
+		"start":    {"start", "started", vm},
+		"shutdown": {"request", "requested", "the shutdown of " + vm},
 	}[route]
 }
 
@@ -121,6 +123,14 @@ func clusterAction(route, name string, d details) action {
 	if name := cmp.Or(name, d.Name); name != "" {
 		token = "the API token " + strconv.Quote(name)
 	}
+	certificates := "the certificates of " + d.Name
+	if d.KeyID != "" {
+		certificates = "one certificate of " + d.Name
+	}
+	descendants := ""
+	if d.Tokens {
+		descendants = ", with --tokens"
+	}
 	disarm := "recovery"
 	if d.Now {
 		disarm += ", including what was under way"
@@ -131,6 +141,7 @@ func clusterAction(route, name string, d details) action {
 		"fence/cap/reset":     {"reset", "reset", "the power-off limit"},
 		"notify/test":         {"send", "sent", "a test notification"},
 		"drill":               {"run", "ran", "a drill"},
+		"report":              {"collect", "collected", "a bug report"},
 		"roll":                {"start", "started", "a roll" + with(" (%s)", d.Change)},
 		"roll/pause":          {"pause", "paused", "the roll"},
 		"roll/resume":         {"resume", "resumed", "the roll"},
@@ -142,7 +153,8 @@ func clusterAction(route, name string, d details) action {
 		"rebalance":           {"start", "started", "a rebalance"},
 		"rebalance/cancel":    {"cancel", "cancelled", "the rebalance"},
 		"tokens":              {"create", "created", token + with(" (%s)", d.Role)},
-		"tokens/revoke":       {"revoke", "revoked", token},
+		"tokens/revoke":       {"revoke", "revoked", token + descendants},
+		"certificates/revoke": {"revoke", "revoked", certificates + descendants},
 		"keys/install":        {"install", "installed", "a gossip key"},
 		"keys/use":            {"switch", "switched", "to another gossip key"},
 		"keys/remove":         {"remove", "removed", "a gossip key"},

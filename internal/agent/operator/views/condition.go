@@ -19,7 +19,8 @@ func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
-	if info := vw.InfoOf(vm); info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
+	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest
+	if info := vw.InfoOf(vm); paused || info.State != haven.VMUnknown || vm.Phase != ledger.PhaseOwned || vm.Moving() != nil {
 		return info
 	}
 	return vw.byHeartbeat(vm.Owner, vm.ID)
@@ -98,14 +99,15 @@ func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
 
 // conditionOn returns the condition of a VM about which its host says nothing.
 func conditionOn(h client.Host) summary.VMCondition {
-	switch {
-	case h.Connected, h.Hold.Reason == haven.HoldAfterOutage, h.Hold.Reason == haven.HoldContradiction:
+	waits := slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident != "" })
+	switch doubtful := h.Hold.Reason == haven.HoldAfterOutage || h.Hold.Reason == haven.HoldContradiction; {
+	case h.Connected, doubtful && !waits:
 		return summary.Unknown
-	case h.Verdict == haven.VerdictFailed && h.Power.State == string(haven.PowerOn):
+	case doubtful, h.Verdict == haven.VerdictFailed && h.Power.State == string(haven.PowerOn):
 		return summary.PresumedDown
 	case h.Verdict == haven.VerdictFailed, h.Verdict == haven.VerdictDead, h.Verdict == haven.VerdictShutdown:
 		return summary.Down
-	case slices.ContainsFunc(h.ActionRequired, func(a client.ActionRequired) bool { return a.Down && a.Incident == h.Incident }):
+	case waits:
 		return summary.PresumedDown
 	}
 	return summary.Unknown
@@ -137,6 +139,9 @@ func (vw *Views) plannedWork(s *ledger.State, now time.Time) (w summary.Work) {
 	case m == nil:
 	case s.Shutdown.Active():
 		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s.Shutdown, now, now.Sub(m.Since))}
+		if in := m.LastInput(); in != nil {
+			w.Shutdown.NotReady = rollout.NotReady(s, *in)
+		}
 	case s.Rollout.Active():
 		w.Roll = new(rollout.ViewRoll(s, s.Rollout, ""))
 	}

@@ -104,6 +104,10 @@ func (r *reading) host(id haven.HostID) client.Host {
 	}
 	v.ActionRequired = actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Host == id })
 	vw.viewPaths(&v, vw.d.Consensus.Gossip.Member(id), r.snaps, distrust, now)
+	if v.Verdict == haven.VerdictStorageLost && !r.facts.Stale && !v.Connected && v.Helper.State == "alive" {
+		// The storage works. An agent that is stuck, as on a hung system disk, may still answer gossip.
+		v.Verdict, v.Explanation = haven.VerdictAgentDown, "its agent sends neither reports nor storage heartbeats, but its helper can use the store"
+	}
 	v.Explanation = explanation(&v, jh.SilentFor)
 	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
 		v.Explanation += "; it is confirmed off, so no restart waits for it"
@@ -251,14 +255,14 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		return nil
 	}
 	v := &client.Maintenance{By: m.By, At: m.At, Reason: m.Reason, Keeps: m.Keeps != "", VMs: string(m.VMs)}
-	for _, id := range s.VMIDs() {
-		vm := s.VMs[id]
+	for id, vm := range s.VMs {
 		here := vm.Owner == h.ID && vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && vm.OwnerBoot == h.Boot &&
 			!h.ProvedDead()
 		if here {
 			v.Left = append(v.Left, client.LeftVM{VM: id, Name: vm.Name, Migration: vw.migrationView(vm)})
 		}
 	}
+	slices.SortFunc(v.Left, func(a, b client.LeftVM) int { return cmp.Compare(a.VM, b.VM) })
 	rep := vw.d.Evidence.ReportOf(h.ID)
 	if rep == nil {
 		return v
