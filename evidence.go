@@ -122,7 +122,7 @@ func (e *Evidence) UnmarshalJSON(b []byte) error {
 // Verdict is what the detector concludes about a host.
 type Verdict string
 
-// The verdicts, as in the table of docs/concepts.md.
+// The verdicts, as in the table of docs/reference/concepts.md.
 const (
 	VerdictUnknown     Verdict = "unknown"      // no conclusion; the reason is given beside it
 	VerdictHealthy     Verdict = "healthy"      // both paths alive

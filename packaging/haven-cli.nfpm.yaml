@@ -23,10 +23,14 @@ contents:
   - {dst: /usr/share/doc/haven-cli, type: dir, file_info: {mode: 0755}}
   - {dst: /usr/share/doc/haven-cli/docs, type: dir, file_info: {mode: 0755}}
   - {dst: /usr/share/doc/haven-cli/docs/images, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/doc/haven-cli/docs/guide, type: dir, file_info: {mode: 0755}}
+  - {dst: /usr/share/doc/haven-cli/docs/recipes, type: dir, file_info: {mode: 0755}}
   - {dst: /usr/share/doc/haven-cli/docs/reference, type: dir, file_info: {mode: 0755}}
   - {src: build/doc/README.md, dst: /usr/share/doc/haven-cli/README.md, file_info: {mode: 0644}}
   - {src: build/doc/docs/*.md, dst: /usr/share/doc/haven-cli/docs/, file_info: {mode: 0644}}
   - {src: build/doc/docs/images/*, dst: /usr/share/doc/haven-cli/docs/images/, file_info: {mode: 0644}}
+  - {src: build/doc/docs/guide/*.md, dst: /usr/share/doc/haven-cli/docs/guide/, file_info: {mode: 0644}}
+  - {src: build/doc/docs/recipes/*.md, dst: /usr/share/doc/haven-cli/docs/recipes/, file_info: {mode: 0644}}
   - {src: build/doc/docs/reference/*.md, dst: /usr/share/doc/haven-cli/docs/reference/, file_info: {mode: 0644}}
   - {dst: /usr/share/doc/haven-cli/licences, type: dir, file_info: {mode: 0755}}
   - {src: build/licences/*, dst: /usr/share/doc/haven-cli/licences/, file_info: {mode: 0644}}

@@ -63,25 +63,25 @@ detection:
 # What is done to a host that has failed, and by which devices. The level "bmc"
 # is the host's own BMC. The settings that all BMCs share go here.
 fencing:
-  action: "off"                       # or none, reboot, blink: docs/fencing.md
+  action: "off"                       # or none, reboot, blink: docs/reference/fencing.md
   limit: {count: 3, window: 1h}       # then stop, and raise an alarm
   levels: [[bmc]]
   devices:
     bmc:
-      driver: ipmi                    # or redfish, command: docs/fencing.md
+      driver: ipmi                    # or redfish, command: docs/reference/fencing.md
       username: haven                 # privilege OPERATOR is enough
       # Secrets are in files of root's with mode 0600, or in credentials that systemd
       # gives to the service: credential:NAME. systemctl reload reads them again.
       password_file: /etc/haven/bmc.password
 
   # The hosts' watchdogs, for when a host and its BMC lose power together. A host
-  # that loses every path is then RESET. Read docs/watchdog.md first.
+  # that loses every path is then RESET. Read docs/reference/watchdog.md first.
   # watchdog: {device: "", timeout: 10s, silence: 10s, keep_open: false}   # auto, or a path
-  # Leave a crashed host on until it has written its dump. Read docs/kdump.md first.
+  # Leave a crashed host on until it has written its dump. Read docs/reference/kdump.md first.
   # kdump: {enabled: false, wait: 1m, max: 15m, trust_network: false}
 
 # A host that is shut down without maintenance has this long to return. Then it is
-# fenced, unless it is off already, and its VMs start elsewhere: docs/maintenance.md.
+# fenced, unless it is off already, and its VMs start elsewhere: docs/reference/maintenance.md.
 response:
   shutdown: {restart_after: 10m, fence: true}
 
@@ -97,7 +97,7 @@ restart:
 
 # On NFS 4.1 and 4.2, Haven releases a dead host's locks by itself. With NFSv3 or
 # Kerberos, a step like this one does it after the host is confirmed off.
-# docs/nfs-server.md shows how to set up the server. If hosts
+# docs/recipes/nfs.md shows how to set up the server. If hosts
 # reach the storage from other addresses than those below, give each host its
 # storage_addresses. An example, not a default:
 ## lock_release:
@@ -107,7 +107,7 @@ restart:
 ##     test_command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, --, nfs1, --dry-run, "{addresses}"]
 
 # Notifications by mail, SNMP or webhook;
-# docs/monitoring.md shows how. "haven notify test" tries it.
+# docs/reference/monitoring.md shows how. "haven notify test" tries it.
 # notify:
 #   min_severity: info                # or warning, critical
 #   messages_per_minute: 10           # per target; the rest are summarised

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Takes the measurements of docs/performance.md. Usage: make TARGET
+# Takes the measurements of docs/reference/performance.md. Usage: make TARGET
 set -eu
 . test/common.sh
 

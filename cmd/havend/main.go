@@ -326,7 +326,7 @@ func unfenceHost(cfg *config.Config, name, bootID string, stderr io.Writer) erro
 	return parts.Unfence(context.Background())
 }
 
-// printKdumpToken prints the parameter for the crash kernel's command line; see docs/kdump.md.
+// printKdumpToken prints the parameter for the crash kernel's command line; see docs/reference/kdump.md.
 func printKdumpToken(cfg *config.Config, name, bootID string, stdout io.Writer) error {
 	host, err := service.Self(cfg, name)
 	if err != nil {

@@ -145,7 +145,7 @@ too, and so does a disarm. 'haven config rollback' restores earlier settings.
 The command shows the backup and asks for the cluster's name, unless you pass
 --yes. It is refused while VMs are being started or migrated, unless you pass
 --force. Needs the admin role and a master; if most voters are lost, see
-docs/disaster-recovery.md.`,
+docs/reference/disaster-recovery.md.`,
 		Example: "  haven restore /root/haven.backup --reason \"all policies were deleted\"",
 	}
 	f := a.actAsking(cmd, "Reason for the restore", true)

@@ -88,7 +88,7 @@ func (a *app) removeHost(ctx context.Context, f *actFlags, host, path string, ac
 	}
 	a.wrapped("", text)
 	a.wrapped("", "It had the gossip key, the passwords and the certificate signer, if there is one. If you no longer trust the machine or its disks, "+
-		"run 'haven keys rotate', change the passwords, and replace the CA and the signer: see docs/certificates.md.")
+		"run 'haven keys rotate', change the passwords, and replace the CA and the signer: see docs/reference/certificates.md.")
 	return nil
 }
 

@@ -150,7 +150,7 @@ func fencingText(r setup.Result) string {
 	case r.Action == haven.ActionNone || r.Action == haven.ActionBlink:
 		return fmt.Sprintf("disabled (fencing.action is %s): this host is never powered off, so its VMs may wait for an operator", r.Action)
 	case r.BMC == "":
-		return "not possible yet: no BMC is set for this host; see docs/fencing.md"
+		return "not possible yet: no BMC is set for this host; see docs/recipes/bmcs.md"
 	}
 	return fmt.Sprintf("enabled: if this host fails, it is POWERED OFF through its BMC at %s, and its VMs restart elsewhere", r.BMC)
 }

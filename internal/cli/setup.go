@@ -155,7 +155,7 @@ func (a *app) showSetup(headline string, r setup.Result) {
 		}
 	}
 	if r.NoNotifications {
-		a.field("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/monitoring.md")
+		a.field("Notify", "no target is set, so nobody hears of a failure. Add one with 'haven config edit'; see docs/guide/monitoring.md")
 	}
 	for _, w := range r.Warnings {
 		a.field("Warning", w)

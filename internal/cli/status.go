@@ -122,7 +122,7 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 		a.field("Upgrade", st.Upgrade)
 	}
 	if st.NoNotifications {
-		a.field("Notify", "no target is set; see docs/monitoring.md")
+		a.field("Notify", "no target is set; see docs/guide/monitoring.md")
 	}
 	for _, p := range st.Policies {
 		a.field("Policy", p)

@@ -41,7 +41,7 @@ func (a *app) vmSet() *cobra.Command {
 		Use: "set VM FIELD=VALUE…", Short: "Set fields of a VM's policy", Args: cobra.MinimumNArgs(2),
 		Long: `Set fields of a VM's policy, even before the VM is protected. A value set
 here overrides the haven element in the VM's definition. Other fields stay as
-they are. docs/vm-policies.md explains the fields.
+they are. docs/reference/vm-policies.md explains the fields.
 
   priority=highest|high|medium|low|lowest|off
   allowed_hosts=HOST,…          preferred_hosts=HOST,…

@@ -20,7 +20,7 @@ type Ceph struct{ User, Keyring, Conf, Program string }
 func (c Ceph) ProgramPath() string { return cmp.Or(c.Program, "/usr/bin/ceph") }
 
 func (c *Ceph) section() field {
-	return section("ceph", "Settings for driver ceph, which puts the host's address and storage_addresses on the Ceph blocklist. See docs/storage-fencing.md.", []field{
+	return section("ceph", "Settings for driver ceph, which puts the host's address and storage_addresses on the Ceph blocklist. See docs/recipes/ceph.md.", []field{
 		cephName("user", &c.User, "Ceph user, without \"client.\". The default is admin. It needs only mon 'allow r, allow command \"osd blocklist\"'."),
 		file("keyring", &c.Keyring, "The user's keyring, if Ceph does not find it by itself."),
 		file("conf", &c.Conf, "Ceph's configuration file, if it is not /etc/ceph/ceph.conf."),

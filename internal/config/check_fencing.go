@@ -132,7 +132,7 @@ func (k *checker) lack(what string, ids []haven.HostID) {
 		return
 	}
 	if name == "redfish.pin" {
-		k.wrong("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/fencing.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
+		k.wrong("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/recipes/bmcs.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
 		return
 	}
 	if k.given(common) {

@@ -43,7 +43,7 @@ func (k *checker) kdump() {
 	}
 	for _, id := range k.c.Hypervisors() {
 		if k.c.Hosts[id].Fencing.Watchdog.Device != "" {
-			k.warn("an armed watchdog resets a crashed host after its timeout, usually before the dump is written", "read docs/kdump.md", section+"enabled")
+			k.warn("an armed watchdog resets a crashed host after its timeout, usually before the dump is written", "read docs/reference/kdump.md", section+"enabled")
 			return
 		}
 	}

@@ -19,13 +19,13 @@ func (f *Fencing) keys() []field {
 			}),
 		}),
 		levels("levels", &f.Levels, "Fencing levels, each a list of device names. Levels are tried in order, and all devices of a level must succeed. Put the outlets of two power supplies in one level."),
-		storageKey(&f.Storage, "Devices that cut a failed host off from its storage. They run side by side with the levels, the watchdog and each other. VMs whose writable disks are all covered restart without a power-off. See docs/storage-fencing.md."),
+		storageKey(&f.Storage, "Devices that cut a failed host off from its storage. They run side by side with the levels, the watchdog and each other. VMs whose writable disks are all covered restart without a power-off. See docs/reference/storage-fencing.md."),
 		duration("check_interval", &f.CheckInterval, 10*time.Second, 4*time.Minute, "How often each device is tested in the background. The tests find faults such as a wrong password early. A device without a GUID is trusted only if it reported \"on\" for the live host in the last ten minutes."),
 		duration("verify_timeout", &f.VerifyTimeout, 40*time.Second, 10*time.Minute, "How long to wait for a device to report \"off\", including repeated power commands, before trying the next level. Slow BMCs need 10 s to switch and report it 20 s later."),
 		poisonPill(&f.PoisonPill, "Let a host reset itself when it finds a reset request from the master (a poison pill) on a store. If the host can reach a master, it asks for confirmation first. A pill is not a proof: VMs wait for the watchdog deadline or the host's next boot. Needs a store and fencing.watchdog."),
 		deviceTable(f.Devices, nil, "Fence devices by name, with the settings that all hosts have in common."),
-		section("watchdog", "The host's watchdog device. It confirms a host off when no fence device answers. It is off by default and needs a store. Read docs/watchdog.md before you enable it.", f.Watchdog.keys()),
-		section("kdump", "Hosts that write a crash dump; see docs/kdump.md. It is off by default.", f.Kdump.keys()),
+		section("watchdog", "The host's watchdog device. It confirms a host off when no fence device answers. It is off by default and needs a store. Read docs/reference/watchdog.md before you enable it.", f.Watchdog.keys()),
+		section("kdump", "Hosts that write a crash dump; see docs/reference/kdump.md. It is off by default.", f.Kdump.keys()),
 	}
 }
 
@@ -53,12 +53,12 @@ func (v *Device) keys() []field {
 		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, it applies until the BMC first answers, and the call may then take 25 s. A BMC that timed out gets longer on the next calls, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests."),
 		word("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
 		word("privilege", &v.Privilege, []string{"operator", "administrator"}, nil, "For ipmi: privilege level of the session. Unset means operator. Use administrator only if the BMC accepts no lower level."),
-		word("workaround", &v.Workaround, []string{"none", "intel20"}, nil, "For ipmi: intel20 logs in as early Intel BMCs expect, like FreeIPMI's workaround of that name. Other BMCs then refuse the login. See docs/bmcs.md for the workarounds that need no setting."),
+		word("workaround", &v.Workaround, []string{"none", "intel20"}, nil, "For ipmi: intel20 logs in as early Intel BMCs expect, like FreeIPMI's workaround of that name. Other BMCs then refuse the login. See docs/reference/fencing.md for the workarounds that need no setting."),
 		coversKey(&v.Covers),
 		v.Ceph.section(),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
 		section("command", "Settings for driver command. The program runs as root, without a shell, in a process group that is killed on timeout.", v.Command.keys()),
-		section("nfs", "Settings for driver nfs, which is valid only in fencing.storage. See docs/nfs-server.md.", v.NFS.keys()),
+		section("nfs", "Settings for driver nfs, which is valid only in fencing.storage. See docs/recipes/nfs.md.", v.NFS.keys()),
 	}
 }
 

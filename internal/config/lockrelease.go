@@ -72,7 +72,7 @@ func (h Host) StorageAddrs() []netip.Addr {
 }
 
 func (c *Config) lockReleaseKey() field {
-	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is confirmed off, and never before. NFS 4.1 and 4.2 usually need none. See docs/nfs-server.md."
+	const doc = "Steps that release a dead host's locks on shared storage, so that its VMs can open their disks elsewhere. The master runs every step after the host is confirmed off, and never before. NFS 4.1 and 4.2 usually need none. See docs/recipes/nfs.md."
 	return list("lock_release", "list of steps", doc, maxLockReleases, func() ([]field, func()) {
 		s := LockRelease{Timeout: 20 * time.Second}
 		return s.keys(), func() { c.LockRelease = append(c.LockRelease, s) }

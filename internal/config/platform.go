@@ -55,7 +55,7 @@ func (c *Config) PlatformName(id haven.HostID) string {
 
 func (c *Config) platformKey() field {
 	p := &c.Platform
-	const doc = "A cloud manager that owns guests on these hosts. Once a host is confirmed off, the master asks it to recover them. See docs/openstack.md and docs/cloudstack.md."
+	const doc = "A cloud manager that owns guests on these hosts. Once a host is confirmed off, the master asks it to recover them. See docs/recipes/openstack.md and docs/recipes/cloudstack.md."
 	return section("platform", doc, []field{
 		word("type", &p.Type, []haven.Manager{haven.ManagerNova, haven.ManagerCloudStack}, nil, "The cloud manager. Without it, Haven leaves the guests of cloud managers alone."),
 		secretFile("clouds_file", &p.CloudsFile, "For nova: the clouds.yaml with the credentials of an administrator. A secure.yaml beside it is read too. Every host needs the file, unless it is written as one line of JSON and kept as secret:NAME."),

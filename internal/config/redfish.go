@@ -100,7 +100,7 @@ func fingerprint(key string, dst *string, doc string) field {
 			}
 			digits := strings.ToLower(strings.ReplaceAll(text, ":", ""))
 			if len(digits) != 64 || !hexPattern.MatchString(digits) {
-				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; docs/fencing.md shows how to get them")
+				d.bad(n, at, "is not a SHA-256", "write its 64 hexadecimal digits, in quotes; docs/recipes/bmcs.md shows how to get them")
 				return
 			}
 			*dst = digits

@@ -264,7 +264,7 @@ func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error)
 			names = append(names, t.Name)
 		}
 		if len(names) == 0 {
-			return nil, fmt.Errorf("%w is configured; see docs/monitoring.md", ErrNoTarget)
+			return nil, fmt.Errorf("%w is configured; see docs/guide/monitoring.md", ErrNoTarget)
 		}
 		return nil, fmt.Errorf("%w %q; there are %s%s", ErrNoTarget, name, strings.Join(names, ", "), suggest.Hint(name, names))
 	}

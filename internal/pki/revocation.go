@@ -141,7 +141,7 @@ func (c *Credentials) Describe(certPEM []byte) (CertificateID, time.Time, error)
 	who, err := CertificateIdentity(leaf)
 	switch {
 	case leaf.IsCA:
-		err = errors.New("this is the certificate of a CA or signer, which can only be replaced; see docs/certificates.md")
+		err = errors.New("this is the certificate of a CA or signer, which can only be replaced; see docs/reference/certificates.md")
 	case err != nil:
 	case who.Cluster != c.cluster:
 		err = fmt.Errorf("the certificate is for cluster %q, not %q", who.Cluster, c.cluster)

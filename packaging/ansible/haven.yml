@@ -1,6 +1,6 @@
 ---
 # Installs Haven on the inventory's group "haven", and makes one cluster of those hosts.
-# See docs/ansible.md.
+# See docs/recipes/ansible.md.
 - name: Set up a Haven cluster
   hosts: haven
   become: true

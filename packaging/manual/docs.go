@@ -17,7 +17,7 @@ const online = "https://github.com/haven-ha/haven/blob/main/"
 // dir. Links to anything else become links to the repository.
 func copyDocs(root, dir string) error {
 	var files []string
-	for _, pattern := range []string{"README.md", "docs/*.md", "docs/reference/*.md", "docs/images/*"} {
+	for _, pattern := range []string{"README.md", "docs/*.md", "docs/guide/*.md", "docs/recipes/*.md", "docs/reference/*.md", "docs/images/*"} {
 		found, err := fs.Glob(os.DirFS(root), pattern)
 		if err != nil {
 			return err

@@ -8,9 +8,9 @@ import (
 )
 
 func TestRelink(t *testing.T) {
-	shipped := []string{"docs/fencing.md", "docs/reference/cli.md"}
+	shipped := []string{"docs/guide/plan.md", "docs/reference/cli.md"}
 	for link, want := range map[string]string{
-		"../fencing.md#levels":                  "../fencing.md#levels",
+		"../guide/plan.md#hosts":                "../guide/plan.md#hosts",
 		"cli.md":                                "cli.md",
 		"#here":                                 "#here",
 		"https://example.org/a":                 "https://example.org/a",
@@ -29,13 +29,13 @@ func TestCopyDocs(t *testing.T) {
 	if err := copyDocs("../..", dir); err != nil {
 		t.Fatal(err)
 	}
-	for file, want := range map[string]bool{"docs/install.md": true, "docs/reference/cli.md": true, "docs/images": true, "docs/dev": false} {
+	for file, want := range map[string]bool{"docs/guide/tutorial.md": true, "docs/reference/cli.md": true, "docs/recipes/nfs.md": true, "docs/README.md": true, "docs/images": true, "docs/dev": false} {
 		if _, err := os.Stat(filepath.Join(dir, file)); (err == nil) != want {
 			t.Errorf("%s: %v, want it shipped: %t", file, err, want)
 		}
 	}
 	readme, err := os.ReadFile(filepath.Join(dir, "README.md"))
-	if err != nil || !strings.Contains(string(readme), "](docs/install.md)") || !strings.Contains(string(readme), "]("+online+"docs/dev/") {
+	if err != nil || !strings.Contains(string(readme), "](docs/guide/tutorial.md)") || !strings.Contains(string(readme), "]("+online+"docs/dev/") {
 		t.Errorf("%v: %s", err, readme)
 	}
 }

@@ -51,7 +51,7 @@ tests:
             exp_annotations:
               summary: 'A VM is running twice'
               description: 'Stop the wrong copy now with "havend --destroy-copy VM" on its host; Haven stops neither. "haven status" names the VM and the hosts.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenVMsDown
     interval: 1m
@@ -66,7 +66,7 @@ tests:
             exp_annotations:
               summary: 'Protected VMs that are down (waiting): 3'
               description: '"haven vms" shows what each one is waiting for.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenActionRequired
     interval: 1m
@@ -81,7 +81,7 @@ tests:
             exp_annotations:
               summary: 'Protected VMs waiting for an operator: 2'
               description: '"haven status" names the VMs, the cause and the command to run.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#action-required'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/guide/emergencies.md'
       - {eval_time: 4m, alertname: HavenActionRequired, exp_alerts: []}
 
   - name: HavenNeedsPerson
@@ -96,7 +96,7 @@ tests:
             exp_annotations:
               summary: 'Recovery is paused: fence-blocked'
               description: '"haven status" shows what is affected and what to do.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenNoMaster
     interval: 1m
@@ -111,7 +111,7 @@ tests:
             exp_annotations:
               summary: 'The cluster has no master'
               description: 'Nothing is fenced or restarted. VMs keep running. "haven raft" shows which voters are missing.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#no-quorum'
 
   - name: HavenNoQuorum
     interval: 1m
@@ -125,7 +125,7 @@ tests:
             exp_annotations:
               summary: 'kvm-01 has no quorum'
               description: 'It reaches at least half of the hosts but too few voters, so these hosts cannot fence or restart anything. "haven raft" shows which voters are missing.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#no-quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#no-quorum'
 
   - name: HavenHostInTrouble
     interval: 1m
@@ -139,7 +139,7 @@ tests:
             exp_annotations:
               summary: 'Host kvm-03 is unreachable'
               description: '"haven hosts kvm-03" shows the evidence.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#common-failures'
 
   - name: HavenAgentDown
     interval: 1m
@@ -153,7 +153,7 @@ tests:
             exp_annotations:
               summary: 'The agent on kvm-01 cannot be scraped'
               description: 'If the host is up, check "systemctl status havend" there.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#common-failures'
 
   - name: HavenDisarmed
     interval: 1m
@@ -167,7 +167,7 @@ tests:
             exp_annotations:
               summary: 'Recovery has been disarmed for two hours'
               description: 'Nothing is fenced or started. "haven status" shows who disarmed it and why; "haven arm" turns it back on.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#disarm-and-arm'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/operations.md#disarm-and-arm'
 
   - name: HavenHoldLasts
     interval: 1m
@@ -180,7 +180,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, of: vm, reason: capacity}
             exp_annotations:
               summary: 'Recovery has been waiting for 20m 0s: capacity'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenVotersMissing
     interval: 1m
@@ -195,7 +195,7 @@ tests:
             exp_annotations:
               summary: 'Some voters do not answer the master (answering: 2)'
               description: 'If half of the voters are lost, failover stops. "haven raft" names the missing ones.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/operations.md#quorum'
 
   - name: HavenMasterChangesOften
     interval: 1m
@@ -209,7 +209,7 @@ tests:
             exp_annotations:
               summary: 'There were 30 elections in half an hour'
               description: 'Check the network between the voters, their load, and the disks of their data directories.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/operations.md#quorum'
 
   - name: HavenLogDiskHangs
     interval: 1m
@@ -222,7 +222,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
               summary: 'The data disk of kvm-01 does not answer'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#quorum'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/operations.md#quorum'
 
   - name: HavenFailoverNotReady, also across a change of master, and not for a warning or a short problem
     interval: 1m
@@ -256,7 +256,7 @@ tests:
             exp_annotations:
               summary: 'Spare capacity does not cover the planned number of host failures'
               description: 'Free memory, or add a host. "haven capacity" shows the worst case.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#spare-capacity'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#spare-capacity'
 
   - name: HavenFenceDeviceFails
     interval: 1m
@@ -270,7 +270,7 @@ tests:
             exp_annotations:
               summary: 'Fence device bmc of kvm-03 fails its tests'
               description: 'If that host fails now, its VMs may have to wait for an operator. "haven hosts kvm-03" says what to do.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/fencing.md#test-the-devices'
 
   - name: HavenFenceDeviceNotTested
     interval: 1m
@@ -283,7 +283,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, host: kvm-03, device: bmc}
             exp_annotations:
               summary: 'Fence device bmc of kvm-03 has not been tested for half an hour'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/fencing.md#test-the-devices'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/fencing.md#test-the-devices'
 
   - name: HavenPowerDownsUsedUp
     interval: 1m
@@ -298,7 +298,7 @@ tests:
             exp_annotations:
               summary: 'The next host that fails will not be powered off'
               description: 'The power-off limit (fencing.limit) has been reached. Find out why so many hosts failed.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenWatchdogNotArmed
     interval: 1m
@@ -311,7 +311,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
               summary: 'The watchdog of kvm-01 is configured but not armed'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/watchdog.md#if-it-does-not-arm'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/watchdog.md#if-it-does-not-arm'
 
   - name: HavenStoreFails
     interval: 1m
@@ -324,7 +324,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, store: nfs1}
             exp_annotations:
               summary: 'kvm-01 cannot write its heartbeats to nfs1, or read them back'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/storage.md'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/storage.md'
 
   - name: HavenStoreSlow
     interval: 1m
@@ -338,7 +338,7 @@ tests:
             exp_annotations:
               summary: 'Store nfs1 is slow on kvm-01: a write took 2s'
               description: 'Check the storage. Late heartbeats can make a live host look dead.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/storage.md'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/storage.md'
 
   - name: HavenHelperSilent
     interval: 1m
@@ -353,7 +353,7 @@ tests:
             exp_annotations:
               summary: 'haven-helper on kvm-01 has stopped writing heartbeats'
               description: 'Without it, a crashed agent is harder to tell from a dead host. Check "systemctl status haven-helper" there.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#common-failures'
 
   - name: HavenVMManagerSilent
     interval: 1m
@@ -367,7 +367,7 @@ tests:
             exp_annotations:
               summary: 'libvirtd on kvm-01 does not list its VMs'
               description: 'Until it answers, the VMs of failed hosts may not be restarted.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#common-failures'
 
   - name: HavenHostIsolated
     interval: 1m
@@ -380,7 +380,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01}
             exp_annotations:
               summary: 'kvm-01 is isolated from the network'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#common-failures'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#common-failures'
 
   - name: HavenAgentLags
     interval: 1m
@@ -396,7 +396,7 @@ tests:
             exp_annotations:
               summary: 'The agent on kvm-01 is short of CPU time'
               description: 'Reduce the load on that host. A master that lags does not fence any host.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/troubleshooting.md#holds'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/troubleshooting.md#holds'
 
   - name: HavenCertificateEnds
     interval: 1m
@@ -410,7 +410,7 @@ tests:
             exp_annotations:
               summary: 'The host certificate on kvm-01 expires in 1d 0h 40m 0s'
               description: 'Renew it. Once it has expired, the agent cannot connect to the other hosts.'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#keys-and-certificates'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/operations.md#keys-and-certificates'
 
   - name: HavenNotificationsFail
     interval: 1m
@@ -424,7 +424,7 @@ tests:
           - exp_labels: {severity: warning, job: haven, instance: kvm-01, target: ops}
             exp_annotations:
               summary: 'kvm-01 cannot notify ops'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#notifications'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#notifications'
 
   - name: HavenVersionsDiffer
     interval: 1m
@@ -438,7 +438,7 @@ tests:
           - exp_labels: {severity: info, job: haven}
             exp_annotations:
               summary: 'The agents have had different versions for a day'
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/operations.md#upgrade'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/guide/upgrading.md'
 
   - name: a network path fails
     interval: 1m
@@ -453,7 +453,7 @@ tests:
             exp_annotations:
               summary: 'A network path from kvm-01 has failed'
               description: The agents use another path. Run haven doctor, and repair that network.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/network-paths.md#add-a-spare-path'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/network-paths.md#add-a-spare-path'
 
   - name: an uplink fails
     interval: 1m
@@ -468,7 +468,7 @@ tests:
             exp_annotations:
               summary: 'Protected VMs are cut off from their network'
               description: Check the uplinks of the hosts. "haven status" names the VMs.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/guest-networks.md#what-is-checked'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/guest-networks.md#what-is-checked'
 
   - name: the disk requests of a VM fail for ten minutes
     interval: 1m
@@ -484,7 +484,7 @@ tests:
             exp_annotations:
               summary: 'The disk requests of VMs keep failing'
               description: The guests get I/O errors and may lose writes. "haven status" names the VMs and their disks.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#failing-disk-requests'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#failing-disk-requests'
 
   - name: a data disk fills
     interval: 1m
@@ -500,7 +500,7 @@ tests:
             exp_annotations:
               summary: 'The data disk of kvm-01 is nearly full'
               description: Free some space in data_dir. When it is full, the host can neither vote nor take VMs.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#data-disk'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#data-disk'
       - {eval_time: 10m, alertname: HavenDataDiskFull, exp_alerts: []}
       - {eval_time: 20m, alertname: HavenDataDiskLow, exp_alerts: []}
       - eval_time: 20m
@@ -510,4 +510,4 @@ tests:
             exp_annotations:
               summary: 'The data disk of kvm-01 is full or not writable'
               description: Free some space in data_dir, or repair its disk.
-              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/monitoring.md#data-disk'
+              runbook_url: 'https://github.com/haven-ha/haven/blob/main/docs/reference/monitoring.md#data-disk'

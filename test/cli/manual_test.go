@@ -15,7 +15,7 @@ type example struct{ page, text string }
 // examples returns what the pattern's groups match in the user pages and the reference.
 func examples(ts *testscript.TestScript, atLeast int, pattern string) (all []example) {
 	re := regexp.MustCompile(pattern)
-	for _, glob := range []string{"README.md", "docs/*.md", "docs/reference/*.md"} {
+	for _, glob := range []string{"README.md", "docs/*.md", "docs/guide/*.md", "docs/recipes/*.md", "docs/reference/*.md"} {
 		pages, err := filepath.Glob("../../" + glob)
 		ts.Check(err)
 		for _, page := range pages {

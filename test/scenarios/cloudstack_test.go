@@ -25,7 +25,7 @@ type cloudStackSite struct {
 	cloud *fakecloudstack.Server
 }
 
-// TestCloudStackTrial follows "Try it on one host" in docs/cloudstack.md.
+// TestCloudStackTrial follows "Try it on one host" in docs/recipes/cloudstack.md.
 func TestCloudStackTrial(t *testing.T) {
 	t.Parallel()
 	s := newCloudStackSite(t)

@@ -44,7 +44,7 @@ func (cm *Commands) testNotify(ctx context.Context, c *api.Call) (any, error) {
 		return &client.Error{Problem: client.Problem{Title: "no notification target", Status: http.StatusNotFound, Detail: err.Error()}}
 	}
 	if cm.d.Notifier == nil {
-		return nil, refuse(fmt.Errorf("%w is configured; see docs/monitoring.md", notify.ErrNoTarget))
+		return nil, refuse(fmt.Errorf("%w is configured; see docs/guide/monitoring.md", notify.ErrNoTarget))
 	}
 	out, err := cm.d.Notifier.Test(ctx, q.Target, c.By)
 	if errors.Is(err, notify.ErrNoTarget) {

@@ -77,7 +77,7 @@ func (cm *Commands) mayRevoke(ctx context.Context, c *api.Call, r pki.Revocation
 	case r.Covers(c.Credential.Certificate):
 		return api.Refused("you are using this certificate; run the command as root on a host, or with another certificate or a token")
 	case !cm.d.Revoked.All().HasRoom(r):
-		return api.Refused("%d revocations are in force, which is the limit; to lock somebody out, replace the CA as in docs/certificates.md", pki.MaxRevocations)
+		return api.Refused("%d revocations are in force, which is the limit; to lock somebody out, replace the CA as in docs/reference/certificates.md", pki.MaxRevocations)
 	}
 	host := haven.HostID(r.Name)
 	member := cm.d.Hosts.Has(host)

@@ -138,7 +138,7 @@ func DropHosts(cfg *config.Config, self haven.HostID, names []string, out io.Wri
 	defer func() { _ = unlock() }() // The process ends.
 	raft := filepath.Join(cfg.DataDir, raftName)
 	if _, err := os.Stat(raft); !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s exists, and this is only for a cluster that has lost all its voters: use 'haven host remove', or see docs/disaster-recovery.md", raft)
+		return fmt.Errorf("%s exists, and this is only for a cluster that has lost all its voters: use 'haven host remove', or see docs/reference/disaster-recovery.md", raft)
 	}
 	cache, err := config.ReadCache(cfg.DataDir)
 	if err != nil {

@@ -186,7 +186,7 @@ func (f *findings) firstHost(seen doctor.Seen) {
 		f.failures = append(f.failures, Failure{"settings", p.At + ": " + p.What + "; " + p.Do})
 	}
 	if why := watchdogProblem(facts.Watchdog); why != "" {
-		f.fail(checkWatchdog, "%s; see docs/watchdog.md", why)
+		f.fail(checkWatchdog, "%s; see docs/reference/watchdog.md", why)
 	}
 	if facts.Clock.Synchronised == haven.No {
 		f.warn("The clock is not synchronised, so certificates may be rejected. Set up chrony or systemd-timesyncd.")

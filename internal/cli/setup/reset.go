@@ -75,7 +75,7 @@ func (m membership) afterLeaving() string {
 	text := fmt.Sprintf("It leaves cluster %s.", m.cluster)
 	switch n := len(m.others); {
 	case n == 2 && slices.ContainsFunc(m.stores, config.Store.CanVote):
-		text += " The cluster then has 2 hosts. If both are hypervisors, a store becomes the third voter; see \"Stop at two hosts\" in docs/install.md."
+		text += " The cluster then has 2 hosts. If both are hypervisors, a store becomes the third voter; see docs/guide/two-hosts.md."
 	case n < 3:
 		text += fmt.Sprintf(" The cluster then has %s, which is too few for a failover.", plain.Count(n, "host"))
 	}
@@ -251,7 +251,7 @@ func (r *resetting) abandon(ctx context.Context, m membership) (handover.Release
 			return "", UnsafeError{fmt.Errorf("%w. The agent on %s still runs, and could start them a second time. Nothing was changed. "+
 				"Run 'systemctl start havend' and repeat this command; or, to end the whole cluster, first stop havend on every host", err, other)}
 		}
-		r.warn("The cluster still runs on %s. If it lists this host, it may power it off; see \"Remove a host\" in docs/operations.md.", other)
+		r.warn("The cluster still runs on %s. If it lists this host, it may power it off; see \"Remove a host\" in docs/reference/operations.md.", other)
 	case err != nil:
 		text += fmt.Sprintf(" Other agents may still run: %v.", err)
 		if _, owns := r.Release(ctx, handover.ReleaseCheck); owns != nil {

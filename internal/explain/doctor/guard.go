@@ -14,6 +14,6 @@ func checkGuard(b *book, f *Facts) {
 	default:
 		b.warn(f.Host, "the start guard does not work: "+f.Guard.Problem,
 			"Nothing stops 'virsh start' there for a VM that runs on another host.",
-			"If the hook is missing, reinstall the package haven. Otherwise run 'systemctl reload libvirtd', or 'systemctl reload virtqemud'. See docs/start-guard.md.")
+			"If the hook is missing, reinstall the package haven. Otherwise run 'systemctl reload libvirtd', or 'systemctl reload virtqemud'. See docs/reference/start-guard.md.")
 	}
 }

@@ -81,7 +81,7 @@ func checkDisks(b *book, f *Facts) {
 		}
 		if o, is := ownLocks(d.Mount); is {
 			warn(where+" is mounted "+o, "Its locks stay on this host: QEMU does not notice that a disk is in use on another host if somebody starts a VM twice by hand.",
-				"Mount it with vers=4.1 or later and without that option. Haven then releases a dead host's locks by itself (docs/nfs.md).")
+				"Mount it with vers=4.1 or later and without that option. Haven then releases a dead host's locks by itself (docs/recipes/nfs.md).")
 		}
 		if o, is := option(d.Mount, "sync"); is {
 			warn(where+" is mounted "+o, "Every write waits for the server, which slows down disks and VM starts.",
@@ -178,7 +178,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 		b.ok(host, name+" answers")
 	case !d.Trusted:
 		b.warn(host, name+" answers, but is not trusted to confirm a power-off: "+d.Why,
-			"If the host lost power, its VMs would stay down.", "'haven hosts "+string(host)+"' shows the details, and docs/fencing.md says what to do.")
+			"If the host lost power, its VMs would stay down.", "'haven hosts "+string(host)+"' shows the details, and docs/recipes/bmcs.md says what to do.")
 	default:
 		b.ok(host, fmt.Sprintf("%s answers and is trusted to confirm a power-off", name))
 	}
@@ -211,15 +211,15 @@ func checkWatchdog(b *book, f *Facts) {
 	case w.Configured == "auto" && w.View != nil && w.View.State == "armed" && w.View.Why == "":
 		b.ok(f.Host, "the watchdog is armed; "+w.View.Device+" was chosen")
 	case w.Configured == "auto" && w.Unusable != "" && (w.View == nil || w.View.State == "off"):
-		b.fail(f.Host, w.Unusable, why, "docs/watchdog.md says what to do. Then restart the agent.")
+		b.fail(f.Host, w.Unusable, why, "docs/reference/watchdog.md says what to do. Then restart the agent.")
 	case len(w.Users) > 0:
 		b.fail(f.Host, "another program uses the watchdog: "+plain.JoinSome(w.Users, 3), why+" Only one program can use a watchdog.",
-			"Disable it in that program, or configure another device; see docs/watchdog.md.")
+			"Disable it in that program, or configure another device; see docs/reference/watchdog.md.")
 	case w.Configured != "auto" && !slices.Contains(w.Present, w.Configured), len(w.Present) == 0:
 		b.fail(f.Host, "there is no watchdog "+w.Configured, why, "Load its driver, or correct fencing.watchdog.device.")
 	case w.View == nil:
 	case w.View.Why != "":
-		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "docs/watchdog.md says what to do.")
+		b.fail(f.Host, "the watchdog is "+w.View.State+": "+w.View.Why+users, why, "docs/reference/watchdog.md says what to do.")
 	case w.View.Standby != "":
 		b.ok(f.Host, "the watchdog is on standby, because "+w.View.Standby)
 	case w.View.State != "armed":

@@ -87,6 +87,6 @@ func checkLockTest(b *book, t LockTest) {
 	default:
 		b.warn(host, fmt.Sprintf("locking between hosts on %s was not tested: %s", t.Mount, t.Detail),
 			"It is not known whether QEMU's locks stop a second start of a VM on another host.",
-			"Remove that cause and run 'haven doctor' again; docs/storage-locks.md says what the test needs.")
+			"Remove that cause and run 'haven doctor' again; docs/reference/storage-locks.md says what the test needs.")
 	}
 }

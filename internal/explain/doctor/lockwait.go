@@ -14,7 +14,7 @@ import (
 // Sanlock is the Point and Type of the [LockPlace] that stands for sanlock's leases.
 const Sanlock = "sanlock"
 
-// The sources of these times are in docs/storage-locks.md.
+// The sources of these times are in docs/reference/storage-locks.md.
 const (
 	defaultNFSLease    = 90 * time.Second
 	freeBSDLeaseMargin = 15 * time.Second
@@ -107,7 +107,7 @@ func duration(end client.LockEnd, wait time.Duration) string {
 
 // storageWait is the wait without a release step.
 func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause, advice string) {
-	const release = "Configure a lock_release step (docs/nfs-server.md)"
+	const release = "Configure a lock_release step (docs/recipes/nfs.md)"
 	m := p.Mount
 	own, ownLocks := ownLocks(m)
 	switch {
@@ -140,7 +140,7 @@ func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause,
 			"Measure it by powering off a test host. The volume options server.tcp-user-timeout and server.keepalive-* shorten it."
 	default:
 		return client.LockEndUnknown, 0, "Haven has no figure for " + m.Type,
-			"Measure it by powering off a test host. If the storage can drop a client's locks, configure a lock_release step (docs/nfs-server.md)."
+			"Measure it by powering off a test host. If the storage can drop a client's locks, configure a lock_release step (docs/recipes/nfs.md)."
 	}
 }
 

@@ -193,7 +193,7 @@ func (p *ports) tell() {
 	for _, what := range slices.Sorted(maps.Keys(p.bad)) {
 		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", plain.JoinSome(p.bad[what], 5), what),
 			"Hosts need both ports in both directions, and gossip needs TCP and UDP. Otherwise a healthy host can look dead.",
-			"Check that the other host is up, and the firewalls on and between both hosts. docs/security.md lists the ports.")
+			"Check that the other host is up, and the firewalls on and between both hosts. docs/reference/security.md lists the ports.")
 	}
 	if len(p.away) > 0 {
 		p.b.warn(p.from, "no agent is listening on "+plain.JoinSome(p.away, 5), "The host is up, but its agent is not running.", "On that host, run 'systemctl start havend'.")

@@ -65,7 +65,7 @@ type proof struct {
 }
 
 // advice is offer with the page to read.
-func (p proof) advice(managed bool) string { return p.offer(managed) + " See docs/" + p.page + "." }
+func (p proof) advice(managed bool) string { return p.offer(managed) + " See " + p.page + "." }
 
 // offer says how to turn the proof on: by a command if the settings are in the ledger, else in the file.
 func (p proof) offer(managed bool) string {
@@ -127,18 +127,21 @@ func storageProof(kind StorageKind, names []string) proof {
 	device := func(name, keys, covers string) string {
 		return fmt.Sprintf("storage: [%s], devices: {%s: {%s, covers: {%s: [%s]}}}", name, name, keys, covers, yamlList(names))
 	}
-	p := proof{page: "storage-fencing.md"}
+	var p proof
 	switch kind {
 	case StorageRBD:
+		p.page = "docs/recipes/ceph.md"
 		p.name = "Blocklist a failed host in Ceph" + soon
 		p.setting = device("ceph", "driver: ceph, ceph: {user: haven-fence}", "rbd_pools")
 		p.cost = "every host needs ceph-common and a key that can blocklist clients, and a cut stops all Ceph clients on the failed host"
 	case StorageNFS:
+		p.page = "docs/recipes/nfs.md"
 		p.name = "If the NFS server runs Linux, have it deny a failed host" + soon
 		p.setting = device("nfs", "driver: nfs, nfs: {command: [/usr/bin/ssh, -F, /etc/haven/ssh_config, nfs1-fence]}", "paths")
 		p.program = "/usr/bin/ssh -F /etc/haven/ssh_config nfs1-fence"
 		p.cost = "the server needs haven-cli and a restricted SSH key, with which any host can take write access from any other"
 	default:
+		p.page = "docs/recipes/san.md"
 		p.name = "If the LUNs support SCSI-3 reservations, revoke a failed host's key" + soon
 		p.setting = device("scsi", "driver: command, command: {program: /usr/sbin/fence_scsi, style: fence-agents, proves: storage}", "paths")
 		p.perHost = fmt.Sprintf(`devices: {scsi: {command: {options: {key: "N", devices: %q}}}}`, strings.Join(names, ","))

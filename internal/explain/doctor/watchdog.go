@@ -70,7 +70,7 @@ func (t WatchdogTiming) WhyAdvised() string {
 }
 
 func watchdogProof(t WatchdogTiming) proof {
-	return proof{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(), cost: t.Cost(), page: "watchdog.md"}
+	return proof{name: fmt.Sprintf("Arm the watchdog with the %s timing, which %s", t, t.Benefit()), setting: t.Setting(), cost: t.Cost(), page: "docs/reference/watchdog.md"}
 }
 
 // watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them.

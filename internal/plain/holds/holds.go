@@ -30,7 +30,7 @@ type Before struct {
 	Problem, Fix string
 }
 
-// Manual is the hold's row in docs/troubleshooting.md, in Markdown.
+// Manual is the hold's row in docs/reference/troubleshooting.md, in Markdown.
 type Manual struct{ AppliesTo, Cause, Remedy string }
 
 // Of returns the row of a reason. It is empty for a reason that this version does not know.

@@ -74,7 +74,7 @@ var table = map[string]Row{
 		Ends:   "the end of the lock; a dead host's lock lasts for the storage's lease, and on NFSv3 until that host boots, unless a lock_release step frees it",
 		Advice: Advice{"Wait for the lock to expire. On NFSv3 it lasts until the failed host boots or a lock_release step frees it. " + details, showVM},
 		Before: Before{"disks-stay-locked", "its locks would keep {detail} from starting elsewhere", "Mount the storage with NFS 4.1 or later, or set up a lock_release step that passes its test. For details: haven plan --fail {host}"},
-		Manual: Manual{"VM", "Its disks are locked, usually [by the dead host](storage-locks.md).", "Wait. `haven doctor` and `haven explain --verbose` say why they were not [released](nfs.md). NFSv3 keeps them until that host boots."},
+		Manual: Manual{"VM", "Its disks are locked, usually [by the dead host](storage-locks.md).", "Wait. `haven doctor` and `haven explain --verbose` say why they were not [released](storage-locks.md#built-in-release-on-nfs). NFSv3 keeps them until that host boots."},
 	},
 	haven.HoldFenceBlocked: {
 		Title: "fencing failed", Vague: true,
@@ -180,7 +180,7 @@ var table = map[string]Row{
 		Title:  "storage fencing does not cover the VM",
 		Ends:   "the host's return, or a fence device, its watchdog or 'haven fence confirm' confirming that it is down",
 		Advice: ConfirmOff(),
-		Before: Before{"not-covered-by-storage-cut", "a storage cut does not cover {detail}", "Move all their writable disks to covered storage, or extend covers; see docs/storage-fencing.md"},
+		Before: Before{"not-covered-by-storage-cut", "a storage cut does not cover {detail}", "Move all their writable disks to covered storage, or extend covers; see docs/reference/storage-fencing.md"},
 		Manual: Manual{"VM", "Its host is cut off from its storage, but [that is no proof for this VM](storage-fencing.md#which-vms-restart).", "If the host is off, confirm it."},
 	},
 	haven.HoldObserver: {
@@ -231,7 +231,7 @@ var table = map[string]Row{
 		Title:  "the VM did not start",
 		Ends:   "a start that succeeds; it is tried again by itself, and at once with 'haven vm retry'",
 		Advice: Advice{"Haven tries again by itself. Fix the error that 'haven vms' shows; to try at once, run", "haven vm retry {vm}"},
-		Manual: Manual{"VM", "Its last start failed. Haven [retries](reference/placement.md#failed-starts).", "Fix the error shown in `haven vms`. `haven vm retry` retries at once."},
+		Manual: Manual{"VM", "Its last start failed. Haven [retries](placement.md#failed-starts).", "Fix the error shown in `haven vms`. `haven vm retry` retries at once."},
 	},
 	haven.HoldAfterOutage: {
 		Title:  "the host has not returned from a network or storage outage",

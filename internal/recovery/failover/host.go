@@ -31,7 +31,7 @@ func hostFindings(h Host) (all []finding) {
 			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
 		}
 		if !slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && !vm.MayBeReleased }) {
-			open := blocking(client.CauseLockRelease, h.ID, releaseUncertain, "Repair the step (docs/nfs-server.md)")
+			open := blocking(client.CauseLockRelease, h.ID, releaseUncertain, "Repair the step (docs/recipes/nfs.md)")
 			all, x = append(all, open.at(client.LevelPending)), x.asRisk()
 		}
 		all = append(all, x)

@@ -56,7 +56,7 @@ func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) O
 	case unsafe != "":
 		return Outlook{
 			Failed: true, UnsafeServer: true, Why: unsafe,
-			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false'; docs/nfs.md has the alternatives.",
+			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false'; docs/recipes/nfs.md has the alternatives.",
 		}
 	case m.Problem != "":
 		return Outlook{Failed: true, Why: m.Problem}
@@ -88,7 +88,7 @@ func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step s
 			if t.Name == step && t.Problem != "" && !h.Over() && h.Maintenance == nil && h.Incident == "" {
 				return Outlook{
 					Failed: true, MayWork: all, DependsOnMaster: some && !all, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
-					Advice: "Repair the step (docs/nfs-server.md). Haven repeats the test within a minute.",
+					Advice: "Repair the step (docs/recipes/nfs.md). Haven repeats the test within a minute.",
 				}
 			}
 		}
@@ -97,7 +97,7 @@ func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step s
 	case s.Level < ledger.LockTestsLevel: // Older agents would refuse a test_command.
 		return untested(s)
 	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
-		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/nfs-server.md)."}
+		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/recipes/nfs.md)."}
 	case !passedOn(host):
 		return untested(s)
 	}

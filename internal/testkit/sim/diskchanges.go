@@ -54,7 +54,7 @@ func (c *Cluster) ChangeDisk(n int, how world.DiskChange) bool {
 }
 
 // followCopy waits until Haven must know of a block copy. Unlike the other changes it leaves no sign on
-// the storage, so P10 has a window for it; see docs/changed-disks.md.
+// the storage, so P10 has a window for it; see docs/reference/changed-disks.md.
 func (c *Cluster) followCopy(n int, heardFor time.Duration) {
 	const every = 250 * time.Millisecond
 	if heardFor += every; !c.reportsDisks(n) {

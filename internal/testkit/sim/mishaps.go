@@ -95,7 +95,7 @@ func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
 
 // lieFault has a BMC say off, whenever its host has shown life for a while. Once Haven has noticed,
 // the BMC goes on when the host falls silent. A first lie about a host that is silent on every path
-// cannot be told from a power failure: see docs/limits.md.
+// cannot be told from a power failure: see docs/reference/limits.md.
 func lieFault(c *Cluster, r *rand.Rand) func() {
 	h, silent := c.anyHypervisor(r), c.Now()
 	var says haven.PowerState

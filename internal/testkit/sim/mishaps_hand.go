@@ -33,7 +33,7 @@ func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
 		c.tell(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
 		c.until(time.Second, func() bool {
 			if arrives && !c.saysRest(n) {
-				c.vms.leaves(n) // No master may know that it arrived: see docs/limits.md.
+				c.vms.leaves(n) // No master may know that it arrived: see docs/reference/limits.md.
 			}
 			return from.Machine.UserClearUp(VMID(n), arrives)
 		})

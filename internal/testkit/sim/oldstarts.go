@@ -115,7 +115,7 @@ func (u *handStarter) startTemplate(n int, home, other *Host, _ time.Duration) {
 
 // noteGuardedStart records whether P10 covers a start by hand that the guard has just allowed. It does not
 // for an unprotected VM, or if a user last ran the VM on a host that the ledger has not recorded; see
-// docs/start-guard.md.
+// docs/reference/start-guard.md.
 func (c *Cluster) noteGuardedStart(h *Host, id haven.VMID) {
 	lastHost, how := c.World.LastRun(id)
 	covered := h.guardState().Refuses(id)

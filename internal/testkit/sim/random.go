@@ -438,7 +438,7 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 }
 
 // canTell says whether a host has a way to tell that a VM leaves the cluster. Without one nothing
-// is promised: see docs/limits.md.
+// is promised: see docs/reference/limits.md.
 func (c *Cluster) canTell(h *Host) bool {
 	c.mu.Lock()
 	cuts := len(c.cuts)

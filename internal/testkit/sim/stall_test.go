@@ -56,7 +56,7 @@ func hangs(t *testing.T, profile config.Profile, master bool, seed uint64) (afte
 
 // TestStallTolerance guards P4: a host that stands still for less than the silence of its
 // profile, and lives on, is left alone. With -args -table LIVES it looks for the longest
-// such stall and prints the table of docs/performance.md.
+// such stall and prints the table of docs/reference/performance.md.
 func TestStallTolerance(t *testing.T) {
 	if *flagTable == 0 {
 		if standsStill(t, config.ProfileNormal, false, 7*time.Second, 1) {

@@ -165,7 +165,7 @@ func (u *handStarter) start(h *Host, n int, xml []byte) bool {
 
 // covered reports whether the guard must prevent a second copy. It need not for a VM that is not
 // protected or has left the cluster, nor on a host that has yet to learn of the protection: see
-// docs/limits.md.
+// docs/reference/limits.md.
 func (u *handStarter) covered(h *Host, n int) (protected bool) {
 	c, id := u.c, VMID(n)
 	if slices.Contains(c.World.RunsOn(id), outside) {

@@ -157,23 +157,23 @@ func constants(t *testing.T, prefix string) []string {
 
 // TestHolds makes sure that an operator finds every hold, and no other.
 func TestHolds(t *testing.T) {
-	rows := table(t, "docs/troubleshooting.md", "holds")
+	rows := table(t, "docs/reference/troubleshooting.md", "holds")
 	for _, hold := range constants(t, "Hold") {
 		row, ok := rows["`"+hold+"`"]
 		if !ok || len(row) != 3 || slices.Contains(row, "") {
-			t.Errorf("docs/troubleshooting.md does not say what to do about %s: %v", hold, row)
+			t.Errorf("docs/reference/troubleshooting.md does not say what to do about %s: %v", hold, row)
 		}
 		delete(rows, "`"+hold+"`")
 	}
 	for row := range rows {
-		t.Errorf("docs/troubleshooting.md explains %s, which is no hold", row)
+		t.Errorf("docs/reference/troubleshooting.md explains %s, which is no hold", row)
 	}
 }
 
 // TestLogMessages: what people are told to look for in the log is what programs write.
 func TestLogMessages(t *testing.T) {
 	code := source(t, "internal", true) + source(t, "cmd", true) + source(t, "fencing", false)
-	rows := table(t, "docs/monitoring.md", "messages")
+	rows := table(t, "docs/reference/monitoring.md", "messages")
 	if len(rows) < 5 {
 		t.Fatalf("only %d rows", len(rows))
 	}
@@ -217,12 +217,12 @@ func TestEventKinds(t *testing.T) {
 	}
 }
 
-// TestInstallConfiguration reads the configuration that docs/install.md tells people to
+// TestInstallConfiguration reads the configuration that docs/reference/install.md tells people to
 // begin with. "make installtest" does the rest of that page.
 func TestInstallConfiguration(t *testing.T) {
-	found := regexp.MustCompile("(?ms)^```yaml haven.yaml\n(.*?)^```$").FindAllStringSubmatch(read(t, "docs/install.md"), -1)
+	found := regexp.MustCompile("(?ms)^```yaml haven.yaml\n(.*?)^```$").FindAllStringSubmatch(read(t, "docs/reference/install.md"), -1)
 	if len(found) != 1 {
-		t.Fatalf("docs/install.md has %d configurations", len(found))
+		t.Fatalf("docs/reference/install.md has %d configurations", len(found))
 	}
 	c, err := config.Parse("haven.yaml", []byte(found[0][1]))
 	if err != nil {

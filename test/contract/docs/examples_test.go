@@ -16,7 +16,7 @@ func TestConfigurationExamples(t *testing.T) {
 		for _, m := range regexp.MustCompile("(?ms)^ *```(ya?ml[^\n]*)\n(.*?)^ *```$").FindAllStringSubmatch(read(t, page), -1) {
 			switch {
 			case m[1] == "yaml", m[1] == "yaml local": // test/cli applies them to a cluster.
-			case m[1] == "yaml haven.yaml" && page == "docs/install.md": // TestInstallConfiguration
+			case m[1] == "yaml haven.yaml" && page == "docs/reference/install.md": // TestInstallConfiguration
 			case m[1] == "yaml clouds.yaml":
 				clouds++
 				if _, err := nova.New(nova.Config{Clouds: []byte(m[2]), Dial: netx.Offline{}.DialContext}); err != nil {

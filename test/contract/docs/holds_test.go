@@ -11,7 +11,7 @@ import (
 
 // With -update, this test rewrites the table.
 func TestHoldsTableIsGenerated(t *testing.T) {
-	const path, begin, end = "../../../docs/troubleshooting.md", "<!-- begin holds -->\n", "<!-- end holds -->"
+	const path, begin, end = "../../../docs/reference/troubleshooting.md", "<!-- begin holds -->\n", "<!-- end holds -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	policyPage = "docs/vm-policies.md"
-	vmPage     = "docs/vms.md"
+	policyPage = "docs/reference/vm-policies.md"
+	vmPage     = "docs/reference/vms.md"
 )
 
 // wordsOf are the constants of a type, as written in a package.

@@ -20,7 +20,7 @@ type controller struct {
 	inventory string
 }
 
-// newController boots hosts without Haven, and takes the inventory from docs/ansible.md.
+// newController boots hosts without Haven, and takes the inventory from docs/recipes/ansible.md.
 func newController(t *testing.T, hosts int) *controller {
 	t.Helper()
 	c := &controller{site: newSite(t, 0), dir: t.TempDir()}
@@ -28,7 +28,7 @@ func newController(t *testing.T, hosts int) *controller {
 	for n := 1; n <= hosts; n++ {
 		c.bootHost(n)
 	}
-	_, inventory, _ := strings.Cut(must(t, "cat", "../../../docs/ansible.md"), "```ini\n")
+	_, inventory, _ := strings.Cut(must(t, "cat", "../../../docs/recipes/ansible.md"), "```ini\n")
 	inventory, _, _ = strings.Cut(inventory, "```")
 	c.inventory = strings.Replace(inventory, "/srv/haven", strings.TrimSpace(must(t, "realpath", "../../..")), 1)
 	c.write("secrets.yml", "haven_bmc_password: "+bmcPassword+"\n")
@@ -90,7 +90,7 @@ func (c *controller) play(args string, succeeds bool, patterns ...string) {
 	c.t.Logf("%v for: ansible-playbook %s", time.Since(begin).Round(time.Second), args)
 }
 
-// TestAnsible does what docs/ansible.md says. The third host takes the rpm packages.
+// TestAnsible does what docs/recipes/ansible.md says. The third host takes the rpm packages.
 func TestAnsible(t *testing.T) {
 	c := newController(t, 3)
 	first := c.hosts["kvm-01"]

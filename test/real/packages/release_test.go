@@ -4,7 +4,6 @@ package packages
 
 import (
 	"debug/elf"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -79,7 +78,7 @@ func TestReleaseFiles(t *testing.T) {
 	}
 	for arch, want := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
 		m.run("mkdir /" + arch + "; cd /" + arch + "; tar -xf /release/haven_*_linux_" + arch + ".tar.gz --strip-components 1")
-		m.run("cd /" + arch + "/usr; ls lib/systemd/system/havend.service share/doc/haven/copyright share/doc/haven/docs/install.md")
+		m.run("cd /" + arch + "/usr; ls lib/systemd/system/havend.service share/doc/haven/copyright share/doc/haven/docs/guide/tutorial.md")
 		for _, program := range []string{"bin/haven", "sbin/havend", "sbin/haven-helper"} {
 			file, err := elf.Open(m.path(filepath.Join(arch, "usr", program)))
 			if err != nil {

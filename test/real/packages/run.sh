@@ -30,7 +30,7 @@ packagehosts) # Prepares the Debian system, a second build of the packages and a
 	;;
 packagetest) package_test -skip 'TestInstall|TestAnsible|TestRelease|TestRoll' ;; # Install, upgrade and remove.
 installtest) package_test -run TestInstall && package_test -run TestRoll ;;       # Follow the tutorial on two and three hosts; patch them.
-ansibletest) package_test -run TestAnsible ;;                                     # Follow docs/ansible.md.
+ansibletest) package_test -run TestAnsible ;;                                     # Follow docs/recipes/ansible.md.
 hosts) # Three hosts to use by hand, or from SCRIPT. "go test" would not pass the terminal on.
 	is_root || fail "make hosts needs root"
 	[ -z "${SCRIPT:-}" ] || [ -f "$SCRIPT" ] || fail "SCRIPT=$SCRIPT: no such file"

@@ -34,7 +34,7 @@ const (
 	tutorialPage = "guide/tutorial.md"
 	twoHostsPage = "guide/two-hosts.md"
 	hostsPage    = "guide/hosts.md"
-	installPage  = "install.md"
+	installPage  = "reference/install.md"
 )
 
 // site has what the tutorial asks for: hosts kvm-01 and so on with BMCs, a network and

@@ -87,5 +87,5 @@ func storageAdvice(f fencing.Failure) string {
 	if f == fencing.FailureNone {
 		return ""
 	}
-	return "Check the device's settings, and that this host reaches the storage server; see docs/storage-fencing.md"
+	return "Check the device's settings, and that this host reaches the storage server; see docs/reference/storage-fencing.md"
 }

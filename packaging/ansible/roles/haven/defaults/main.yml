@@ -1,5 +1,5 @@
 ---
-# docs/ansible.md describes these variables.
+# docs/recipes/ansible.md describes these variables.
 
 # Required.
 haven_cluster: ""
