@@ -4,7 +4,6 @@ package packages
 
 import (
 	"debug/elf"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -32,13 +31,8 @@ func signRelease(m *machine) {
 // They get a PID namespace, because dnf leaves a GPG daemon running.
 func repositoryCommands(t *testing.T, manager string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../docs/repositories.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := site{t: t, page: string(page)}
 	const prelude = `URL=file:///release; curl() { cp "${2#file://}" "$4"; }; `
-	return "unshare --pid --fork sh -ec '" + prelude + s.blocks(manager)[0].text + "'\n"
+	return "unshare --pid --fork sh -ec '" + prelude + blocks(t, "repositories.md", manager)[0].text + "'\n"
 }
 
 func TestReleaseRepositories(t *testing.T) {
@@ -84,7 +78,7 @@ func TestReleaseFiles(t *testing.T) {
 	}
 	for arch, want := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
 		m.run("mkdir /" + arch + "; cd /" + arch + "; tar -xf /release/haven_*_linux_" + arch + ".tar.gz --strip-components 1")
-		m.run("cd /" + arch + "/usr; ls lib/systemd/system/havend.service share/doc/haven/copyright share/doc/haven/docs/install.md")
+		m.run("cd /" + arch + "/usr; ls lib/systemd/system/havend.service share/doc/haven/copyright share/doc/haven/docs/guide/tutorial.md")
 		for _, program := range []string{"bin/haven", "sbin/havend", "sbin/haven-helper"} {
 			file, err := elf.Open(m.path(filepath.Join(arch, "usr", program)))
 			if err != nil {
