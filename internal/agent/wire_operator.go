@@ -92,7 +92,7 @@ func (a *Agent) newMembership() *membership.Keeper {
 		Config: a.cfg, Credentials: a.d.Credentials, Host: a.d.Host, Log: a.log,
 		Evidence: a.ev, Ledger: a.ledger, Mux: a.mux,
 		Audit: a.operator.Audit, Commands: a.operator.Commands, Consensus: a.consensus, Hosts: a.members,
-		Reporter: a.report, Settings: a.settings,
+		Reporter: a.report, Revoked: a.revoked, Settings: a.settings,
 		GiveBack: a.vms.Definitions.GiveBack,
 	})
 	a.settings.AddGuard(k.Guard)

@@ -229,6 +229,30 @@ func TestRemovedDeadHostStopsWhenItReturns(t *testing.T) {
 	}})
 }
 
+func TestRemovedHostStopsAlthoughItsNameIsListedAgain(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		h := c.At(2)
+		failOver(c, h, 1)
+		removeDead(c, h)
+		c.Until("the join of its replacement", time.Minute, func() bool { return c.Enlist(h) == nil })
+		c.Sleep(5 * time.Second)
+		h.PowerOn()
+		c.Until("its agent to start", time.Minute, h.Up)
+		boot, old := h.Boot(), h.Agent()
+		c.Until("its agent to stop", 15*time.Second, func() bool { return !h.Up() })
+		if old.Leaving() != haven.LeaveNone {
+			c.Broken("it announced %q in the name of its replacement", old.Leaving())
+		}
+		c.Sleep(time.Minute)
+		if h.Up() || h.Boot() != boot {
+			c.Broken("the removed host runs an agent, or was reset")
+		}
+		h.Scrap()
+		c.Install(h)
+		wantMembers(c)
+	}})
+}
+
 func TestRemovalRefusalsAndCancel(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, VMs: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		wantMembers(c)

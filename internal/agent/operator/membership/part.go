@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/agent/core/members"
+	"github.com/haven-ha/haven/internal/agent/core/revoked"
 	"github.com/haven-ha/haven/internal/agent/core/settings"
 	"github.com/haven-ha/haven/internal/agent/host/report"
 	"github.com/haven-ha/haven/internal/agent/operator"
@@ -36,6 +37,7 @@ type Deps struct {
 	Consensus *consensus.Node
 	Hosts     *members.List
 	Reporter  *report.Reporter
+	Revoked   *revoked.List
 	Settings  *settings.Store
 
 	// GiveBack restores the autostart of the VMs that stay with this host after its removal.

@@ -2,9 +2,11 @@ package membership
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"io"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/core/members"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
@@ -42,6 +45,8 @@ const (
 type standing struct {
 	Settings ledger.Stamp `json:"settings"`
 	Listed   bool         `json:"listed"`
+	// Replaced means that the host was removed, and that another one has joined under its name.
+	Replaced bool `json:"replaced,omitempty"`
 }
 
 // ServeStandings answers hosts that ask whether they are members, until the port closes.
@@ -61,11 +66,24 @@ func (k *Keeper) ServeStandings(context.Context) {
 			if cfg.Version() != stamp.Version {
 				return // A version is just being applied. An older list would tell a new host that it was removed.
 			}
-			_, listed := cfg.Host(from)
+			_, named := cfg.Host(from)
+			replaced := named && k.revokedByRemoval(conn)
 			_ = conn.SetDeadline(time.Now().Add(askTimeout))
-			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: listed}) // The host asks again.
+			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: named && !replaced, Replaced: replaced}) // The host asks again.
 		})
 	}
+}
+
+// revokedByRemoval reports whether the caller's certificate is that of a removed host. One that an
+// operator revoked may belong to a member, which must not leave. Only a removal revokes the host
+// certificates of a name without giving a key.
+func (k *Keeper) revokedByRemoval(conn net.Conn) bool {
+	secured, ok := conn.(*tls.Conn)
+	if !ok {
+		return false
+	}
+	id := pki.IDOf(secured.ConnectionState().PeerCertificates[0])
+	return slices.ContainsFunc(k.d.Revoked.All(), func(r pki.Revocation) bool { return r.HostOnly && r.Key == "" && r.Covers(id) })
 }
 
 // WatchStanding fetches newer settings from other hosts while no master answers. If those lack this
@@ -92,6 +110,11 @@ func (k *Keeper) WatchStanding(ctx context.Context) error {
 		answer, err := k.ask(ctx, last)
 		switch {
 		case err != nil || !answer.Settings.After(k.stamp()):
+		case answer.Replaced:
+			// It ends at once and announces nothing, because gossip and heartbeats would do so in the member's name.
+			k.d.Log.Warn("this host was removed from the cluster, and another host has joined under its name", "told_by", last)
+			k.removed.Store(true)
+			return ErrRemoved
 		case !answer.Listed:
 			k.leave(ctx, last, answer.Settings)
 			return ErrRemoved
