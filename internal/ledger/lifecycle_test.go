@@ -35,6 +35,17 @@ func TestOperatorsStopMoveAndStartVMs(t *testing.T) {
 	migrates := ObserveVM{VM: operatedVM, Epoch: 1, Host: "x", Boot: "x1", Desired: DesiredRunning, Migrating: true}
 	edit := protect(operatedVM, "x", "x1")
 	edit.Definition = def("edited")
+	withDisks := protect(operatedVM, "x", "x1")
+	withDisks.Facts.Source.DiskSum = 1
+	retried := with(stopped, withDisks, start, RetryVM{VM: operatedVM, Epoch: 1, By: "op", DefinitionFrom: "y"})
+	revise := ReviseVM{VM: operatedVM, Epoch: 1, From: "y", Definition: edit.Definition, Facts: withDisks.Facts}
+	cut := with(asked, opened("i1", "x", "x1"), note("i1", haven.StepConfirmed), beginCut(1), NoteCut{Host: "x", N: 1, Device: "ceph", Verified: true})
+	offWithStaleCopy := func(s *State) string {
+		if !s.VMs[operatedVM].IsStopped() || !s.Hosts["x"].HasStaleCopy(operatedVM) {
+			return "the VM is not stopped, or its stale copy is not recorded"
+		}
+		return ""
+	}
 	freed, offAtHome := phase(operatedVM, PhaseFreed, "x", 1), phase(operatedVM, PhaseOwned, "x", 1)
 	for _, tt := range []struct {
 		name     string
@@ -48,6 +59,9 @@ func TestOperatorsStopMoveAndStartVMs(t *testing.T) {
 		{"a reboot while it may be elsewhere", with(asked, migrates), reboot, "", freed},
 		{"a start on a live host", stopped, start, "", freed},
 		{"a cancelled start", with(stopped, start), stop, "", offAtHome},
+		{"a cancellation while a definition is awaited", retried, stop, "being started", nil},
+		{"a cancellation after a corrected definition", with(retried, revise), stop, "being started", nil},
+		{"a storage cut during the shutdown", cut, freeFenced("i1", "x", "x1", FencedVM{operatedVM, 1}), "", offWithStaleCopy},
 		{"a shutdown during a failover", with(running, reboot), stop, "being started", nil},
 		{"a move", stopped, move, "", phase(operatedVM, PhaseOwned, "y", 2)},
 		{"a move while it runs", running, move, "started meanwhile", nil},

@@ -109,6 +109,10 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	}
 	for _, f := range c.VMs {
 		vm := s.VMs[f.VM]
+		if vm.StopRequested() {
+			s.leaveOff(vm)
+			continue
+		}
 		why := Freed{By: FreedByFence, Host: p.Host, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}
 		s.beginOutage(vm, why, in.ID)
 		vm.free(why)

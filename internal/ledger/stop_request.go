@@ -31,7 +31,7 @@ type StopVM struct {
 	At    time.Time   `json:"at"`
 }
 
-// WithdrawStop ends the request of a given time, because the VM has kept running.
+// WithdrawStop ends the request of a given time, because its host refused it or the VM has kept running.
 type WithdrawStop struct {
 	VM haven.VMID `json:"vm"`
 	At time.Time  `json:"at"`
@@ -83,6 +83,10 @@ func (c StopVM) apply(s *State, _ Position) error {
 // since it was stopped.
 func (s *State) StartCancellable(vm *VM) bool {
 	if vm.Phase != PhaseFreed || vm.Incident != "" || vm.Unclaimed() || vm.Revision.Outdated || s.Hosts[vm.LastHost] == nil {
+		return false
+	}
+	// A stopped VM has its last host's definition, which must not replace one that an operator chose (P10).
+	if r := vm.Revision; r.From != "" || r.Host != "" && r.Host != vm.LastHost {
 		return false
 	}
 	inOutage := len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].To == ""

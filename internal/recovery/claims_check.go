@@ -77,6 +77,8 @@ func (m *Machine) checkLocated(s *ledger.State, vm *ledger.VM, host haven.HostID
 		return errors.New("it may be running outside the cluster")
 	case vm.OnTheMove(), departed && vm.Runs():
 		return errors.New("it was being migrated, and Haven does not know yet where it is")
+	case vm.IsStopped() && m.inventories.lapsedCutHold(s, vm).Reason != "":
+		return errors.New("a stale copy may still be writing to its disks")
 	case vm.Phase != ledger.PhaseFreed:
 	case m.restarts.contradictionHold(s, vm).Reason != "", m.inventories.lapsedCutHold(s, vm).Reason != "":
 		return fmt.Errorf("%s may still be writing to its disks", vm.Freed.Host)

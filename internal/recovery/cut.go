@@ -200,13 +200,16 @@ func (ct *cutter) free(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *
 		return d != nil && d.Verified && ct.now.Sub(p.device(name).verified) <= cutValidFor
 	}
 	var vms []ledger.FencedVM
-	var details []string
+	var details, stayOff []string
 	for _, vm := range protectedOn(s, h) {
 		devices, why := ct.fenceable(vm, fresh)
 		if why != "" {
 			continue
 		}
 		vms = append(vms, ledger.FencedVM{VM: vm.ID, Epoch: vm.Epoch})
+		if vm.StopRequested() {
+			stayOff = append(stayOff, vm.Name)
+		}
 		for _, name := range devices {
 			details = append(details, name+": "+p.device(name).detail)
 		}
@@ -219,6 +222,9 @@ func (ct *cutter) free(s *ledger.State, h *ledger.Host, in *ledger.Incident, p *
 		Kind: haven.ProofStorageCut, Host: h.ID, Boot: h.Boot, By: string(ct.in.Self), At: ct.now, Detail: strings.Join(slices.Compact(details), "; "),
 	}
 	what := fmt.Sprintf("%d %s elsewhere (%s)", len(vms), plain.Pick(len(vms), "VM is cut off from its disks and restarts", "VMs are cut off from their disks and restart"), proof.Detail)
+	if len(stayOff) > 0 {
+		what = fmt.Sprintf("%s can no longer write (%s); Haven does not restart %s, which an operator was shutting down", plain.Count(len(vms), "VM"), proof.Detail, plain.Some(stayOff, namedHolds))
+	}
 	ct.propose(ledger.FreeFenced{ID: in.ID, Proof: proof, VMs: vms, Cut: h.Cut.N, Manual: ct.cfg.ManualRelease[h.ID], Entry: ct.entry(nil, "%s", what)})
 	ct.notice(Notice{Kind: "vms-fenced", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprintf("%d/%s", h.Cut.N, vms[0].VM), Text: plain.About(h.ID, what)})
 	ct.wake(time.Millisecond)

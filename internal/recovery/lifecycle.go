@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,6 +19,20 @@ import (
 // stopPatience is how long a guest may keep running after an operator's request to shut down. After
 // that it has ignored the request, and is restarted after a failure as before.
 const stopPatience = 5 * time.Minute
+
+// stopExpired reports whether a VM may still be running stopPatience after the request to shut it down.
+// The request stays if the host has failed before that, however long the proof takes.
+func stopExpired(vm *ledger.VM, in Input) bool {
+	if !vm.StopRequested() || in.Now.Sub(vm.Stop.At).Abs() <= stopPatience {
+		return false
+	}
+	view := in.Hosts[vm.Owner]
+	if view.Connected {
+		return view.Inventory.Has(vm.ID) != haven.No
+	}
+	mayBeOff := []haven.Verdict{"", haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictShutdown}
+	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Beat, vm.ID, vm.OwnerBoot, vm.Stop.At)
+}
 
 // CaughtUp reports whether the ledger has recorded the stop and the definition that a VM's owner shows.
 func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
@@ -72,8 +87,23 @@ func errOldLevel(s *ledger.State) error {
 	return fmt.Errorf("this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first, or use virsh on the VM's host", ledger.LifecycleLevel, s.Level)
 }
 
-// checkDefinedOnce returns an error for a VM that the ledger lacks and several hosts have.
+// checkInventories returns an error for a VM that the ledger lacks while some host's VMs are unknown.
+// Only the inventories show where such a VM runs (P1).
+func checkInventories(s *ledger.State, in Input, id haven.VMID) error {
+	unknown := slices.DeleteFunc(s.MayHave(), func(host haven.HostID) bool {
+		return in.Hosts[host].Connected && in.Hosts[host].Inventory.Complete
+	})
+	if s.VMs[id] != nil || len(unknown) == 0 {
+		return nil
+	}
+	return fmt.Errorf("it is not protected, and may be running on %s, whose VMs Haven cannot list (see 'haven explain %s'). If you know where it is, use virsh there", someOf(unknown), unknown[0])
+}
+
+// checkDefinedOnce returns an error for a VM that the ledger lacks and several hosts may have.
 func checkDefinedOnce(s *ledger.State, in Input, id haven.VMID) error {
+	if err := checkInventories(s, in, id); err != nil {
+		return err
+	}
 	hosts := slices.DeleteFunc(s.HostIDs(), func(host haven.HostID) bool {
 		_, listed := in.Hosts[host].Inventory.Find(id)
 		return !listed
@@ -112,6 +142,9 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 		return errOldLevel(s)
 	case standing == haven.StandingMoving || vm != nil && vm.OnTheMove():
 		return errors.New("it is migrating; try again when that has ended")
+	case vm != nil && !vm.Passenger && !info.Persistent:
+		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
+			"First run on %s: virsh dumpxml --migratable --security-info %s | virsh define /dev/stdin", host, vmArgument(info.Name))
 	case !force && info.State == haven.VMPaused && !PausedByUser(info):
 		return fmt.Errorf("it is paused (%s), so its guest cannot shut down; --force powers it off", info.Reason)
 	}
@@ -137,6 +170,9 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 // CheckStaysOff returns an error if a VM that is not active on its host may be running, or will be
 // restarted. cancel says that it stays off only if an operator's start is cancelled.
 func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id haven.VMID) (cancel bool, err error) {
+	if err := checkInventories(s, in, id); err != nil {
+		return false, err
+	}
 	if other := dryRun(s, in, cfg).otherHost(s, ledger.Claim{VM: id, Host: host}); other != "" {
 		return false, fmt.Errorf("it is starting on %s or migrating there; try again in a moment", other)
 	}
@@ -181,7 +217,9 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 		hosts[i].Starting = 0
 	}
 	want := Wanted(s, vm, cfg)
-	want.Priority, want.Lacks = haven.PriorityMedium, refused
+	want.Priority, want.Lacks = haven.PriorityMedium, map[haven.HostID]string{}
+	maps.Copy(want.Lacks, unmetBy(vm, hostsLacking(in), in))
+	maps.Copy(want.Lacks, refused)
 	p := vmrestart.Plan([]vmrestart.PlanVM{want}, hosts, cfg.Limits)[0]
 	if p.Host == "" {
 		want.MemoryMiB, want.OverheadMiB, want.VCPUs, want.Groups = 0, 0, 0, nil

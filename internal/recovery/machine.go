@@ -226,6 +226,9 @@ func (m *Machine) prune(s *ledger.State) {
 
 // stepVM advances one VM, unless it waits for a host.
 func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
+	if stopExpired(vm, m.in) {
+		m.propose(ledger.WithdrawStop{VM: vm.ID, At: vm.Stop.At})
+	}
 	if vm.Phase == ledger.PhaseOwned && vm.Moving() != nil {
 		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return

@@ -75,9 +75,6 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	case present == haven.Yes && listed:
 		migrating := info.Standing() == haven.StandingMoving || info.Standing() == haven.StandingUnknown && vm.Migrating
 		mon.locations.trackStay(vm, migrating)
-		if vm.StopRequested() && mon.now.Sub(vm.Stop.At).Abs() > stopPatience {
-			mon.propose(ledger.WithdrawStop{VM: vm.ID, At: vm.Stop.At})
-		}
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {

@@ -234,9 +234,10 @@ func (op *vmOperation) shutDown(ctx context.Context) error {
 		return err
 	}
 	q := peer.ShutDownRequest{VM: op.VM, Boot: op.inventory.Boot, Term: op.term.Term, Force: op.Act.Force, Resume: !op.Act.Force, StayOff: true}
+	var stop ledger.StopVM
 	if op.record != nil { // This comes first, so that no master restarts the VM if its host fails now.
-		q.Epoch = op.record.Epoch
-		if err := op.Commit(ctx, op.stopCommand()); err != nil {
+		q.Epoch, stop = op.record.Epoch, op.stopCommand()
+		if err := op.Commit(ctx, stop); err != nil {
 			return err
 		}
 	}
@@ -244,6 +245,12 @@ func (op *vmOperation) shutDown(ctx context.Context) error {
 		return err
 	}
 	_, err = op.sv.d.Peers.ShutDown.Call(ctx, op.Host, q)
+	// The guest may still be following an earlier request, which then stays in force.
+	if hostRefusal(err) != "" && op.record != nil && !op.record.StopRequested() {
+		if failed := op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: stop.At}); failed != nil {
+			return op.refuse("%s: %s. The request could not be withdrawn (%s), so the VM stays off if it fails in the next five minutes", op.Host, hostRefusal(err), plain.Error(failed))
+		}
+	}
 	return op.hostError(err)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
@@ -20,7 +21,13 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 
 // shutDownVM shuts a VM down or powers it off.
 func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) error {
-	return cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.ShutDownVM)
+	err := cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.ShutDownVM)
+	// The audit entry of a protected VM is committed before its host is asked.
+	if d := auditOf(ctx); err != nil && d.entered {
+		act := d.act()
+		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.OutcomeFailed, Detail: plain.Error(err)})
+	}
+	return err
 }
 
 // onVM carries out a request for a VM, unless that belongs to a cloud manager.

@@ -116,6 +116,14 @@ func TestOperatorStartsVM(t *testing.T) {
 			l.expect("haven vm start {vm}", cli.ExitRefused, "{host} does not respond")
 			l.expect("haven vm migrate {vm}", cli.ExitRefused, "{host} does not respond")
 		},
+		"not while a silent host may run it unprotected": func(l lifecycle) {
+			l.third.Machine.UserDefine(world.XML(sim.VMID(7), "loose", 64))
+			l.h.KillAgent()
+			l.Sleep(10 * time.Second)
+			for _, verb := range []string{"start", "shutdown", "migrate"} {
+				l.expect("haven vm "+verb+" loose", cli.ExitRefused, "may be running on {host}")
+			}
+		},
 		"and cancels a start that keeps failing": func(l lifecycle) {
 			l.shutDown()
 			for _, h := range l.Hosts() {
@@ -158,6 +166,21 @@ func TestOperatorShutsVMDown(t *testing.T) {
 			l.h.Machine.Deaf(true)
 			l.expect("haven vm shutdown {vm} --wait", cli.ExitFailed, "still running after 5 min.* --force")
 			l.Sleep(5 * time.Second)
+			l.h.PowerOff(false)
+			l.Recovered(time.Minute, l.h.N())
+		},
+		"whose guest ignores that while its agent is down": func(l lifecycle) {
+			l.h.Machine.Deaf(true)
+			l.expect("haven vm shutdown {vm}", cli.ExitOK)
+			l.h.KillAgent()
+			l.Sleep(5*time.Minute + 10*time.Second)
+			l.h.PowerOff(false)
+			l.Recovered(2*time.Minute, l.h.N())
+		},
+		"whose host refuses that": func(l lifecycle) {
+			l.h.Machine.RefuseShutdowns(errors.New("cannot acquire state change lock"))
+			l.expect("haven vm shutdown {vm}", cli.ExitRefused, "state change lock")
+			l.expect("haven audit -o json", cli.ExitOK, `"outcome": ?"failed"`, "state change lock")
 			l.h.PowerOff(false)
 			l.Recovered(time.Minute, l.h.N())
 		},
@@ -216,6 +239,16 @@ func TestOperatorMovesStoppedVM(t *testing.T) {
 			l.third.Machine.UserDefine(world.XML(sim.VMID(7), l.fill("{vm}"), 64))
 			l.expect(fmt.Sprintf("haven vm migrate %s %s", l.vm(), l.third.ID), cli.ExitRefused, "another VM there is named {vm}")
 			l.expect(fmt.Sprintf("haven vm migrate %s", l.vm()), cli.ExitOK, "is on "+string(l.Master().ID))
+		},
+		"past a host that lacks its network filter": func(l lifecycle) {
+			l.shutDown()
+			nic := "<interface type='ethernet'><filterref filter='clean-traffic'/></interface></devices>"
+			l.h.Machine.UserDefine(bytes.Replace(world.XML(l.vm(), l.fill("{vm}"), 64), []byte("</devices>"), []byte(nic), 1))
+			l.Sleep(10 * time.Second)
+			l.third.Machine.LackFilters(true)
+			l.expect("haven vm migrate {vm} "+string(l.third.ID), cli.ExitRefused, "clean-traffic")
+			l.expect("haven host remove {host} --drain", cli.ExitOK, "is removed")
+			l.definedOnlyOn(l.Master())
 		},
 		"in a drain": func(l lifecycle) {
 			l.shutDown()

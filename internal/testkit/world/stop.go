@@ -42,6 +42,8 @@ func (h *Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) err
 	v := h.m.vms[id]
 	switch {
 	case v == nil || !v.info.State.Present():
+	case graceful && h.m.shutdownErr != nil:
+		return h.m.shutdownErr
 	case graceful && !h.m.deaf:
 		go h.shutDown(v)
 	case graceful:
@@ -69,4 +71,18 @@ func (m *Machine) end(v *vm, reason string) {
 	v.info.State, v.info.Reason = haven.VMShutOff, reason
 	m.tell(VMEnds, v, "", "%s ends on %s (%s)", v.info.Name, m.id, reason)
 	m.hint()
+}
+
+// RefuseShutdowns makes requests to shut a guest down fail with err, or work again if that is nil.
+func (m *Machine) RefuseShutdowns(err error) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.shutdownErr = err
+}
+
+// Refuse makes starts fail with an error, or succeed again.
+func (m *Machine) Refuse(err error) {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	m.refuses = err
 }

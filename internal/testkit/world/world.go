@@ -133,6 +133,8 @@ type Machine struct {
 	cut         []string     // see CutOff
 	kept        []haven.VMID // see KeepDefinition
 	runs        int          // counts the starts of VMs
+
+	shutdownErr error // see RefuseShutdowns
 }
 
 type vm struct {
@@ -258,13 +260,6 @@ func (w *World) ReleaseLocks(host haven.HostID) {
 }
 
 var errLocked = errors.New("failed to get \"write\" lock")
-
-// Refuse makes starts fail with an error, or succeed again.
-func (m *Machine) Refuse(err error) {
-	m.w.mu.Lock()
-	defer m.w.mu.Unlock()
-	m.refuses = err
-}
 
 // UserStop shuts a VM down, as its user would; crashed says that it died.
 func (m *Machine) UserStop(id haven.VMID, crashed bool) {

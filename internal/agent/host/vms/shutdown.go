@@ -11,6 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/recovery"
+	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
 // shutdownGrace is how long after a request a guest counts as shutting down. The master repeats the
@@ -64,13 +65,22 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	}
 	if info, _ := inv.Find(q.VM); q.Resume && recovery.PausedByUser(info) {
 		if err := rs.d.Remediator.Resume(ctx, q.VM); err != nil {
-			return peer.StopAnswer{}, err
+			return peer.StopAnswer{}, shutdownError(q, err)
 		}
 	}
 	if err := rs.d.Stopper.Stop(ctx, q.VM, !q.Force); err != nil {
-		return peer.StopAnswer{}, err
+		return peer.StopAnswer{}, shutdownError(q, err)
 	}
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
+}
+
+// shutdownError turns libvirt's rejection of an operator's request into a refusal. A power-off that
+// fails is none, because the killed process may still end.
+func shutdownError(q peer.ShutDownRequest, err error) error {
+	if !q.StayOff || q.Force || errors.Is(err, libvirt.ErrOutcomeUnknown) {
+		return err
+	}
+	return api.Refused("%s", err)
 }
 
 var errNotEmpty = errors.New("VMs are still being moved or shut down")

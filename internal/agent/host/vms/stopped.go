@@ -97,9 +97,25 @@ func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.R
 	return peer.None{}, nil
 }
 
-// prepare verifies a VM's disks, and puts its firmware state in place.
+// checkNeeds verifies the needs that a start leaves to libvirt, such as networks, devices and the CPU.
+// libvirt defines a VM without them.
+func (st *Stopped) checkNeeds(ctx context.Context, needs []haven.Need) error {
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	for _, check := range st.d.Needs.Check(ctx, slices.DeleteFunc(slices.Clone(needs), haven.Need.HoldsData), false) {
+		if check.Met == haven.No {
+			return errors.New(check.String())
+		}
+	}
+	return nil
+}
+
+// prepare verifies a VM's needs and disks, and puts its firmware state in place.
 func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
 	defer st.d.DiskProbe.Reads.Used()
+	if err := st.checkNeeds(ctx, q.Details.Needs); err != nil {
+		return err
+	}
 	vm := haven.Order{VM: q.VM, Name: q.Name}
 	err := st.d.Starts.Starter(vm, q.XML, q.Details, st.orders.FirmwareKeys()).Prepare(ctx)
 	if err == nil && q.Details.CheckDisks != nil {
