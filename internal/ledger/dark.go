@@ -46,9 +46,10 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 }
 
 // MayPassSilent reports whether a VM may start on target although h is alive and does not report.
-// The start guard keeps h from starting the VM, but lets a migration in (P1).
+// The start guard keeps h from starting the VM, but lets a migration in (P1). For a migration whose
+// ends are known, [State.MustAnswer] makes those answer.
 func (s *State) MayPassSilent(vm *VM, target haven.HostID, h *Host) bool {
-	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.OnTheMove()
+	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.MigratesByHand()
 }
 
 // MigratesByHand reports whether a VM was last seen in a migration whose target the ledger does

@@ -123,7 +123,7 @@ func (d darkTwin) checkAlive(rt *rapid.T, before *State, c CommitOrder, at Posit
 		for _, last := range []haven.HostID{o.Target, "other"} {
 			trial := copyOf(before)
 			trial.Level, trial.Hosts[p.host].Guard, trial.VMs[o.VM].LastHost = SilentLevel, guard, last
-			want := d.mayLeaveOut(o, p) && guard == enforced && last == o.Target && d.ends[o.VM] == nil
+			want := d.mayLeaveOut(o, p) && guard == enforced && last == o.Target
 			if err := trial.Apply(c, at); (err == nil) != want {
 				rt.Fatalf("order %s may pass %v with %+v after a run on %s: %t; the ledger says: %v", o.ID, p, guard, last, want, err)
 			}
