@@ -19,6 +19,8 @@ func TestSiteSeeds(t *testing.T) {
 		47,  // P12: no VM started from a busy NAS.
 		108, // The status blamed the only host whose storage worked.
 		154, // The status blamed the storage for an agent that hung on its system disk.
+		255, // The status blamed a BMC that had its power back.
+		278, // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
 	}
 	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

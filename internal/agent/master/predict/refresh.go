@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/agent/master"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -64,4 +65,13 @@ func (pl *Planner) startingVMs() (starting bool) {
 		}
 	})
 	return starting
+}
+
+// RunDeviceRetests is the master's task that notices early when an unreachable fence device answers
+// again. Otherwise the status would blame it until its next regular test.
+func (pl *Planner) RunDeviceRetests(ctx context.Context, _ *master.Term) {
+	master.Repeat(ctx, 10*time.Second, func() time.Duration {
+		pl.d.Power.RefreshUnreachable(ctx, pl.d.Hosts.All())
+		return pl.d.Config.Current().Fencing.CheckInterval / 3
+	})
 }

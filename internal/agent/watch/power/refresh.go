@@ -24,6 +24,15 @@ const (
 // Refresh tests those devices of the hosts whose results are oldest, and returns within OperatorWait.
 // It skips slow devices, and those that refused the login, because further attempts could lock the account.
 func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
+	pw.refreshIf(ctx, hosts, func(deviceTest) bool { return true })
+}
+
+// RefreshUnreachable is Refresh for the devices that did not answer their last test.
+func (pw *Devices) RefreshUnreachable(ctx context.Context, hosts []haven.HostID) {
+	pw.refreshIf(ctx, hosts, func(last deviceTest) bool { return last.Failure == fencing.FailureUnreachable })
+}
+
+func (pw *Devices) refreshIf(ctx context.Context, hosts []haven.HostID, wanted func(deviceTest) bool) {
 	type due struct {
 		Device
 		last deviceTest
@@ -33,7 +42,7 @@ func (pw *Devices) Refresh(ctx context.Context, hosts []haven.HostID) {
 		for _, dev := range pw.devicesOf(id) {
 			last, tested := pw.tests.Get(dev.Key)
 			slow := last.Failure == fencing.FailureNone && last.Reading.Finish.Sub(last.Reading.Start) >= promptAnswer
-			if tested && !slow && !Refused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
+			if tested && wanted(last) && !slow && !Refused(last.Failure) && time.Since(latest(last.at, pw.Readings.Contacts.get(dev.Key).At)) >= freshFor {
 				all = append(all, due{dev, last})
 			}
 		}
