@@ -27,7 +27,7 @@ func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.H
 		iv, ok = Intervention{Host: vm.Owner, Why: "It runs on two hosts at once, which destroys its disks."}, true
 	case vm.Phase == ledger.PhaseFreed:
 		iv, ok = al.startIntervention(s, vm, silent)
-		iv.Down = true
+		iv.Down = !vm.MayBeOutside()
 	case vm.Phase == ledger.PhaseOwned:
 		iv, ok = al.ownedIntervention(s, vm)
 	}
@@ -50,6 +50,12 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 	case haven.HoldNeedsOperator:
 		if vm.GaveUp == nil {
 			return Intervention{}, false
+		}
+		if vm.MayBeOutside() {
+			return Intervention{
+				Host: from, Incident: vm.Incident, Why: "Haven does not start it: " + vm.GaveUp.Why + ".",
+				Advice: holds.RetryIfNotOutside().For(from, plain.ShellWord(vm.Name)),
+			}, true
 		}
 		return Intervention{
 			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + vm.GaveUp.Why + ".",

@@ -82,6 +82,14 @@ func PowerOn() Advice {
 // Retry is for a VM that Haven no longer tries to start.
 func Retry() Advice { return Advice{"Fix the cause, then run", "haven vm retry {vm}"} }
 
+// RetryIfNotOutside is for a VM that may run on a host that Haven does not see.
+func RetryIfNotOutside() Advice {
+	return Advice{
+		"Find out whether {vm} runs outside the cluster, because a second copy would corrupt its disks. If it does, unprotect it. If it runs nowhere, run",
+		"haven vm retry {vm}",
+	}
+}
+
 // ReleaseHost is for a host that has not reported since the ledger was restored.
 func ReleaseHost() Advice {
 	return Advice{"Start {host}, or make sure that it is off and run", "haven host release {host}"}

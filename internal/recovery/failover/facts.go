@@ -27,6 +27,8 @@ type Facts struct {
 	Starting bool
 	// ShutDown is set while a cluster shutdown keeps the VMs down.
 	ShutDown bool
+	// SettingsInFiles is set if the settings are in each host's haven.yaml, where no command changes them.
+	SettingsInFiles bool
 	// Stores is how many heartbeat stores are configured.
 	Stores            int
 	FenceWithoutStore bool

@@ -76,7 +76,11 @@ func deviceFinding(host haven.HostID, d recovery.Device) finding {
 		return blocking(client.CauseFenceDevice, host, fmt.Sprintf("%s %s when %s tests it", name, failureText(d.Failure), d.RefusedOn),
 			fmt.Sprintf("Check the credentials on %s, then run there: systemctl reload havend", d.RefusedOn))
 	case d.Failure != fencing.FailureNone:
-		return blocking(client.CauseFenceDevice, host, name+" "+failureText(d.Failure), cmp.Or(d.Failure.Advice(), "Check its settings")+". Then: haven fence test {host}")
+		x := blocking(client.CauseFenceDevice, host, name+" "+failureText(d.Failure), cmp.Or(d.Failure.Advice(), "Check its settings")+". Then: haven fence test {host}")
+		if d.Failure == fencing.FailureAuth {
+			x.fixInFiles = "Check the device's user name in haven.yaml, correct its password file on every host, and reload havend. Then: haven fence test {host}"
+		}
+		return x
 	case !d.Tested:
 		return blocking(client.CauseFenceUntested, host, name+" was not tested yet", "If this lasts: haven fence test {host}")
 	}

@@ -18,6 +18,8 @@ type finding struct {
 	host  haven.HostID // where the fault is; empty for the cluster
 	// In fix, {host} stands for the host.
 	detail, fix string
+	// fixInFiles, if set, replaces fix where the settings are in files.
+	fixInFiles string
 	// risk means that it fails the check, and that the predictions say which failures it affects.
 	risk bool
 	// agentStopped marks a cause, and tooFewHosts an effect, for oneProblemPerCause.
@@ -68,6 +70,11 @@ func Assess(f Facts) client.Readiness {
 	all = oneProblemPerCause(f, append(all, effects...))
 	if len(r.Hosts) == 0 {
 		all = append(all, finding{cause: client.CauseStarting, level: client.LevelPending, detail: "no hypervisor is in service yet"})
+	}
+	for i, x := range all {
+		if f.SettingsInFiles && x.fixInFiles != "" {
+			all[i].fix = x.fixInFiles
+		}
 	}
 	r.Problems = merge(all)
 	r.State, r.Summary = summarize(r.Problems, slices.ContainsFunc(all, func(x finding) bool { return x.level == client.LevelBlocking && !x.risk }))

@@ -170,7 +170,9 @@ func (k *statusCheck) readAll() {
 			k.haven("haven status", false)
 		}
 		for _, line := range advisedBy(st) {
-			k.try(line, asked)
+			if !k.warnedOff(st, line) {
+				k.try(line, asked)
+			}
 		}
 	}
 }
@@ -314,6 +316,14 @@ func advisedBy(st client.Status) (lines []string) {
 	return lines
 }
 
+// warnedOff reports whether a start is advised only for a VM that runs nowhere, and the VM does run.
+func (k *statusCheck) warnedOff(st client.Status, line string) bool {
+	return slices.ContainsFunc(st.Summaries, func(s client.Summary) bool {
+		return s.Command == line && strings.Contains(s.Next, "If it runs nowhere") &&
+			len(k.World.RunsOn(sim.VMID(number(vmNumber.FindStringSubmatch(line)[1])))) > 0
+	})
+}
+
 // forHostThatIsOff matches the commands that are advised only if their host is off.
 var forHostThatIsOff = regexp.MustCompile(`^haven (fence confirm|fence on|host release) `)
 
@@ -345,7 +355,11 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 
 // TestStatusSeeds draws faults so slowly that most states last, and follows the advice of the status.
 func TestStatusSeeds(t *testing.T) {
-	for _, seed := range seedsAnd(1) {
+	failedBefore := []uint64{
+		1119, // It advised a command that a cluster with its settings in files refuses.
+		1135, // P1: it advised starting a VM that had left the cluster.
+	}
+	for _, seed := range seedsAnd(0, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)

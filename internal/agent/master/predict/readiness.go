@@ -115,7 +115,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 			}
 			f.Hosts = append(f.Hosts, h)
 		}
-		f.ShutDown = s.Shutdown.Active()
+		f.ShutDown, f.SettingsInFiles = s.Shutdown.Active(), s.Settings == nil
 		f.Networks = failover.Networks{State: in.Networks, Lost: recovery.NetworkFaults(s, in, &recovery.Config{NetworkLost: cfg.Response.NetworkLost.Action})}
 		f.Unconfigured = slices.DeleteFunc(s.MayHave(), func(id haven.HostID) bool { _, listed := pl.d.Config.Current().Host(id); return listed })
 	})

@@ -77,6 +77,8 @@ func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 
 func (r *reading) condition(vm *ledger.VM) summary.VMCondition {
 	switch {
+	case vm.MayBeOutside():
+		return summary.Unknown
 	case vm.Phase == ledger.PhaseFreed && vm.Freed.By == ledger.FreedByOperator && vm.Hold.Reason == "":
 		return summary.Starting
 	case vm.Phase == ledger.PhaseFreed:
