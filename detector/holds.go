@@ -272,7 +272,7 @@ func (s *hostView) latchFailed(j *Judgement, newActivity bool) {
 	}
 }
 
-// quarantine marks a host that dropped out too often, so that it gets no VMs until it has been healthy for
+// quarantine marks a host that dropped out too often, so that VMs avoid it until it has been healthy for
 // FlapCalm.
 func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOut bool) {
 	cfg, now := &m.cfg, m.now
@@ -300,7 +300,7 @@ func (m *Machine) quarantine(st *hostState, out *Output, j *Judgement, droppedOu
 	stable := "stable for " + plain.Duration(cfg.FlapCalm)
 	if !st.healthySince.ok || now < until {
 		is := fmt.Sprintf("unstable (%s in %s)", plain.Count(st.recentDropouts(now, cfg.FlapWindow), "dropout"), plain.Duration(cfg.FlapWindow))
-		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": gets no VMs until " + stable)
+		h = newHold(haven.HoldFlapping, is, fmt.Sprintf("the limit is %d", cfg.FlapCount-1), "it has been "+stable).withDetail(": the last choice for VMs until " + stable)
 		j.Flapping, j.QuarantineUntil = true, until
 	}
 	m.trackHold(out, j.Host, &st.quarantine, &h, func() string { return "it has been " + stable })

@@ -228,7 +228,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 				c.Isolate(h, i%2 == 0)
 				watch(20 * time.Second)
 			}
-		}, want: []string{"gets no VMs until stable for"}},
+		}, want: []string{"the last choice for VMs until stable for"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
