@@ -38,6 +38,8 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 		want.Lacks = placement.lacks(s, s.VMs[id])
 		if s.Kept(s.VMs[id]) {
 			want.Allowed = []haven.HostID{want.Last}
+		} else if s.VMs[id].Hold.Reason == haven.HoldMaybeElsewhere {
+			want.Allowed = []haven.HostID{s.VMs[id].LastHost}
 		}
 		vms = append(vms, want)
 	}
@@ -51,7 +53,7 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 	return "", nil
 }
 
-// strandedByRoll reports whether a VM has found no host during the roll, or was stopped for a roll
+// strandedByRoll reports whether a VM has found no host during the roll, or waits for the host of a roll
 // that a power failure has interrupted.
 func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
 	switch r := s.Rollout; {
@@ -59,6 +61,9 @@ func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
 		return false
 	case s.Kept(vm):
 		return r.State == ledger.RollPaused && rebootedWithOthers(s, s.Hosts[vm.Freed.Host])
+	case vm.Hold.Reason == haven.HoldMaybeElsewhere: // Only its last host may start it without a silent host's answer.
+		last := s.Hosts[vm.LastHost]
+		return r.State == ledger.RollPaused && r.Holds(last) && rebootedWithOthers(s, last)
 	default:
 		return (vm.Hold.Reason == haven.HoldNoHost || vm.Hold.Reason == haven.HoldCapacity) && !vm.Hold.Since.Before(r.At)
 	}
