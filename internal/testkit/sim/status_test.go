@@ -125,3 +125,18 @@ func TestIncidentKeepsItsOutcome(t *testing.T) {
 			"!changed since", "!RESOLVED.*PROBLEM")
 	})
 }
+
+func TestRepairedBMCIsSoonTrustedAgain(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		for _, h := range d.Hosts() {
+			d.Boards(h, true)
+		}
+		d.await([]any{client.CauseFenceDevice}, true)
+		d.Sleep(15 * time.Second) // All tests of this round have failed.
+		for _, h := range d.Hosts() {
+			d.Boards(h, false)
+		}
+		d.Sleep(statusSettles)
+		d.expect("haven status", 0, "!unreachable")
+	})
+}

@@ -135,6 +135,10 @@ func (p *Readings) updateDevice(w *client.DeviceWord, key string, now time.Time)
 		return
 	}
 	w.Power = c.State
+	if c.err == nil && w.Failed == string(fencing.FailureUnreachable) { // It has answered since.
+		w.Failed, w.Detail = "", ""
+		w.Tested, w.Since, w.Age = c.At, c.At, client.MillisOf(now.Sub(c.At))
+	}
 	if c.err != nil && w.Failed == "" {
 		text := fencing.Explain(c.err)
 		w.Failed, w.Detail = string(fencing.FailureOf(c.err)), plain.Clip(text, MaxDetail)
