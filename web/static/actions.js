@@ -212,7 +212,7 @@ const ACTIONS = {
   },
   retry: {
     role: "operator", label: "Try to start it again", run: ({ vm, name }) => ask({
-      title: `Try to start ${name || vmOf(vm).name} again?`, submit: "Try again", says: ["Haven stopped trying to start this VM. It will try again, on any suitable host."],
+      title: `Try to start ${name || vmOf(vm).name} again?`, submit: "Try again", says: ["Haven stopped trying to start this VM. It will try again, on any suitable host. If it may have left the cluster, first make sure that it runs nowhere."],
       fields: [WHY], send: (v) => act(onVM(vm, "retry"), { reason: v.reason }), done: `Haven is trying to start ${name || vmOf(vm).name} again.`,
     }),
   },
