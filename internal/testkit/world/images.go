@@ -47,7 +47,7 @@ func (i image) format() string {
 // ChangeDisk switches a running VM to another image, and reports whether it could.
 func (m *Machine) ChangeDisk(id haven.VMID, how DiskChange) (done bool) {
 	m.use(id, haven.VMRunning, func(v *vm) {
-		if len(v.disks) == 0 || v.overtaken || !m.reaches(v.disks[0]) {
+		if len(v.disks) == 0 || v.overtaken || !m.reaches(v.disks[0]) || m.lacksDisk(v.disks[0]) {
 			return
 		}
 		w, from := m.w, v.disks[0]

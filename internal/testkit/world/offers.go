@@ -32,10 +32,15 @@ func (m *Machine) Lack(disks ...string) {
 func (m *Machine) ReadDisk(path string) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	if slices.Contains(m.lacks, path) || slices.Contains(m.lacks, strings.TrimRight(path, "0123456789")+"img") { // also the images that replaced it
+	if m.lacksDisk(path) {
 		return fmt.Errorf("open %s: %w", path, fs.ErrNotExist)
 	}
 	return m.denied(path)
+}
+
+// lacksDisk also reports the images that have replaced a missing one. The world is locked.
+func (m *Machine) lacksDisk(path string) bool {
+	return slices.Contains(m.lacks, path) || slices.Contains(m.lacks, strings.TrimRight(path, "0123456789")+"img")
 }
 
 // Offers tells what the machine has for VMs.
