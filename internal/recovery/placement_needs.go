@@ -42,8 +42,22 @@ func needsNews(s *ledger.State, vm *ledger.VM, d Done) bool {
 	if !fresh.Listed { // Its firmware state is replicated all the same.
 		return vm.NeedsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
 	}
+	if !needsOutdated(s, vm) && losesIdentity(vm.Facts.Needs.Host, fresh.Host) {
+		return false
+	}
 	return mayListNeeds(vm, d.Info) && (needsOutdated(s, vm) || !slices.Equal(fresh.Host, vm.Facts.Needs.Host) || writesChanged(s, vm, fresh) ||
 		networksUnread(s, vm) && len(fresh.Connected) > 0)
+}
+
+// losesIdentity reports whether a fresh list cannot identify a disk that the known one does, as when
+// the host has lost a mount. The VM still has the same file open, and a failover needs its identity.
+func losesIdentity(known, fresh []haven.Need) bool {
+	identified := func(n haven.Need) bool { return n.Value != "" && n.Value[0] != '?' } // A pool may follow the identity.
+	return slices.ContainsFunc(fresh, func(n haven.Need) bool {
+		return n.Kind == haven.NeedDisk && !identified(n) && slices.ContainsFunc(known, func(old haven.Need) bool {
+			return old.Kind == n.Kind && old.Name == n.Name && identified(old)
+		})
+	})
 }
 
 // mayListNeeds reports whether a new list would be as good as the one in the ledger. libvirt

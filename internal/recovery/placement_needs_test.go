@@ -103,6 +103,19 @@ func TestNeedsAreListedAgainAfterAStart(t *testing.T) {
 	}
 }
 
+func TestLostMountKeepsTheIdentityOfADisk(t *testing.T) {
+	disk := haven.Need{Kind: haven.NeedDisk, Name: "/srv/web", Value: "known"}
+	for fresh, want := range map[string]string{"": "known", "?pool": "known", "new": "new"} {
+		w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{disk}})
+		w.lacking(disk, "b", "c") // The master then asks the owner again.
+		w.needs[vm.ID] = haven.VMNeeds{Listed: true, Host: []haven.Need{{Kind: disk.Kind, Name: disk.Name, Value: fresh}}}
+		w.run(2 * readAgain)
+		if got := vm.Facts.Needs.Host[0].Value; got != want {
+			t.Errorf("after a list with %q, the identity is %q, want %q", fresh, got, want)
+		}
+	}
+}
+
 func TestNeedsOfAStoppedVMAreKept(t *testing.T) {
 	base := haven.Need{Kind: haven.NeedDisk, Name: "/images/base"}
 	w, vm := needsWorld(t, haven.VMNeeds{Host: []haven.Need{base}})
