@@ -110,6 +110,7 @@ func (h hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	if err := h.l.gate(ctx); err != nil {
 		return vmrestart.Unclear, err
 	}
+	ctx = h.l.askForStart(ctx, id)
 	h.l.h.c.emit(Event{What: StartCall, Host: h.l.h.ID, Boot: h.l.boot, VM: id, Text: "start of " + shortVM(id) + " is asked for"})
 	// What was asked for happens, whatever becomes of the process. The process
 	// itself must not wait longer than it lives.

@@ -180,6 +180,8 @@ func (k *checker) see(e Event) []string {
 		delete(k.runs, e.VM)
 	case StartCall:
 		k.startCall(e)
+	case StartAsked:
+		k.startAsked(e)
 	case BMCOff:
 		k.powerDown(e)
 	case CutSent:
@@ -269,16 +271,19 @@ func (k *checker) unseen(vm haven.VMID) {
 	delete(k.starts, k.ordered[vm].ID)
 }
 
-// startCall checks a start at the moment at which an agent asks for it (P3): a
-// master must have been at hand, and none newer may have begun.
+// startCall allows for a repeated start of one order (P7).
 func (k *checker) startCall(e Event) {
-	now := k.c.Now()
 	if id := k.ordered[e.VM].ID; k.runs[e.VM] == id {
 		// It began to run a moment ago, unseen by its agent. Such a call is refused, unless
 		// it hangs in the VM manager until the VM has crashed: then it runs once more.
 		k.starts[id]--
 	}
-	why := "no master is near"
+}
+
+// startAsked checks a start at the moment at which an agent asks for it (P3): a
+// master must have been at hand, and none newer may have begun.
+func (k *checker) startAsked(e Event) {
+	now, why := k.c.Now(), "no master is near"
 	for _, m := range k.c.hosts {
 		r, led := k.led[m.ID]
 		if term, leads := m.leads(); leads {

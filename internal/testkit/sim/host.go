@@ -411,6 +411,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 			DiskErrors: diskHistories{l}, IOTimeout: l.ioTimeout,
 		}.Hypervisor(&d)
 		d.Hypervisor.GuestNetworks = guestPort{l}
+		d.Hypervisor.Starts = l.checkStarts(d.Hypervisor.Starts)
 		d.Hypervisor.Guard.Saved, d.Hypervisor.Guard.Save = h.guardState(), l.saveGuardState
 		d.Hypervisor.Reset = func() error { return h.resetItself(l) }
 		if c.s.Dogs {

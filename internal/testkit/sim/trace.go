@@ -31,7 +31,8 @@ const (
 	PillObeyed  What = "pill"        // a machine resets itself because of a pill
 	BMCReadOff  What = "bmc-reads"   // a BMC answered that power is off
 	OrderSaved  What = "order-saved" // an agent has an order on its disk
-	StartCall   What = "start-call"  // an agent asks its VM manager for a start
+	StartAsked  What = "start-asked" // an agent hands a start to libvirt
+	StartCall   What = "start-call"  // libvirt has opened the disks, and begins the start
 	Call        What = "call"        // an agent is about to ask it for another change, or has the answer
 	Commit      What = "commit"      // a command was applied by the first agent that did
 	CutSent     What = "cut-sent"    // a storage device took an off command

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -37,6 +38,9 @@ func (m *Machine) HookedStart(id haven.VMID, xml []byte, hook Hook) error {
 		m.w.mu.Unlock()
 		<-hung
 		m.w.mu.Lock()
+	}
+	if err == nil && slices.ContainsFunc(v.disks, m.lacksDisk) {
+		err = errors.New("cannot access storage file: no such file or directory")
 	}
 	if m.starting != ended || m.vms[id] != v {
 		err = errors.New("the start was aborted")
