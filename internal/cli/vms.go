@@ -168,7 +168,11 @@ func (a *app) vmNotes(v client.VM) []string {
 }
 
 func (a *app) showVM(v client.VM) {
-	a.wrapped("", fmt.Sprintf("%s is %s on %s", v.Name, vmState(v), orDash(string(v.Owner))))
+	text := fmt.Sprintf("%s is %s on %s", v.Name, vmState(v), orDash(string(v.Owner)))
+	if v.State == haven.VMUnknown && v.Phase == "owned" {
+		text = fmt.Sprintf("%s was last seen on %s, and its state is unknown. For the cause, run: haven status", v.Name, v.Owner)
+	}
+	a.wrapped("", text)
 	a.printf("\n")
 	a.showVMFields(v)
 }
@@ -230,7 +234,7 @@ func (a *app) showVMFields(v client.VM) {
 	if v.Failback != "" {
 		a.field("Failback", v.Failback)
 	}
-	if v.Migration != nil {
+	if m := v.Migration; m != nil && (m.Result != "moved" || m.To == v.Owner) { // Otherwise it has failed over since.
 		a.field("Migration", migrationText(v.Migration))
 	}
 	if v.Incident != "" {
