@@ -39,7 +39,7 @@ func TestNonVotersCreateNoSecondLedger(t *testing.T) {
 		}
 		advice := "'haven fence on " + string(slices.Min(voters)) + "'"
 		for _, h := range others {
-			if _, err := c.Status(h); err == nil || !strings.Contains(err.Error(), advice) {
+			if st, err := c.Status(h); err != nil || !strings.Contains(st.Readiness.Problems[0].Fix, advice) {
 				c.Broken("the status of %s does not advise %s: %v", h.ID, advice, err)
 			}
 		}

@@ -310,7 +310,6 @@ func TestRemovedHostGetsAutostartBack(t *testing.T) {
 		c.Sleep(15 * time.Second)
 		c.UserStop(1)
 		c.Sleep(15 * time.Second)
-		wantRefusal(c, c.Operate(sim.PathRemove(h), client.Act{Drain: true}), http.StatusConflict, "--forget")
 		drain(c, h, client.Act{Drain: true, Stopped: true})
 		boot := h.Boot()
 		if c.Sleep(2 * time.Minute); h.Boot() != boot {

@@ -111,7 +111,7 @@ func TestFailedVMStorageHasItsOwnTitle(t *testing.T) {
 
 func TestFirstHostAddIsNoError(t *testing.T) {
 	atDesk(t, func(s *sim.Scenario) { s.Founders, s.VMs = 1, 0 }, func(d *desk) {
-		d.expect("haven status", 0, "Add hosts", "!missing voters")
+		d.expect("haven status", 0, "Add a second host", "!missing voters")
 		d.expect("haven host add {host} --bmc "+d.h.BMCAddress(1).String(), 0, `^{host} is invited\.`, "!haven: |two hosts")
 	})
 }
