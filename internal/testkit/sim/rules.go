@@ -111,6 +111,12 @@ func mustBeAwaited(vm *ledger.VM) bool {
 	return vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && !needsOperator
 }
 
+// runsUnrecorded reports whether a VM runs although the ledger has it waiting, as after a start by hand.
+func (k *checker) runsUnrecorded(vm *ledger.VM) bool {
+	now := k.c.Now()
+	return vm.Phase == ledger.PhaseFreed && k.uptime.ranUntil(vm.ID, now) >= now
+}
+
 // orderKeepsRules checks an order, at the moment at which it was committed, against
 // what users asked for.
 func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
@@ -128,7 +134,7 @@ func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
 			k.broken("RULE", "%s is ordered to %s, and its user stopped it", shortVM(o.VM), o.Target)
 		}
 		if vm, first := s.VMs[o.VM], s.VMs[VMID(mine.after)]; mine.after > 0 && vm != nil && first != nil && vm.Epoch == o.Epoch &&
-			mustBeAwaited(first) && cmd.At.Sub(vm.Queued) < afterTimeout {
+			mustBeAwaited(first) && !k.runsUnrecorded(first) && cmd.At.Sub(vm.Queued) < afterTimeout {
 			k.broken("RULE", "%s is ordered %s after it was queued, and vm%d, after which it starts, is %s", shortVM(o.VM), cmd.At.Sub(vm.Queued), mine.after, first.Phase)
 		}
 		for id, vm := range s.VMs {
