@@ -234,7 +234,11 @@ func (k *checker) cutSent(e Event) {
 	case !inForce:
 		k.broken("P7", "%s cut %s off, and its ledger does not say so", e.By, e.Host)
 	case staleCopies:
-		k.superseded(e, k.c.Now())
+		by := k.c.Host(e.By).authority()
+		if m, ok := k.justDeposed(e.By); ok && by.term == 0 {
+			by = m
+		}
+		k.superseded(e.Host, by)
 	default:
 		k.powerDown(e)
 	}
