@@ -78,6 +78,7 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 	p := seen.VM(o.Host, o.Boot, vm, failed.Add(-maxGap))
 	switch missed := missedShutdown(s, seen, o); {
 	case p.Seen.After(o.Noticed): // It has been started there again, or the host has returned with an old list.
+	case stamp.At.After(o.Noticed) && slices.Contains(stamp.VMs, vm): // The same, recorded by the host itself.
 	case stamp.Complete && stamp.At.After(p.Seen) && slices.Contains(stamp.VMs, vm):
 		return stamp.At, true
 	case !missed.IsZero() && p.Gone.IsZero() && stamp.Boot == "":

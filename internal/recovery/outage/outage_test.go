@@ -47,20 +47,21 @@ func TestDate(t *testing.T) {
 		migrating bool
 		wrote     int
 	}{
-		"nothing is known":               {cause: reboot, from: 600},
-		"a crash that is noticed late":   {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
-		"a crash while nobody looked":    {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
-		"an observer that lost track":    {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
-		"its heartbeats stopped first":   {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
-		"a reboot without the agent":     {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
-		"during a migration":             {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
-		"an old list after a hang":       {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
-		"a blackout":                     {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
-		"stopped before the blackout":    {cause: reboot, stamp: listing("1", 100), from: 105},
-		"the agent died long before":     {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
-		"its last writes were seen late": {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 581, from: 580, dated: true},
-		"it wrote without heartbeats":    {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 595, from: 600},
-		"another master saw its writes":  {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, from: 600},
+		"nothing is known":                {cause: reboot, from: 600},
+		"a crash that is noticed late":    {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 101), listing("1", 599)}, from: 100, dated: true},
+		"a crash while nobody looked":     {cause: gone, seen: seen{listing("1", 100, "v"), listing("1", 400), listing("1", 599)}, from: 400},
+		"an observer that lost track":     {cause: reboot, seen: seen{listing("1", 100, "v")}, from: 600},
+		"its heartbeats stopped first":    {cause: reboot, seen: seen{listing("1", 590, "v")}, from: 600},
+		"a reboot without the agent":      {cause: reboot, seen: seen{listing("1", 100, "v"), listing("2", 105)}, decisions: agentDown, from: 100, dated: true},
+		"during a migration":              {cause: reboot, stamp: listing("1", 100, "v"), migrating: true, from: 100},
+		"an old list after a hang":        {cause: ledger.FreedByFence, seen: seen{listing("1", 601, "v")}, from: 600},
+		"started there again after a cut": {cause: ledger.FreedByFence, stamp: listing("1", 601, "v"), from: 600},
+		"a blackout":                      {cause: reboot, stamp: listing("1", 100, "v"), from: 100, dated: true},
+		"stopped before the blackout":     {cause: reboot, stamp: listing("1", 100), from: 105},
+		"the agent died long before":      {cause: reboot, stamp: listing("1", 100, "v"), decisions: agentDown, from: 600},
+		"its last writes were seen late":  {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 581, from: 580, dated: true},
+		"it wrote without heartbeats":     {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, wrote: 595, from: 600},
+		"another master saw its writes":   {cause: ledger.FreedByProof, seen: seen{listing("1", 580, "v")}, decisions: unreachable, from: 600},
 	} {
 		s, tracker := withOutage(ledger.Outage{From: at(600), Noticed: at(600), Cause: tt.cause, Migrating: tt.migrating})
 		s.Decisions = tt.decisions

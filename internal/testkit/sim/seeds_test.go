@@ -132,9 +132,7 @@ func TestSeeds(t *testing.T) {
 				t.Parallel()
 				s := guardedChaos(seed, nil)
 				s.Schedule = uint64(i)
-				if len(seeds(0)) > 0 { // The reader changes the schedule, and a listed seed is kept for the one that it has.
-					checkStatus(t, &s, false)
-				}
+				checkStatus(t, &s, false)
 				run(t, s)
 			})
 		}
