@@ -147,8 +147,8 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		s.Title, s.Happened = fmt.Sprintf("%s is down", h.Host), fmt.Sprintf("%s was confirmed off%s, and has not rejoined.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
 	case h.Verdict == haven.VerdictUnknown:
-		s.Title, s.Happened = fmt.Sprintf("The state of %s is unknown", h.Host), fmt.Sprintf("Haven lacks the evidence to say whether %s is healthy.", h.Host)
-		s.Affected, a = "No VM is restarted because of that.", advise(client.SeverityWarning, "To see what is missing, run:").run("haven explain %s --verbose", h.Host)
+		s.Title, s.Happened, a = unknownHost(h.Host)
+		s.Affected = "No VM is restarted because of that."
 	case h.Verdict == haven.VerdictHealthy:
 		s.Title, s.Happened, a = f.healthyHost(h)
 	}
@@ -156,6 +156,12 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		a = restoreMaster()
 	}
 	return withLostNetwork(a.into(s), h)
+}
+
+// unknownHost describes a host that the master cannot evaluate.
+func unknownHost(id haven.HostID) (title, happened string, a advice) {
+	return fmt.Sprintf("The state of %s is unknown", id), fmt.Sprintf("Haven lacks the evidence to say whether %s is healthy.", id),
+		advise(client.SeverityWarning, "To see what is missing, run:").run("haven explain %s --verbose", id)
 }
 
 // healthyHost describes a host that responds, and what keeps new VMs from it.

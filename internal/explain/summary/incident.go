@@ -34,6 +34,9 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		a = f.afterProof(in, h)
 	case in.Step == haven.StepClosed:
 		s.Title, s.Happened, a = f.ended(in)
+	case verdict == haven.VerdictUnknown && h.Connected:
+		s.Title, s.Happened, a = unknownHost(in.Host)
+		s.Affected = f.affected(in, troubleOf(haven.VerdictHealthy))
 	default:
 		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.unproved(in, h, verdict)
 		a = f.adviceFor(h, verdict, in.Hold)

@@ -298,3 +298,14 @@ func TestPriorityOffIsNoProtection(t *testing.T) {
 		t.Errorf("got %q, want %q", s.Affected, want)
 	}
 }
+
+func TestHostThatReportsIsNotCalledSilent(t *testing.T) {
+	for connected, want := range map[bool]string{true: "The state of h2 is unknown", false: "h2 does not respond"} {
+		h := client.Host{Host: "h2", Verdict: haven.VerdictUnknown, Connected: connected}
+		s := factsOf(h).OfIncident(client.Incident{ID: "i", Host: "h2", Verdict: haven.VerdictUnknown})
+		checkForm(t, s)
+		if s.Title != want {
+			t.Errorf("connected %t: %s, want the title %q", connected, text(s), want)
+		}
+	}
+}

@@ -358,6 +358,7 @@ func TestStatusSeeds(t *testing.T) {
 	failedBefore := []uint64{
 		1119, // It advised a command that a cluster with its settings in files refuses.
 		1135, // P1: it advised starting a VM that had left the cluster.
+		1316, // A master without storage said that it did not respond itself.
 	}
 	for _, seed := range seedsAnd(0, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
