@@ -97,6 +97,9 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 		if !vm.ToMove && (m == nil || m.Result != "") {
 			return fmt.Errorf("%s will not migrate: the request was cancelled, or the VM was stopped or restarted", vm.Name)
 		}
+		if vm.Desired == "stopped" {
+			return fmt.Errorf("%s was shut off before it could migrate. It migrates when it runs again; to move it now, repeat the command", vm.Name)
+		}
 		if line != told {
 			a.progress(vm.Name + ": " + line)
 			told = line

@@ -14,8 +14,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// shutdownWait is how long --wait waits for a guest.
-const shutdownWait = 5 * time.Minute
+const (
+	// shutdownWait is how long --wait waits for a guest.
+	shutdownWait = 5 * time.Minute
+	// powerOffWait is how long --force waits for the master to record the stop, which the next command depends on.
+	powerOffWait = 5 * time.Second
+)
 
 func (a *app) vmShutdown() *cobra.Command {
 	cmd := &cobra.Command{
@@ -49,10 +53,16 @@ For a VM that is still waiting after 'haven vm start', this cancels the start.`,
 		} else if before.Phase == "freed" {
 			done = name + " is not running, and stays off."
 		}
-		if err := f.do(cmd.Context(), client.PathVM(name)+"/shutdown", client.Act{Force: *force}, done); err != nil || !*wait {
+		if err := f.do(cmd.Context(), client.PathVM(name)+"/shutdown", client.Act{Force: *force}, done); err != nil {
 			return err
 		}
-		return a.waitOff(cmd.Context(), f.target, before.VM)
+		if *wait {
+			return a.waitOff(cmd.Context(), f.target, before.VM)
+		}
+		if *force {
+			_, _ = a.offWithin(cmd.Context(), f.target, before.VM, powerOffWait) // The power-off itself has succeeded.
+		}
+		return nil
 	}
 	return cmd
 }
@@ -62,20 +72,32 @@ func isOff(vm client.VM) bool {
 	return vm.Desired == "stopped" || !vm.Protected && !vm.State.Present()
 }
 
-// waitOff waits until a VM is off, or is gone because it was transient.
-func (a *app) waitOff(ctx context.Context, to *target, vm client.VM) error {
-	for began := a.Now(); a.Now().Sub(began) < shutdownWait; {
+// offWithin waits until a VM is off, or is gone because it was transient.
+func (a *app) offWithin(ctx context.Context, to *target, vm client.VM, limit time.Duration) (bool, error) {
+	for began := a.Now(); a.Now().Sub(began) < limit; {
 		now, err := to.oneVM(ctx, string(vm.VM))
 		switch {
 		case errors.Is(err, haven.ErrNotFound), err == nil && isOff(now.VM):
-			a.progress(vm.Name + " is shut off.")
-			return nil
+			return true, nil
 		case err != nil:
-			return err
+			return false, err
 		case !sleep.For(ctx, waitEvery):
-			return ctx.Err()
+			return false, ctx.Err()
 		}
 	}
-	return fmt.Errorf("%s is still running after %s. Look at its console, or power it off with 'haven vm shutdown %s --force'",
-		vm.Name, plain.Duration(shutdownWait), plain.ShellWord(vm.Name))
+	return false, nil
+}
+
+// waitOff reports the end of a shutdown, and fails if the guest takes too long.
+func (a *app) waitOff(ctx context.Context, to *target, vm client.VM) error {
+	off, err := a.offWithin(ctx, to, vm, shutdownWait)
+	if err != nil {
+		return err
+	}
+	if !off {
+		return fmt.Errorf("%s is still running after %s. Look at its console, or power it off with 'haven vm shutdown %s --force'",
+			vm.Name, plain.Duration(shutdownWait), plain.ShellWord(vm.Name))
+	}
+	a.progress(vm.Name + " is shut off.")
+	return nil
 }

@@ -214,12 +214,18 @@ func TestOperatorMovesStoppedVM(t *testing.T) {
 	playLifecycles(t, map[string]func(lifecycle){
 		"back and forth": func(l lifecycle) {
 			l.expect("haven vm shutdown {vm} --force", cli.ExitOK)
-			l.expect("haven vm migrate {vm} --wait "+string(l.third.ID), cli.ExitOK, "stays shut off")
+			l.move(l.third)
 			l.move(l.h)
 			l.move(l.third)
 			l.staysOff()
 			l.definedOnlyOn(l.third)
 			l.start(l.third)
+		},
+		"that was waiting for a migration": func(l lifecycle) {
+			l.expect("haven maintenance on "+string(l.third.ID), cli.ExitOK)
+			l.After(5*time.Second, func() { l.h.Machine.UserStop(l.vm(), false) })
+			l.expect("haven vm migrate {vm} --when-possible --wait "+string(l.third.ID), cli.ExitFailed, "shut off before it could migrate")
+			l.move(l.Master())
 		},
 		"that is unprotected": func(l lifecycle) {
 			l.expect("haven vm unprotect {vm}", cli.ExitOK)
