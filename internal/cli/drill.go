@@ -78,7 +78,7 @@ func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 	}
 	if i := slices.IndexFunc(w.Steps, func(s client.DrillStep) bool { return s.What == w.Slowest }); i >= 0 && len(w.Held) == 0 {
 		step := w.Steps[i].Text
-		if strings.HasPrefix(w.Slowest, "closed") && len(w.VMs) > 0 { // An incident is closed when its last VM runs.
+		if closesIncident(w.Steps[i]) && len(w.VMs) > 0 { // An incident is closed when its last VM runs.
 			step = "Starting the VMs"
 		}
 		a.field("Slowest", fmt.Sprintf("%s (%s)", step, roughly(w.Steps[i].Took)))
@@ -90,11 +90,25 @@ func (a *app) showWalk(d client.Drill, w client.DrillWalk) {
 		a.field("Fix", w.Fix)
 	}
 	a.printf("\n")
-	for _, s := range w.Steps {
-		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.Text)
+	end := len(w.Steps)
+	if end > 0 && closesIncident(w.Steps[end-1]) {
+		end--
 	}
+	a.showDrillSteps(w.Steps[:end])
 	for _, vm := range w.VMs {
 		a.showDrillVM(vm)
+	}
+	a.showDrillSteps(w.Steps[end:])
+}
+
+// closesIncident also accepts the wording of older agents, which lacks the word "incident".
+func closesIncident(s client.DrillStep) bool {
+	return strings.HasPrefix(strings.TrimPrefix(s.What, "incident "), "closed")
+}
+
+func (a *app) showDrillSteps(steps []client.DrillStep) {
+	for _, s := range steps {
+		a.hanging(fmt.Sprintf("  %7.1fs  ", s.After.Duration().Seconds()), s.Text)
 	}
 }
 
