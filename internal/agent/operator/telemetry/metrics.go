@@ -45,7 +45,7 @@ func (mt *Metrics) measureSelf(m *prom.Metrics) {
 		_, known := mt.d.Consensus.Master()
 		return prom.Bool(known)
 	})
-	m.GaugeFunc("no_quorum", "1 while this agent sees half of the hosts or more and has known no master for a while.", func() float64 {
+	m.GaugeFunc("no_quorum", "1 if this agent has had no master for a while, although it reaches at least half of the hosts.", func() float64 {
 		_, held := mt.d.SelfCheck.SelfHold()
 		return prom.Bool(held)
 	})
