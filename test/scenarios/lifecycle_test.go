@@ -30,9 +30,16 @@ func TestVMsAreStartedStoppedAndMovedFromAnyHost(t *testing.T) {
 	t.Log("a snapshot and an edit that are made while it is off")
 	db := s.guests(home, "db")[0]
 	s.snapshotDisk(home, db)
-	s.havenOK(desk, "vm", "shutdown", "db", "--force", "--wait")
+	s.havenOK(desk, "vm", "shutdown", "db", "--wait")
 	s.virsh(home, "snapshot-create-as", "db", "cold")
 	s.virsh(home, "desc", "db", "--config", "edited")
+	const iso = "/var/lib/libvirt/install.iso"
+	s.ok(os.WriteFile(home.Path(iso), make([]byte, 2048), 0o644))
+	s.virsh(home, "attach-disk", "db", iso, "hdc", "--type", "cdrom", "--config")
+	if out, code := s.haven(desk, "vm", "migrate", "db", other.Name); code == 0 || !strings.Contains(out, "change-media") {
+		t.Fatalf("a move without the VM's CD image ends with code %d: %s", code, out)
+	}
+	s.virsh(home, "change-media", "db", iso, "--eject", "--config")
 	s.havenOK(desk, "vm", "migrate", "db", other.Name)
 	shows(other, "shut off", "domstate", "db")
 	shows(other, "cold", "snapshot-list", "db")

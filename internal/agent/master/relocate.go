@@ -3,6 +3,7 @@ package master
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -123,6 +124,8 @@ func (op *vmOperation) collect(ctx context.Context) (q peer.ReceiveRequest, err 
 	q.Name, q.Details = op.record.Name, *startDetails(op.record, "")
 	if op.info.Persistent {
 		q.Details.CheckDisks = nil // Its host has just confirmed the disks.
+	} else { // Nobody can eject a CD image there, so it must not block the move.
+		q.Details.Needs = slices.DeleteFunc(slices.Clone(q.Details.Needs), haven.Need.Optional)
 	}
 	return q, nil
 }

@@ -98,12 +98,18 @@ func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.R
 }
 
 // checkNeeds verifies the needs that a start leaves to libvirt, such as networks, devices and the CPU.
-// libvirt defines a VM without them.
-func (st *Stopped) checkNeeds(ctx context.Context, needs []haven.Need) error {
+// libvirt defines a VM without them. CD images count too, because "virsh start" fails without them.
+func (st *Stopped) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	for _, check := range st.d.Needs.Check(ctx, slices.DeleteFunc(slices.Clone(needs), haven.Need.HoldsData), false) {
-		if check.Met == haven.No {
+	needs := slices.DeleteFunc(slices.Clone(q.Details.Needs), func(n haven.Need) bool { return n.HoldsData() && !n.Optional() })
+	for i, check := range st.d.Needs.Check(ctx, needs, false) {
+		switch {
+		case check.Met != haven.No:
+		case needs[i].Optional():
+			return fmt.Errorf("%s; put it on shared storage, or eject it on the VM's host with 'virsh change-media %s %s --eject --config'",
+				check.Problem, plain.ShellWord(q.Name), plain.ShellWord(needs[i].Name))
+		default:
 			return errors.New(check.String())
 		}
 	}
@@ -113,7 +119,7 @@ func (st *Stopped) checkNeeds(ctx context.Context, needs []haven.Need) error {
 // prepare verifies a VM's needs and disks, and puts its firmware state in place.
 func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
 	defer st.d.DiskProbe.Reads.Used()
-	if err := st.checkNeeds(ctx, q.Details.Needs); err != nil {
+	if err := st.checkNeeds(ctx, q); err != nil {
 		return err
 	}
 	vm := haven.Order{VM: q.VM, Name: q.Name}
