@@ -91,13 +91,9 @@ notify:
 		t.Fatal(err)
 	}
 	defer c.Close()
-	until(t, c, "/v1/status", "no hold", func(s client.Status) bool { return len(s.Holds) == 0 && s.HostsUp == 3 })
+	status := until(t, c, "/v1/status", "a master and no hold", func(s client.Status) bool { return s.Master != "" && !s.Stale && len(s.Holds) == 0 && s.HostsUp == 3 })
 	api, err := c.Client()
 	if err != nil {
-		t.Fatal(err)
-	}
-	var status client.Status
-	if err := api.Get(t.Context(), "kvm-01", "/v1/status", &status); err != nil {
 		t.Fatal(err)
 	}
 	i := slices.IndexFunc(c.Hosts(), func(h *minicluster.Host) bool { return h.ID == status.Master })

@@ -32,7 +32,7 @@ func TestNetworkIsMissing(t *testing.T) {
 		t.Fatal(err)
 	}
 	protected := until(t, c, "/v1/vms", "a protected VM", func(vms []client.VM) bool { return len(vms) == 1 && vms[0].Protected })
-	until(t, c, "/v1/status", "no hold", func(s client.Status) bool { return len(s.Holds) == 0 && s.HostsUp == 4 })
+	until(t, c, "/v1/status", "a master and no hold", func(s client.Status) bool { return s.Master != "" && !s.Stale && len(s.Holds) == 0 && s.HostsUp == 4 })
 	victim.PowerOff()
 	again := until(t, c, "/v1/vms", "the VM elsewhere", func(vms []client.VM) bool {
 		return vms[0].Phase == "owned" && vms[0].Owner != victim.ID && vms[0].State == haven.VMRunning

@@ -361,7 +361,7 @@ func (k *keepers) incident(t *testing.T, c *minicluster.Cluster) {
 		t.Fatal(err)
 	}
 	until(t, c, "/v1/vms", "a protected VM", func(vms []client.VM) bool { return len(vms) == 1 && vms[0].Protected })
-	until(t, c, "/v1/status", "no hold", func(s client.Status) bool { return s.HostsUp == 3 })
+	until(t, c, "/v1/status", "a master", func(s client.Status) bool { return s.Master != "" && !s.Stale && s.HostsUp == 3 })
 	api, err := c.Client()
 	if err != nil {
 		t.Fatal(err)
