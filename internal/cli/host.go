@@ -44,7 +44,11 @@ func (a *app) hostTrustBMC() *cobra.Command {
 		Long: `Haven distrusts a BMC that reported "off" for a running host, answers for two
 hosts, or has an identity that does not match its host. After you have fixed the
 cause, or checked that it is the right device, use this command to trust it
-again. Needs the admin role.`,
+again. Needs the admin role.
+
+If the host does not respond, Haven then uses the BMC at once: it restarts the
+host's VMs if the BMC reports "off", and sends a power-off otherwise. So first
+check that 'haven fence status HOST' shows the machine's true power state.`,
 		Example: "  haven host trust-bmc kvm-03 --reason \"address was that of kvm-04; corrected\"",
 	}
 	f := a.act(cmd, "the reason, for the audit log")

@@ -119,7 +119,7 @@ var table = map[string]Row{
 		Ends:   "'haven maintenance off', or 'haven fence confirm' when the host is off",
 		Advice: Advice{"When the work is done, run", "haven maintenance off {host}"},
 		ForVM:  Advice{"When the work on {host} is done, or to restart its VMs on other hosts, run", "haven maintenance off {host}"},
-		Before: Before{"maintenance", "in maintenance, so the VMs that are still on the host would not be restarted", "Move them with 'haven maintenance on {host} --migrate', or run: haven maintenance off {host}"},
+		Before: Before{"maintenance", "in maintenance, so the VMs that are still on the host would not be restarted", "Move them with 'haven maintenance on {host} --migrate --when-possible', or run: haven maintenance off {host}"},
 		Manual: Manual{"Host, VM", "The host is in maintenance.", "Run `haven maintenance off`, or confirm it if it is off."},
 	},
 	haven.HoldMassFailure: {
@@ -269,8 +269,8 @@ var table = map[string]Row{
 	haven.HoldIdentity: {
 		Title:  "a fence device may belong to another host",
 		Ends:   "a device whose identity matches, 'haven host trust-bmc', or 'haven fence confirm' if the host is off",
-		Advice: Advice{"Check the device's address; 'haven fence blink {host}' shows which machine it controls. If it is the right one, run", "haven host trust-bmc {host}"},
-		Before: Before{"fence-device-untrusted", "a fence device seems to belong to another host", "Check the device's address. If it is right, run: haven host trust-bmc {host}"},
+		Advice: Advice{"Check the device's address; 'haven fence blink {host}' shows which machine it controls. Only if it is the right one, and 'haven fence status {host}' matches that machine's power light, run", "haven host trust-bmc {host}"},
+		Before: Before{"fence-device-untrusted", "a fence device seems to belong to another host", "Check the device's address. If it is right, and the device reports the host's true power state, run: haven host trust-bmc {host}"},
 		Manual: Manual{"Host", "Its fence device may belong to another host.", "[Identify the device](fencing.md#a-device-belongs-to-another-host)."},
 	},
 }
