@@ -118,7 +118,7 @@ func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) Sto
 	}
 	var err error
 	if !votes && len(stores) > 0 && len(candidates) == 0 {
-		err = fmt.Errorf("store %s cannot vote: the other host's heartbeat does not advance on it", stores[0].Name)
+		err = fmt.Errorf("store %s becomes the third voter only when the other host writes its heartbeat there", stores[0].Name)
 	}
 	for _, s := range candidates {
 		if choice.spare.ID != "" || !c.Settled {

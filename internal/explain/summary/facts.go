@@ -37,6 +37,8 @@ type Facts struct {
 	Outages []haven.IncidentID
 	// Lone is the master, if it reaches no other host. Its own network may then be at fault.
 	Lone haven.HostID
+	// OtherStore returns the name under which a host writes to another store than the master, or "".
+	OtherStore func(haven.HostID) string
 	// Own is needed only without a master.
 	Own  OwnHost
 	Work Work
@@ -48,6 +50,13 @@ func (f Facts) host(id haven.HostID) (h client.Host) {
 	}
 	h.Host = id
 	return h
+}
+
+func (f Facts) otherStore(id haven.HostID) string {
+	if f.OtherStore == nil {
+		return ""
+	}
+	return f.OtherStore(id)
 }
 
 func (f Facts) vmsOn(id haven.HostID) (protected, unprotected []string) {

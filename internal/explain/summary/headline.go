@@ -45,7 +45,7 @@ func (f Facts) Headline(st client.Status) string {
 		}
 		return live[0].Title + "; " + allRun(st) + "."
 	case st.HostsUp < st.Hosts && len(live) > 0:
-		if h := f.host(live[0].Host); h.Verdict == haven.VerdictStorageLost && h.VMs > 0 {
+		if h := f.host(live[0].Host); h.Verdict == haven.VerdictStorageLost && h.VMs > 0 && f.otherStore(h.Host) == "" {
 			return fmt.Sprintf("%s; %s there may hang.", live[0].Title, plain.Count(h.VMs, "VM"))
 		}
 		return live[0].Title + "; " + allRun(st) + "."
@@ -115,7 +115,7 @@ func (f Facts) whyNotRunning(vm ProtectedVM) string {
 	case !f.host(vm.Host).Connected:
 		return fmt.Sprintf("%s does not report", vm.Host)
 	case vm.Condition == Unknown:
-		return fmt.Sprintf("libvirt on %s does not list %s", vm.Host, vm.Name)
+		return fmt.Sprintf("libvirt on %s does not know whether %s runs", vm.Host, vm.Name)
 	case vm.Condition == Paused:
 		return fmt.Sprintf("libvirt on %s reports %s as paused", vm.Host, vm.Name)
 	}

@@ -20,9 +20,16 @@ type trouble struct {
 }
 
 // troubleNow is troubleOf for a present verdict. A master that reaches no other host cannot tell
-// whose network has failed.
-func (f Facts) troubleNow(v haven.Verdict) trouble {
+// whose network has failed, and one that has another store cannot tell whose mount is wrong.
+func (f Facts) troubleNow(id haven.HostID, v haven.Verdict) trouble {
 	t := troubleOf(v)
+	if v == haven.VerdictStorageLost && f.otherStore(id) != "" {
+		t = troubleOf(haven.VerdictHealthy)
+		t.title, t.began = "%s and the master use different heartbeat stores", "The master stopped seeing the storage heartbeat of %[1]s%[2]s"
+		t.means = "that host writes it to a store with the same name and another ID"
+		t.next = "Leave %s on, and mount the same storage on all hosts. To compare the IDs, run on each host:"
+		t.command = "haven store check " + plain.ShellWord(f.otherStore(id))
+	}
 	if f.Lone != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
 		t.title, t.began = "%s and "+string(f.Lone)+" cannot reach each other", "%[1]s lost contact with "+string(f.Lone)+"%[2]s"
 		t.next, t.command = "Leave both on, and check the management network of %s and of "+string(f.Lone)+": cable, switch port, bond and firewall.", ""
@@ -83,7 +90,7 @@ func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e
 
 // adviceFor returns the advice for a host that is not proved down.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
-	t := f.troubleNow(verdict)
+	t := f.troubleNow(h.Host, verdict)
 	switch {
 	case verdict == haven.VerdictHealthy && h.StorageCut != nil:
 		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
@@ -117,7 +124,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		return s
 	}
 	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
-	t, ago := f.troubleNow(h.Verdict), ""
+	t, ago := f.troubleNow(h.Host, h.Verdict), ""
 	if h.VerdictAge > 0 {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
 	}

@@ -22,7 +22,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		return f.ofImpostor(s, h)
 	}
 	verdict := currentVerdict(in, h)
-	t := f.troubleNow(verdict)
+	t := f.troubleNow(in.Host, verdict)
 	if verdict == haven.VerdictFailed && in.Hold.Reason == haven.HoldAfterOutage {
 		t = troubleOf(haven.VerdictSuspect) // It is probably healthy.
 	}
@@ -86,7 +86,7 @@ func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
 
 // unproved says what happened to a host that is not proved down.
 func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict) string {
-	t, ago := f.troubleNow(verdict), f.ago(failedAt(in))
+	t, ago := f.troubleNow(in.Host, verdict), f.ago(failedAt(in))
 	began := fmt.Sprintf(t.began, in.Host, ago)
 	reason := in.Hold.Reason
 	for _, a := range f.Actions {

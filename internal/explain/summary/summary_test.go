@@ -309,3 +309,14 @@ func TestHostThatReportsIsNotCalledSilent(t *testing.T) {
 		}
 	}
 }
+
+func TestDifferentStoresBlameNeitherHost(t *testing.T) {
+	h := client.Host{Host: "h2", Verdict: haven.VerdictStorageLost, Registered: true, Connected: true, VMs: 1}
+	f := factsOf(h)
+	f.OtherStore = func(haven.HostID) string { return "nfs1" }
+	s := f.OfHost(h, nil)
+	checkForm(t, s)
+	if !strings.Contains(s.Title, "different heartbeat stores") || s.Command != "haven store check nfs1" || strings.Contains(s.Affected, "hang") {
+		t.Error(text(s))
+	}
+}

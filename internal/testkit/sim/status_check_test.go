@@ -258,7 +258,7 @@ var accusations = []struct {
 	works func(sim.HostTruth) bool
 }{
 	{
-		regexp.MustCompile(`(?i)shared storage is down|store \S+ cannot vote|\S+ lost its storage|\S+: no heartbeat store is usable`),
+		regexp.MustCompile(`(?i)shared storage is down|use different heartbeat stores|\S+ lost its storage|\S+: no heartbeat store is usable`),
 		func(h sim.HostTruth) bool { return h.Storage },
 	},
 	{
@@ -269,6 +269,7 @@ var accusations = []struct {
 		regexp.MustCompile(`agent on \S+ is (down|stopped)|(kvm|vote)-\d+ (has failed|does not respond|is down|has not re)|waits for (kvm|vote)-\d+|\S+ is up, but its agent`),
 		func(h sim.HostTruth) bool { return h.Agent && h.Network },
 	},
+	{regexp.MustCompile(`(?i)store \S+ cannot vote`), func(h sim.HostTruth) bool { return h.Storage && !h.StoreSwapped }},
 	{regexp.MustCompile(`\S+: fence device bmc is unreachable`), func(h sim.HostTruth) bool { return h.BMC && h.Network }},
 	{regexp.MustCompile(`\S+: libvirt (cannot list|is not running)`), func(h sim.HostTruth) bool { return h.Libvirt && h.Agent }},
 	{
@@ -341,6 +342,8 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 		return
 	case !shows && (!k.obeys || k.r.IntN(2) == 0), forHostThatIsOff.MatchString(line) && m.hosts[k.h.ID].Boot != "":
 		return
+	case strings.HasPrefix(line, "haven host trust-bmc") && !m.hosts[k.h.ID].BMC: // It is advised only for the right BMC, if that works.
+		return
 	}
 	code, out := k.haven(line, needsPerson.MatchString(line))
 	if code == cli.ExitOK && !shows {
@@ -356,9 +359,13 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 // TestStatusSeeds draws faults so slowly that most states last, and follows the advice of the status.
 func TestStatusSeeds(t *testing.T) {
 	failedBefore := []uint64{
-		1119, // It advised a command that a cluster with its settings in files refuses.
-		1135, // P1: it advised starting a VM that had left the cluster.
-		1316, // A master without storage said that it did not respond itself.
+		1119,     // It advised a command that a cluster with its settings in files refuses.
+		1135,     // P1: it advised starting a VM that had left the cluster.
+		1316,     // A master without storage said that it did not respond itself.
+		20820060, // A VM counted as down although its QEMU process ran.
+		20820126, // It blamed the store, which only waited for the other host.
+		20820215, // It advised a migration that no host could take.
+		20820410, // A master with the wrong store blamed the other host.
 	}
 	for _, seed := range seedsAnd(0, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 type HostTruth struct {
 	Boot    haven.BootID
 	Answers bool // its agent's process runs
+	// StoreSwapped is set once a store has been replaced by another, which lacks the records of its vote.
+	StoreSwapped bool
 	// The others say which parts work.
 	Agent, Network, Storage, BMC, Libvirt bool
 }
@@ -32,6 +34,7 @@ func (c *Cluster) Truth() (hosts map[haven.HostID]HostTruth, changed time.Durati
 			t.Network = t.Network && c.net.Connects(h.Addr, other.Addr)
 		}
 		for _, s := range c.stores {
+			t.StoreSwapped = t.StoreSwapped || s.mixed.Load()
 			t.Storage = t.Storage && s.fault(h.ID) == "" && time.Duration(s.delay.Load()) <= slowestHeartbeats
 		}
 		b := h.BMC

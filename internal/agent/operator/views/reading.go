@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/agent/watch/detect"
+	"github.com/haven-ha/haven/internal/agent/watch/heartbeat"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/explain/summary"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -42,7 +43,9 @@ func (vw *Views) read(f func(*reading)) {
 	if master, ok := vw.d.Consensus.Master(); ok {
 		r.votes[master] = "master"
 	}
-	r.facts = summary.Facts{Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs}
+	r.facts = summary.Facts{
+		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, OtherStore: r.otherStore,
+	}
 	if r.facts.Stale {
 		r.facts.Own = vw.ownHost()
 	} else if self := vw.d.SelfCheck.Self.Load(); self != nil && self.Reached == 1 {
@@ -58,6 +61,25 @@ func (vw *Views) read(f func(*reading)) {
 		r.facts.Work = vw.plannedWork(s, r.facts.Now)
 		f(r)
 	})
+}
+
+// otherStore returns the name of a store that works for a host, but has another ID there than here, or "".
+func (r *reading) otherStore(id haven.HostID) string {
+	rep := r.vw.d.Evidence.ReportOf(id)
+	if rep == nil {
+		return ""
+	}
+	for _, theirs := range rep.Observer.Stores {
+		if theirs.ID == "" || theirs.OwnBack != haven.Yes || theirs.Hung {
+			continue
+		}
+		for _, ours := range r.snaps {
+			if own := heartbeat.StoreID(ours); ours.Store == theirs.Store && own != "" && own != theirs.ID {
+				return theirs.Store
+			}
+		}
+	}
+	return ""
 }
 
 // protectedOn returns the names of the protected VMs that are to run on a host, unsorted.

@@ -150,10 +150,12 @@ func (vw *Views) InfoOf(vm *ledger.VM) haven.VMInfo {
 	if rep == nil || rep.Boot != vm.OwnerBoot || time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
 		return unknown
 	}
-	if info, ok := rep.LastInventory.Find(vm.ID); ok {
+	switch info, listed := rep.LastInventory.Find(vm.ID); {
+	case (!listed || info.State == haven.VMShutOff) && slices.Contains(rep.LastInventory.Processes, vm.ID):
+		return unknown // libvirt has lost track of its QEMU process.
+	case listed:
 		return info
-	}
-	if rep.LastInventory.Complete {
+	case rep.LastInventory.Complete:
 		return haven.VMInfo{State: haven.VMShutOff}
 	}
 	return unknown
