@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
@@ -163,4 +164,10 @@ func TestWhatIfNamesTheObstacle(t *testing.T) {
 			c.Broken("what-if of the witness: %v", err)
 		}
 	}})
+}
+
+func TestDrillEndsAfterItsStarts(t *testing.T) {
+	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+		d.expect("haven drill --fail {host}", 0, `{vm} runs on kvm-\d [^.]* \d+\.\ds incident closed`, "!Slowest incident closed")
+	})
 }
