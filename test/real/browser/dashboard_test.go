@@ -91,6 +91,8 @@ func TestDashboard(t *testing.T) {
 		{"recipients", (*suite).recipients},
 		{"settings by role", (*suite).settingsByRole},
 		{"contact lost", (*suite).contactLost},
+		{"lifecycle", (*suite).lifecycle},
+		{"cable cut", (*suite).cableCut},
 		{"drill", (*suite).drill},
 		{"recovery", (*suite).recovery},
 	} {
