@@ -225,3 +225,16 @@ func TestShutdownWaitsForBootingHostOnlyUntilTimeout(t *testing.T) {
 		t.Errorf("after the timeout: %+v", d)
 	}
 }
+
+func TestStartWaitBeginsWithTheFirstHostThatIsBack(t *testing.T) {
+	s := newSite(t)
+	s.apply(ledger.BeginShutdown{By: "op", At: s.f.Now, GuestTimeout: time.Minute, StartWait: 5 * time.Minute})
+	now := s.f.Now.Add(time.Hour)
+	s.Shutdown.Phase, s.Shutdown.Since, s.Hosts["a"].Boot = ledger.ShutdownStarting, now, "new"
+	for back, want := range map[time.Duration]time.Duration{0: 5 * time.Minute, 2 * time.Minute: 3 * time.Minute, 10 * time.Minute: MinStartWait} {
+		s.Hosts["a"].RebootedAt = now.Add(-back)
+		if got := StartsBy(s.State, now, time.Hour).Sub(now); got != want {
+			t.Errorf("back for %s: the VMs wait %s, want %s", back, got, want)
+		}
+	}
+}

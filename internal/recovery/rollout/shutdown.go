@@ -92,7 +92,7 @@ func start(s *ledger.State, f *Facts) Decision {
 			missing = append(missing, id)
 		}
 	}
-	if len(missing) > 0 && waited < d.StartWait {
+	if len(missing) > 0 && startWaitLeft(s, f) > 0 {
 		return Decision{Waiting: fmt.Sprintf("waiting up to %s for %s", plain.Duration(d.StartWait), someNames(missing))}
 	}
 	next, text := advance(d, f, ledger.ShutdownOver), "the cluster shutdown is over, and the VMs are starting"
@@ -103,13 +103,25 @@ func start(s *ledger.State, f *Facts) Decision {
 	return next
 }
 
+// startWaitLeft returns how much longer the VMs wait for missing hosts. The wait begins when the first
+// host is back. After a short power failure, that may be before the earlier phases have ended.
+func startWaitLeft(s *ledger.State, f *Facts) time.Duration {
+	d, began := s.Shutdown, s.Shutdown.Since
+	for id, boot := range d.Boots {
+		if h := s.Hosts[id]; h != nil && h.Boot != boot && h.RebootedAt.After(d.At) && h.RebootedAt.Before(began) {
+			began = h.RebootedAt
+		}
+	}
+	return max(d.StartWait-f.waited(began), min(d.StartWait, MinStartWait)-f.waited(d.Since))
+}
+
 // StartsBy returns when a master stops waiting for the hosts, or zero while the cluster is going down.
-func StartsBy(d *ledger.Shutdown, now time.Time, masterFor time.Duration) time.Time {
-	if d.Phase != ledger.ShutdownStarting {
+func StartsBy(s *ledger.State, now time.Time, masterFor time.Duration) time.Time {
+	if s.Shutdown.Phase != ledger.ShutdownStarting {
 		return time.Time{}
 	}
 	f := Facts{Input: recovery.Input{Now: now}, MasterFor: masterFor}
-	return now.Add(d.StartWait - f.waited(d.Since))
+	return now.Add(startWaitLeft(s, &f))
 }
 
 // NotReady returns why each of the hosts that are back from a shutdown could not run VMs yet.

@@ -16,11 +16,12 @@ import (
 func TestSiteSeeds(t *testing.T) {
 	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
 	failedBefore := []uint64{
-		47,  // P12: no VM started from a busy NAS.
-		108, // The status blamed the only host whose storage worked.
-		154, // The status blamed the storage for an agent that hung on its system disk.
-		255, // The status blamed a BMC that had its power back.
-		278, // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
+		47,   // P12: no VM started from a busy NAS.
+		108,  // The status blamed the only host whose storage worked.
+		154,  // The status blamed the storage for an agent that hung on its system disk.
+		255,  // The status blamed a BMC that had its power back.
+		278,  // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
+		7069, // P12: power returned during a cluster shutdown, and the wait for a missing host began late.
 	}
 	for _, seed := range seedsAnd(3, failedBefore...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

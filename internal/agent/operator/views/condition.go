@@ -142,7 +142,7 @@ func (vw *Views) plannedWork(s *ledger.State, now time.Time) (w summary.Work) {
 	switch m := vw.d.Master.CurrentTerm(); {
 	case m == nil:
 	case s.Shutdown.Active():
-		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s.Shutdown, now, now.Sub(m.Since))}
+		w.Shutdown = &summary.Shutdown{Shutdown: rollout.ViewShutdown(s.Shutdown, ""), StartsBy: rollout.StartsBy(s, now, now.Sub(m.Since))}
 		if in := m.LastInput(); in != nil {
 			w.Shutdown.NotReady = rollout.NotReady(s, *in)
 		}
