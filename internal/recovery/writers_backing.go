@@ -40,7 +40,19 @@ func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 
 // unreported reports whether a VM runs or is about to, while no current report has its disks.
 func (wt *writerTracker) unreported(s *ledger.State, vm *ledger.VM) bool {
-	return s.ClaimOn(vm.ID).Host != "" || vm.Desired == ledger.DesiredRunning && (vm.Phase != ledger.PhaseOwned || !wt.in.Hosts[vm.Owner].Connected)
+	if s.ClaimOn(vm.ID).Host != "" {
+		return true
+	}
+	return vm.Desired == ledger.DesiredRunning && (vm.Phase != ledger.PhaseOwned || !wt.in.Hosts[vm.Owner].Connected || wt.reportLags(vm))
+}
+
+// reportLags reports whether the owner's report lacks a recorded disk of a VM. After a storage error,
+// a host reports the VM's previous images until its next attempt to identify them.
+func (wt *writerTracker) reportLags(vm *ledger.VM) bool {
+	reported := wt.latest(vm.Owner).Writers
+	return slices.ContainsFunc(vm.Facts.Needs.Writes, func(disk haven.WritableDisk) bool {
+		return !slices.ContainsFunc(reported, func(w haven.DiskWriter) bool { return w.VM == vm.ID && w.Disk.Name == disk.Name })
+	})
 }
 
 // readDisks returns the images that a VM needs and does not write to. The ledger does not distinguish
