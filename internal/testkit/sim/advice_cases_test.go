@@ -154,7 +154,7 @@ func vmAdvice() []adviceCase {
 func readinessAdvice() []adviceCase {
 	return []adviceCase{
 		{name: "maintenance ends", shows: []any{client.CauseMaintenance}, fault: maintainHost, run: "haven maintenance off {host}"},
-		{name: "maintenance migrates", shows: []any{client.CauseMaintenance}, fault: maintainHost, run: "haven maintenance on {host} --migrate"},
+		{name: "maintenance migrates", shows: []any{client.CauseMaintenance}, fault: maintainHost, run: "haven maintenance on {host} --migrate --when-possible"},
 		{name: "limit used up", shows: []any{client.CausePowerDownLimit}, setUp: withOnePowerOff, fault: func(d *desk) { useUpLimit(d.Cluster, d.h) }, run: "haven fence cap reset"},
 		{
 			name: "outlets do not answer", shows: []any{client.CausePowerLoss}, setUp: func(s *sim.Scenario) { s.Supplies = 1 },
