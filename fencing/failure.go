@@ -81,7 +81,8 @@ func (f Failure) Advice() string {
 	case FailureUnsupported, FailureRejected, FailureUnfit:
 		return "The device responds, but not as expected. Check the driver, the device's settings and its firmware"
 	case FailureIdentity:
-		return "Check the device's address. To see which machine it controls: haven fence blink {host}. If it is the right one: haven host trust-bmc {host}"
+		return "Check the device's address. To see which machine it controls: haven fence blink {host}. " +
+			"Only if it is the right one and reports that machine's true power state, run: haven host trust-bmc {host}"
 	case FailureNoState:
 		return "The device reports neither on nor off, so it cannot confirm a power-off. Check its settings and its firmware"
 	case FailureNone, FailureNotPermitted, FailureOther:

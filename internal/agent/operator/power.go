@@ -224,7 +224,8 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 	case action == haven.ActionBlink:
 		return nil
 	case wrong != "":
-		return api.Refused("a fence device of %s seems to belong to another host: %s. If it is the right one, run: haven host trust-bmc %s", id, wrong, id)
+		return api.Refused("a fence device of %s seems to belong to another host: %s. "+
+			"Only if it is the right one and reports the host's true power state, run: haven host trust-bmc %s", id, wrong, id)
 	case pending:
 		return api.Refused("%s is being fenced; try again when that has finished", id)
 	case action == haven.ActionOn && cut:
