@@ -146,5 +146,12 @@ func (st *Stopped) define(ctx context.Context, q peer.ReceiveRequest) error {
 	if err := st.d.Hypervisor.Define(ctx, xml); err != nil || q.History.Empty() {
 		return err
 	}
-	return st.d.Histories.RestoreHistory(ctx, q.VM, q.History, true)
+	if err = st.d.Histories.RestoreHistory(ctx, q.VM, q.History, true); err == nil {
+		return nil
+	}
+	// The VM stays on its old host. With a second definition, "haven vm start" could not tell which to use.
+	if undoErr := st.d.Hypervisor.SetAside(ctx, q.VM); undoErr != nil {
+		return fmt.Errorf("cannot restore the VM's snapshot metadata: %w; its unused definition stays there: %w", err, undoErr)
+	}
+	return fmt.Errorf("cannot restore the VM's snapshot metadata: %w", err)
 }
