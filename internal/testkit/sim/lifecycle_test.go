@@ -276,6 +276,18 @@ func TestOperatorMovesStoppedVM(t *testing.T) {
 			l.staysOff()
 			l.start(l.third, l.Master())
 		},
+		"without its CD image only if its host is dead": func(l lifecycle) {
+			const iso = "/shared/install.iso"
+			l.third.Machine.Lack(iso)
+			l.shutDown()
+			cd := "<disk type='file' device='cdrom'><source file='" + iso + "'/><target dev='hdc'/><readonly/></disk></devices>"
+			l.h.Machine.UserDefine(bytes.Replace(world.XML(l.vm(), l.fill("{vm}"), 64), []byte("</devices>"), []byte(cd), 1))
+			l.Sleep(10 * time.Second)
+			l.expect("haven vm migrate {vm} "+string(l.third.ID), cli.ExitRefused, "change-media")
+			l.h.PowerOff(false)
+			l.Sleep(time.Minute)
+			l.move(l.third)
+		},
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strings"
 
 	"github.com/haven-ha/haven"
@@ -26,6 +27,10 @@ func (n Needs) Of(ctx context.Context, xml []byte) (all []haven.Need, _ error) {
 		return nil, err
 	}
 	for _, drive := range drives {
+		kind := haven.NeedDisk
+		if slices.ContainsFunc(p.Disks, func(d libvirt.Disk) bool { return d.Target == drive.Target && d.Device == "cdrom" }) {
+			kind = haven.NeedMedium
+		}
 		for _, layer := range drive.Layers {
 			if layer.Path == "" {
 				continue
@@ -34,7 +39,7 @@ func (n Needs) Of(ctx context.Context, xml []byte) (all []haven.Need, _ error) {
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, haven.Need{Kind: haven.NeedDisk, Name: layer.Path, Value: id})
+			all = append(all, haven.Need{Kind: kind, Name: layer.Path, Value: id})
 		}
 	}
 	all = append(all, haven.Need{Kind: libvirt.NeedName, Name: p.Name, Value: string(p.ID)})
