@@ -151,10 +151,9 @@ func TestStaleHostWaits(t *testing.T) {
 		}
 		return time.Since(begun) > watched
 	}, master)
-	// It has applied no entry since its boot, so it has no status to show.
-	err := s.api.Get(t.Context(), haven.HostID(stale.Name), "/v1/status", new(client.Status))
-	if err == nil || !strings.Contains(err.Error(), "neither this host nor store nfs1") {
-		t.Errorf("the stale host does not say why it waits: %v", err)
+	out, code := s.haven(stale, "status", "--check")
+	if code == 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "neither this host nor store nfs1") {
+		t.Errorf("the stale host does not say why it waits (exit code %d): %s", code, out)
 	}
 	if commands := s.powerCommands()[master]; len(commands) > 0 {
 		t.Errorf("the BMC of %s got %v", master.Name, commands)
