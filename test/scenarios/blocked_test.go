@@ -34,10 +34,8 @@ func TestMainsCut(t *testing.T) {
 	}{
 		{"an operator confirms it", (*site).confirm, haven.ProofOperator, "I pulled both plugs"},
 		{"the BMC comes back and says off", func(s *site, v *lab.Host, _ string) { s.ok(v.RestoreMains(s.t.Context())) }, haven.ProofPowerOff, ""},
-		{"the host comes back", func(s *site, v *lab.Host, _ string) {
-			s.ok(v.RestoreMains(s.t.Context()))
-			s.ok(v.PowerOn(s.t.Context()))
-		}, haven.ProofReboot, ""},
+		// A BMC that returns first may be used to power the booting host off: see TestPowerReturnsBeforeTheProof.
+		{"the host comes back before its BMC", func(s *site, v *lab.Host, _ string) { s.ok(v.PowerOn(s.t.Context())) }, haven.ProofReboot, ""},
 	} {
 		if !t.Run(tc.name, func(t *testing.T) {
 			here := *s

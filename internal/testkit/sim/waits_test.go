@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/cli"
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -254,6 +256,31 @@ func TestFencingResumesWhenTheBMCReturns(t *testing.T) {
 		sim.Revive(h.BMC)
 		movesWithin(c, h, left-10*time.Second)
 	})
+}
+
+// TestPowerReturnsBeforeTheProof shows a documented limit: a host that is still in its firmware looks
+// like one that hangs. It is powered off, and fencing.action decides who powers it on again.
+func TestPowerReturnsBeforeTheProof(t *testing.T) {
+	for _, action := range []haven.FenceAction{haven.ActionOff, haven.ActionReboot} {
+		t.Run(string(action), func(t *testing.T) {
+			whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
+				d.expect("haven config set fencing.action="+string(action), cli.ExitOK)
+				d.Sleep(10 * time.Second)
+				d.h.PowerOff(true)
+				d.Sleep(2 * time.Minute)
+				d.h.PowerOn()
+				d.h.Freeze(true)
+				d.Recovered(time.Minute, d.h.N())
+				d.Sleep(time.Minute)
+				if action == haven.ActionOff {
+					d.expect("haven status", cli.ExitOK, "was fenced", "haven fence on {host}")
+					d.follow("haven fence on {host}", true)
+				}
+				d.Sleep(2 * time.Minute)
+				d.expect("haven status --check", cli.ExitOK)
+			})
+		})
+	}
 }
 
 // TestShutdownThatDoesNotEnd guards P4: only a host without its helper and without writing VMs is
