@@ -31,6 +31,8 @@ ceph_lab() {
 	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 15m -v -run 'Ceph$' ./test/scenarios
 }
 
+# All scenarios together take more than an hour, so the nightly run has these in a part of their own.
+VM_SCENARIOS='VM|Guest|Definition|Firmware|Start|Migration|Maintenance|Backup'
 NFS_LOCK_TESTS='^Test(BuiltIn|Protocol)$'
 APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess)$'
 
@@ -51,7 +53,9 @@ adapters) # The lab's own tests, and each adapter against the real program.
 	lab_test -timeout 45m ./test/lab/... $LAB_TESTS
 	;;
 libvirttest) lab_test -timeout 20m ./vmrestart/libvirt ;; # Only the libvirt adapter.
-scenarios) lab_test -timeout 90m ./test/scenarios ;;
+scenarios) lab_test -timeout 2h ./test/scenarios ;;
+hostlab) lab_test -timeout 90m -skip "$VM_SCENARIOS" ./test/scenarios ;;
+vmlab) lab_test -timeout 60m -run "$VM_SCENARIOS" ./test/scenarios ;;
 startraces) # "virsh start" against itself and against a failover, and the time that the hook adds.
 	HAVEN_LAB_RUNS=${HAVEN_LAB_RUNS:-100}
 	lab_test -timeout 60m -run '^TestStart(Races|GuardTime)' ./test/scenarios | .ci/require-pass TestStartRacesItself TestStartRacesFailover TestStartGuardTime
