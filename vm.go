@@ -89,6 +89,8 @@ type VMInfo struct {
 	Manager Manager `json:"manager,omitempty"`
 	// ManagedSave says that a managed-save image exists for it.
 	ManagedSave bool `json:"managed_save,omitempty"`
+	// Signal names, for people, the signal that ended a crashed VM's process and its sender, if they are known.
+	Signal string `json:"signal,omitempty"`
 }
 
 // Inventory is what one host says about all VMs on it at one moment.
