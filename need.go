@@ -109,6 +109,8 @@ type NeedCheck struct {
 	Problem string `json:"problem,omitempty"`
 	// Remedy tells an operator what to do about it.
 	Remedy string `json:"remedy,omitempty"`
+	// Unmounted is set if the need is not met because nothing is mounted where its file should be.
+	Unmounted bool `json:"unmounted,omitempty"`
 }
 
 // String joins the problem and its remedy.

@@ -91,6 +91,9 @@ type VMInfo struct {
 	ManagedSave bool `json:"managed_save,omitempty"`
 	// Signal names, for people, the signal that ended a crashed VM's process and its sender, if they are known.
 	Signal string `json:"signal,omitempty"`
+	// MACs are the addresses of its network interfaces, in lower case and separated by spaces.
+	// A slice would make VMInfo incomparable.
+	MACs string `json:"macs,omitempty"`
 }
 
 // Inventory is what one host says about all VMs on it at one moment.

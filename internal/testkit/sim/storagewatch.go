@@ -10,7 +10,9 @@ import (
 func (f files) Locate(_ context.Context, disks []storagewatch.Disk) (places []storagewatch.Location, _ error) {
 	for _, disk := range disks {
 		place := storagewatch.Location{Path: disk.Path, Storage: storagewatch.Storage{Name: disk.Path}}
-		if d := f.l.h.c.datastoreAt(disk.Path); !d.Block {
+		if d := f.l.h.c.datastoreAt(disk.Path); !d.Block && !d.mounted(f.l.h) {
+			place.Storage = storagewatch.Storage{Name: "/", Mount: "0"}
+		} else if !d.Block {
 			place.Storage = storagewatch.Storage{Name: d.dir, Mount: "1"}
 		}
 		places = append(places, place)
