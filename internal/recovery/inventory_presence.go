@@ -126,63 +126,119 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 		}
 	}
 	for _, host := range ic.surveyHosts(s).hosts {
-		boot, view := s.Hosts[host].Boot, ic.in.Hosts[host]
-		via, has, answered := "inventory", haven.Unknown, false
-		if ic.fencedOn(s.Hosts[host], vm.ID) {
-			via, has = "fenced", haven.No
-		} else if view.Connected {
-			var inv haven.Inventory
-			if inv, answered = ic.query(host, since); answered && inv.Boot == boot {
-				via, has = inventoryHas(inv, vm)
-				said.vmSpecific = said.vmSpecific || has == haven.Unknown && (inv.Complete || inv.Dormant)
-			}
-		} else if heartbeatOmits(view.Beat, vm.ID, listingBoot(s, vm, s.Hosts[host], &view), since) && !vm.OnTheMove() {
-			if via, has = "beat", haven.No; startForgotten(s, vm, view.Beat) {
-				has, said.vmSpecific = haven.Unknown, true
-			}
-		} else if slices.Contains(view.Beat.VMs, vm.ID) || view.Rebooted {
-			said.vmSpecific = true
-		} else if shutDownCleanly(view, boot) && !vm.OnTheMove() {
-			via, has = "farewell", haven.No
-		} else if d := ic.dark(s, host).host; d != nil {
-			if d.mayHave(s, vm, s.Hosts[host]) == "" {
-				said.dark = append(said.dark, ledger.DarkHost{Host: host, Boot: boot})
-				continue
-			}
-			said.vmSpecific = true
-		} else if lists := ic.dark(s, host).alive; lists != nil {
-			if lists.mayHave(s, vm, s.Hosts[host]) == "" {
-				said.passable = append(said.passable, host)
-			}
-			said.vmSpecific = true
+		boot, answer := s.Hosts[host].Boot, ic.answerOf(s, vm, host, since)
+		said.vmSpecific = said.vmSpecific || answer.vmSpecific
+		if answer.passable {
+			said.passable = append(said.passable, host)
 		}
-		if has == haven.No && s.ClaimOn(vm.ID).Host == host {
-			has, answered = haven.Unknown, false // The list may be older than the claim.
-		}
-		// A host that answered a moment ago may answer again in a moment.
-		patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
-		waiting := !answered && (since.After(patience) || ic.replies[host].queriedAt.After(patience) || ic.healthySince[host].After(patience))
-		switch {
-		case has == haven.No:
-			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: via})
-		case has == haven.Yes:
+		switch ic.classifyAnswer(s, host, answer, since) {
+		case answerAbsent:
+			said.absent = append(said.absent, ledger.Absence{Host: host, Boot: boot, Via: answer.via})
+		case answerPresent:
 			said.present = append(said.present, host)
-		case !view.Connected && ic.needsStoreReader(s, host) && ic.isWitness(s):
-			said.silent = append(said.silent, host)
-			ic.handOver(s)
-		case ic.turningDark(s, host):
+		case answerDark:
+			said.dark = append(said.dark, ledger.DarkHost{Host: host, Boot: boot})
+		case answerTurningDark:
 			said.pending = append(said.pending, host)
 			ic.wake(queryEvery)
-		case waiting:
+		case answerPending:
 			said.pending = append(said.pending, host)
-		default:
+		case answerNeedsOtherMaster:
 			said.silent = append(said.silent, host)
-			if !view.Connected && reportsByHeartbeat(view.Verdict) {
-				ic.handOver(s)
-			}
+			ic.handOver(s)
+		case answerMissing:
+			said.silent = append(said.silent, host)
 		}
 	}
 	return ic.settleDark(vm, said)
+}
+
+// hostAnswer is what is known about one VM on one host. See presence for dark, passable and vmSpecific.
+type hostAnswer struct {
+	has                        haven.Tri
+	via                        string // the source of has
+	answered                   bool   // the host replied to a query
+	dark, passable, vmSpecific bool
+}
+
+// answerOf returns a host's answer about a VM. It queries a connected host that has not answered
+// after since.
+func (ic *inventoryCache) answerOf(s *ledger.State, vm *ledger.VM, host haven.HostID, since time.Time) hostAnswer {
+	var answer hostAnswer
+	switch h := s.Hosts[host]; {
+	case ic.fencedOn(h, vm.ID):
+		answer = hostAnswer{has: haven.No, via: "fenced"}
+	case ic.in.Hosts[host].Connected:
+		var inv haven.Inventory
+		if inv, answer.answered = ic.query(host, since); answer.answered && inv.Boot == h.Boot {
+			answer.via, answer.has = inventoryHas(inv, vm)
+			answer.vmSpecific = answer.has == haven.Unknown && (inv.Complete || inv.Dormant)
+		}
+	default:
+		answer = ic.answerWithoutAgent(s, vm, h, since)
+	}
+	if answer.has == haven.No && s.ClaimOn(vm.ID).Host == host {
+		answer.has, answer.answered = haven.Unknown, false // The list may be older than the claim.
+	}
+	return answer
+}
+
+// answerWithoutAgent derives the answer of a host that sends no reports.
+func (ic *inventoryCache) answerWithoutAgent(s *ledger.State, vm *ledger.VM, h *ledger.Host, since time.Time) hostAnswer {
+	view := ic.in.Hosts[h.ID]
+	omitted := heartbeatOmits(view.Beat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.OnTheMove()
+	switch {
+	case omitted && !startForgotten(s, vm, view.Beat):
+		return hostAnswer{has: haven.No, via: "beat"}
+	case omitted || slices.Contains(view.Beat.VMs, vm.ID) || view.Rebooted:
+		return hostAnswer{vmSpecific: true}
+	case shutDownCleanly(view, h.Boot) && !vm.OnTheMove():
+		return hostAnswer{has: haven.No, via: "farewell"}
+	}
+	switch lists := ic.dark(s, h.ID); {
+	case lists.host != nil:
+		ruledOut := lists.host.mayHave(s, vm, h) == ""
+		return hostAnswer{dark: ruledOut, vmSpecific: !ruledOut}
+	case lists.alive != nil:
+		return hostAnswer{passable: lists.alive.mayHave(s, vm, h) == "", vmSpecific: true}
+	}
+	return hostAnswer{}
+}
+
+// answerCase is what a host's answer means for a start of the VM.
+type answerCase int
+
+const (
+	answerMissing answerCase = iota
+	answerAbsent
+	answerPresent
+	answerDark
+	answerTurningDark
+	answerPending
+	answerNeedsOtherMaster // which may be able to read the host's heartbeats
+)
+
+func (ic *inventoryCache) classifyAnswer(s *ledger.State, host haven.HostID, answer hostAnswer, since time.Time) answerCase {
+	view := ic.in.Hosts[host]
+	// A host that answered a moment ago may answer again in a moment.
+	patience := ic.now.Add(-2 * ic.cfg.AbsenceAge)
+	switch {
+	case answer.dark:
+		return answerDark
+	case answer.has == haven.No:
+		return answerAbsent
+	case answer.has == haven.Yes:
+		return answerPresent
+	case !view.Connected && ic.needsStoreReader(s, host) && ic.isWitness(s):
+		return answerNeedsOtherMaster
+	case ic.turningDark(s, host):
+		return answerTurningDark
+	case !answer.answered && (since.After(patience) || ic.replies[host].queriedAt.After(patience) || ic.healthySince[host].After(patience)):
+		return answerPending
+	case !view.Connected && reportsByHeartbeat(view.Verdict):
+		return answerNeedsOtherMaster
+	}
+	return answerMissing
 }
 
 // whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends

@@ -133,51 +133,97 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 		// It was too quick to be seen moving. Should its host die now, that must be known.
 		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
-	if vm.Migrating && info.Standing() != haven.StandingStopped || info.Standing() == haven.StandingMoved || mon.locations.elsewhere(vm) != "" || mon.locations.hasStaleCopy(vm) {
+	switch mon.classifyVanished(s, vm, view, info, listed) {
+	case vanishedMoved:
 		mon.locations.followMove(s, vm)
-		return
-	}
-	switch {
-	case vm.StopRequested() && listed && view.Hung == "":
+	case vanishedStopped:
 		mon.recordStop(vm, info)
-	case mon.shutdowns.goingDown(s, vm, view): // see shutDownAll
-	case view.Leave == haven.LeaveShutdown:
-		// The host takes its VMs down with it. Their users did not stop them.
-	case !listed && !mon.locations.nowhere(s, vm):
-	case !listed && mon.unseenSinceRestore(s, vm):
-		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
-	case !listed && mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
-		// It arrived without its definition a moment ago, so nobody undefined it.
-		mon.freeGone(vm, "it ended on a host that had no definition of it yet", false)
-	case !listed:
-		mon.forgetVM(vm)
-	case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):
-		mon.recordStop(vm, info)
-	case view.Hung != "":
-		// That its process is gone proves nothing on storage that hangs, whatever
-		// the verdict is at this moment (P1).
+	case vanishedWithHost: // see shutDownAll
+	case vanishedUnlisted:
+		mon.checkUnlisted(s, vm)
+	case vanishedOnHungStorage:
 		mon.holdVM(vm, mayWrite(view.Hung))
-	case info.Standing() == haven.StandingStopped && stopsWithCluster(s, vm) && view.Verdict != haven.VerdictStorageLost:
+	case vanishedOnLostStorage:
+		mon.holdVM(vm, unproved("its host's storage is lost"))
+	case vanishedWithCluster:
 		mon.shutdowns.free(vm, "it stopped during the cluster shutdown")
-	case info.Standing() == haven.StandingStopped:
-		// The process is gone by its host's own report; while the storage is lost the
-		// answer to a stop is waited for.
-		if view.Verdict == haven.VerdictStorageLost {
-			mon.holdVM(vm, unproved("its host's storage is lost"))
-			return
-		}
-		by := ledger.FreedByStop
-		if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
-			by = ledger.FreedByRemedy
-		}
-		mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
-		mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
-		mon.wake(time.Millisecond)
-	case info.Reason == "failed": // libvirt's reason for a start that did not succeed
+	case vanishedReleased:
+		mon.freeReleased(vm)
+	case vanishedInStart:
 		mon.freeGone(vm, "a snapshot revert or a restart by hand failed or was refused", true)
-	default:
+	case vanishedCrashed:
 		mon.freeGone(vm, info.Reason, false)
 	}
+}
+
+// vanishedCase is why a VM is no longer active on its owner.
+type vanishedCase int
+
+const (
+	vanishedCrashed       vanishedCase = iota
+	vanishedMoved                      // It may be on another host.
+	vanishedStopped                    // Its user or an operator stopped it.
+	vanishedWithHost                   // Its host is shutting down, and takes its VMs along.
+	vanishedUnlisted                   // Its definition is gone too.
+	vanishedOnHungStorage              // Its last writes may still arrive, whatever the verdict is (P1).
+	vanishedOnLostStorage              // Its host stopped it, and the answer to that stop is awaited.
+	vanishedWithCluster                // It stopped during a cluster shutdown.
+	vanishedReleased                   // Its host stopped it, as configured.
+	vanishedInStart                    // A start that Haven did not order failed.
+)
+
+// classifyVanished names the case of a VM that its owner has confirmed to be inactive.
+func (mon *vmMonitor) classifyVanished(s *ledger.State, vm *ledger.VM, view HostView, info haven.VMInfo, listed bool) vanishedCase {
+	stopped := info.Standing() == haven.StandingStopped
+	switch {
+	case vm.Migrating && !stopped, info.Standing() == haven.StandingMoved, mon.locations.elsewhere(vm) != "", mon.locations.hasStaleCopy(vm):
+		return vanishedMoved
+	case vm.StopRequested() && listed && view.Hung == "":
+		return vanishedStopped
+	case mon.shutdowns.goingDown(s, vm, view), view.Leave == haven.LeaveShutdown:
+		return vanishedWithHost
+	case !listed:
+		return vanishedUnlisted
+	case stopped && !mon.responses.wasReleased(s, vm, view):
+		return vanishedStopped
+	case view.Hung != "":
+		return vanishedOnHungStorage
+	case stopped && view.Verdict == haven.VerdictStorageLost:
+		return vanishedOnLostStorage
+	case stopped && stopsWithCluster(s, vm):
+		return vanishedWithCluster
+	case stopped:
+		return vanishedReleased
+	case info.Reason == "failed": // libvirt's reason for a start that did not succeed
+		return vanishedInStart
+	}
+	return vanishedCrashed
+}
+
+// checkUnlisted handles a VM that its owner no longer lists, once every host has confirmed that it
+// does not run the VM.
+func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
+	switch {
+	case !mon.locations.nowhere(s, vm):
+	case mon.unseenSinceRestore(s, vm):
+		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
+	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
+		// It arrived without its definition a moment ago, so nobody undefined it.
+		mon.freeGone(vm, "it ended on a host that had no definition of it yet", false)
+	default:
+		mon.forgetVM(vm)
+	}
+}
+
+// freeReleased frees a VM that its host stopped for a response or a remediation.
+func (mon *vmMonitor) freeReleased(vm *ledger.VM) {
+	by := ledger.FreedByStop
+	if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
+		by = ledger.FreedByRemedy
+	}
+	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
+	mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})
+	mon.wake(time.Millisecond)
 }
 
 // recordStop records that a VM was stopped on purpose.

@@ -310,7 +310,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM that its user stopped is started again", promise: "P4", file: "internal/recovery/monitor.go",
-			old: "case info.Standing() == haven.StandingStopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
+			old: "case stopped && !mon.responses.wasReleased(s, vm, view):", new: "case false:", tests: "internal/recovery",
 		},
 		{
 			name: "a host runs a fence program that its own file does not allow", promise: "rules", file: "internal/config/allowed.go",

@@ -17,7 +17,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM passes a silent host whose heartbeat lists it", promise: "P1", file: "internal/recovery/inventory_presence.go",
-			old: `if lists.mayHave(s, vm, s.Hosts[host]) == "" {`, new: "if true {", tests: "internal/recovery", only: "TestSilentHost",
+			old: `passable: lists.alive.mayHave(s, vm, h) == ""`, new: "passable: true", tests: "internal/recovery", only: "TestSilentHost",
 		},
 		{
 			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_silent.go",
