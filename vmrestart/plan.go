@@ -41,6 +41,9 @@ type PlanVM struct {
 	// Last is the host that ran it last. Among equals it is preferred, because
 	// its disks, networks and caches are known to be there.
 	Last haven.HostID
+	// RanOn is a host on which it has run. That host's lists of machine types, CPU models and
+	// networks do not rule it out, because they may be incomplete.
+	RanOn haven.HostID
 	// Failed are hosts on which it failed to start, numbered in the order of the
 	// last failure on each, from 1. They are used only when nothing else is left,
 	// and then in turn.
@@ -74,6 +77,9 @@ type PlanHost struct {
 	// FreeMiB is the memory that is neither used by running VMs, nor promised
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
+	// Returning are waiting VMs that ran here, and that FreeMiB and VCPUs count already. They fit
+	// however little is free, have this host as their last one, and make way for no other VM.
+	Returning []haven.VMID
 	// CPUs is the number of the host's hardware threads; 0: not known, and the
 	// ratio is not checked. VCPUs is the number of those of the VMs that run
 	// there or are under orders.
@@ -253,7 +259,7 @@ func (p *planner) score(v, h int) score {
 	if host.LastResort {
 		s.avoided = 1
 	}
-	if host.ID == vm.Last {
+	if p.home[v] == h || p.home[v] < 0 && host.ID == vm.Last {
 		s.last = 0
 	}
 	return s
@@ -282,7 +288,7 @@ func (p *planner) repair(v int) bool {
 				continue
 			}
 			for _, q := range slices.Clone(p.on[h]) {
-				if p.hosts[h].FreeMiB+p.need[q] < p.need[v] {
+				if p.home[q] == h || p.hosts[h].FreeMiB+p.need[q] < p.need[v] {
 					continue
 				}
 				if p.steps > repairSteps {
@@ -340,7 +346,7 @@ func (p *planner) swap(v, q, h int) bool {
 			continue
 		}
 		for _, r := range slices.Clone(p.on[g]) {
-			if p.hosts[h].FreeMiB+p.need[q] < p.need[v]+p.need[r] || p.hosts[g].FreeMiB+p.need[r] < p.need[q] || p.worse(r, g, h) {
+			if p.hosts[h].FreeMiB+p.need[q] < p.need[v]+p.need[r] || p.hosts[g].FreeMiB+p.need[r] < p.need[q] || p.worse(r, g, h) || p.home[r] == g {
 				continue
 			}
 			if p.steps += swapSteps; p.steps > repairSteps {

@@ -19,6 +19,7 @@ type planner struct {
 
 	order  []int    // the VMs in the order of placing
 	need   []uint64 // memory for each VM with its overhead
+	home   []int    // for each VM the host that has it in Returning and takes VMs; -1: none
 	suits  []bool   // VM × host; nil when no VM asks for anything
 	placed []Placement
 	on     [][]int // for each host the VMs that this plan placed there
@@ -48,13 +49,44 @@ func newPlanner(vms []PlanVM, hosts []PlanHost, limits PlanLimits) *planner {
 		p.order[v] = v
 		p.need[v] = vms[v].MemoryMiB + min(vms[v].OverheadMiB, math.MaxUint64-vms[v].MemoryMiB)
 	}
+	p.findHomes()
 	p.findSuits()
 	p.findGroups()
 	p.sort()
 	return p
 }
 
-// sort finds the order of placing: by priority, then large ones first, where VMs
+// findHomes finds the host to which each VM returns.
+func (p *planner) findHomes() {
+	homes := map[haven.VMID]int{}
+	for h := range p.hosts {
+		for _, id := range p.hosts[h].Returning {
+			homes[id] = h
+		}
+	}
+	p.home = slices.Repeat([]int{-1}, len(p.vms))
+	for v := range p.vms {
+		if h, ok := homes[p.vms[v].ID]; ok && p.hosts[h].Refuses == "" {
+			p.home[v] = h
+		}
+	}
+}
+
+// demand returns the memory and vCPUs that a VM takes from what a host has left.
+func (p *planner) demand(v, h int) (mib uint64, vcpus int) {
+	if p.home[v] == h {
+		return 0, 0
+	}
+	return p.need[v], max(0, p.vms[v].VCPUs)
+}
+
+// hasRoom reports whether a host has enough memory and vCPUs left for a VM.
+func (p *planner) hasRoom(v, h int) bool {
+	mib, vcpus := p.demand(v, h)
+	return p.hosts[h].FreeMiB >= mib && p.cpusFor(h, vcpus)
+}
+
+// sort finds the order of placing: by priority, then returning VMs, then large ones first, where VMs
 // of one priority that are to be together count as one.
 func (p *planner) sort() {
 	size, first, rank := slices.Clone(p.need), make([]haven.VMID, len(p.vms)), make([]int, len(p.vms))
@@ -74,6 +106,9 @@ func (p *planner) sort() {
 		if rank[a] != rank[b] {
 			return cmp.Compare(rank[a], rank[b])
 		}
+		if (p.home[a] < 0) != (p.home[b] < 0) {
+			return cmp.Compare(p.home[b], p.home[a])
+		}
 		return cmp.Or(cmp.Compare(size[b], size[a]), cmp.Compare(first[a], first[b]), cmp.Compare(p.need[b], p.need[a]), cmp.Compare(p.vms[a].ID, p.vms[b].ID))
 	})
 }
@@ -81,7 +116,7 @@ func (p *planner) sort() {
 // lacks says what keeps a VM from a host for good, or nothing.
 func lacks(vm *PlanVM, host *PlanHost) string {
 	missing := func(kind, name string, offer Offer) string {
-		if name == "" || !offer.Known || slices.Contains(offer.Names, name) {
+		if name == "" || !offer.Known || slices.Contains(offer.Names, name) || kind != "disk" && host.ID == vm.RanOn {
 			return ""
 		}
 		return kind + " " + name + " is missing"
@@ -149,7 +184,7 @@ func (p *planner) findSuits() {
 			}
 			there := has[offered{kind, name}]
 			for h := range row {
-				row[h] = row[h] && ((there != nil && there[h]) || !p.offer(kind, h).Known)
+				row[h] = row[h] && ((there != nil && there[h]) || !p.offer(kind, h).Known || kind != 'd' && p.hosts[h].ID == vm.RanOn)
 			}
 		}
 		needs('m', vm.MachineType)
@@ -286,7 +321,7 @@ func (p *planner) obstacle(v, h int) int {
 		return unsuited
 	case len(p.member[v]) > 0 && p.rule(v, h) >= 0:
 		return ruled
-	case host.FreeMiB < p.need[v] || !p.cpusFor(h, p.vms[v].VCPUs):
+	case !p.hasRoom(v, h):
 		return short
 	case host.Starting >= p.limits.StartsPerHost:
 		return busy
@@ -351,16 +386,18 @@ func (p *planner) cramped(v, h int) int {
 		return 0
 	}
 	host := &p.hosts[h]
-	left, vcpus := host.FreeMiB-min(host.FreeMiB, p.need[v]), max(0, p.vms[v].VCPUs)
+	mib, vcpus := p.demand(v, h)
+	left := host.FreeMiB - min(host.FreeMiB, mib)
 	for _, m := range p.mates[v] {
 		if p.placed[m].Host != "" {
 			continue
 		}
-		vcpus += max(0, p.vms[m].VCPUs)
-		if left < p.need[m] || !p.suited(m, h) || !p.cpusFor(h, vcpus) {
+		mateMiB, mateVCPUs := p.demand(m, h)
+		vcpus += mateVCPUs
+		if left < mateMiB || !p.suited(m, h) || !p.cpusFor(h, vcpus) {
 			return 1
 		}
-		left -= p.need[m]
+		left -= mateMiB
 	}
 	return 0
 }
@@ -368,20 +405,23 @@ func (p *planner) cramped(v, h int) int {
 // put takes the room for a VM on a host, take gives it back.
 func (p *planner) put(v, h int) {
 	p.change(v, h, 1)
-	p.hosts[h].FreeMiB -= p.need[v]
+	mib, _ := p.demand(v, h)
+	p.hosts[h].FreeMiB -= mib
 	p.on[h] = append(p.on[h], v)
 }
 
 func (p *planner) take(v, h int) {
 	p.change(v, h, -1)
-	p.hosts[h].FreeMiB += p.need[v]
+	mib, _ := p.demand(v, h)
+	p.hosts[h].FreeMiB += mib
 	i := slices.Index(p.on[h], v)
 	p.on[h] = slices.Delete(p.on[h], i, i+1)
 }
 
 func (p *planner) change(v, h, by int) {
 	host := &p.hosts[h]
-	host.VCPUs += by * max(0, p.vms[v].VCPUs)
+	_, vcpus := p.demand(v, h)
+	host.VCPUs += by * vcpus
 	host.Starting += by
 	host.Running += by
 	for _, g := range p.member[v] {
@@ -398,6 +438,9 @@ func (p *planner) settle(v, h int, note string) {
 		return
 	}
 	why := fmt.Sprintf("%d MiB free, %s running, %d starting", host.FreeMiB, plain.Count(host.Running, "VM"), host.Starting)
+	if p.home[v] == h {
+		why = "it ran there last"
+	}
 	if i := slices.IndexFunc(p.member[v], func(g int) bool { return !p.groups[g].Strict && p.against(g, h) > 0 }); i >= 0 {
 		why += "; against the preferred rule of group " + clip(p.groups[p.member[v][i]].Name)
 	}

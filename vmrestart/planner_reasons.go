@@ -88,6 +88,9 @@ func (p *planner) reason(v, h, obstacle int) string {
 		}
 		return "does not run the other VMs of affinity group " + group.Name
 	case short:
+		if n := len(host.Returning); n > 0 && host.FreeMiB < p.need[v] {
+			return fmt.Sprintf("%d MiB free beside %s waiting to start there again, %d needed", host.FreeMiB, plain.Count(n, "VM"), p.need[v])
+		}
 		if host.FreeMiB < p.need[v] {
 			return fmt.Sprintf("%d MiB free, %d needed", host.FreeMiB, p.need[v])
 		}

@@ -87,6 +87,7 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	if vm.Desired == DesiredRunning && c.Desired == DesiredStopped {
+		s.notePeak(vm.Owner)
 		s.keepFirmware(vm, vm.Firmware, FirmwareStopped)
 	}
 	vm.Desired, vm.Migrating = c.Desired, c.Migrating

@@ -37,6 +37,9 @@ func (o Outage) WithHost() bool {
 	return o.Cause == FreedByProof || o.Cause == FreedByReboot || o.Cause == FreedByFence
 }
 
+// InOutage reports whether a VM went down while it was meant to run, and has not run since.
+func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].To == "" }
+
 // beginOutage records that a VM which ran is about to be freed.
 func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
 	if s.Level < OutagesLevel || vm.Passenger || vm.Phase != PhaseOwned {

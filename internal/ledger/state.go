@@ -156,6 +156,8 @@ type Host struct {
 	// LockTests say how its storage locks can be released. LockTestsIndex is the log index of their last change.
 	LockTests      LockTests `json:"lock_tests,omitzero" level:"4"`
 	LockTestsIndex uint64    `json:"lock_tests_index,omitempty" level:"4"`
+	// PeakMiB is the most memory that its running VMs had together when one of them was stopped.
+	PeakMiB uint64 `json:"peak_mib,omitempty" level:"6"`
 	// Guard is what it last reported of its start guard.
 	Guard Guard `json:"guard,omitzero" level:"4"`
 }

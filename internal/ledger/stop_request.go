@@ -67,6 +67,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 	case vm.IsStopped():
 		return nil
 	case vm.Phase == PhaseOwned:
+		s.notePeak(vm.Owner)
 		vm.Stop = StopRequest{Epoch: vm.Epoch, At: c.At}
 		return nil
 	case !s.StartCancellable(vm):
@@ -89,9 +90,8 @@ func (s *State) StartCancellable(vm *VM) bool {
 	if r := vm.Revision; r.From != "" || r.Host != "" && r.Host != vm.LastHost {
 		return false
 	}
-	inOutage := len(vm.Outages) > 0 && vm.Outages[len(vm.Outages)-1].To == ""
 	by := vm.Freed.By
-	return !inOutage && (by == FreedByOperator || by == FreedByRefusal || by == FreedByFailure)
+	return !vm.InOutage() && (by == FreedByOperator || by == FreedByRefusal || by == FreedByFailure)
 }
 
 func (c WithdrawStop) apply(s *State, _ Position) error {

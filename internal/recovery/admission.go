@@ -57,7 +57,9 @@ func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admissio
 	before := lookWithStarts(s, in, cfg)
 	want := Wanted(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
-	return Admission{vm: id, before: before, after: pendingOutlook{before.Outlook, append(slices.Clone(before.waiting), want)}}
+	after := pendingOutlook{before.Outlook, append(slices.Clone(before.waiting), want)}
+	after.Hosts = Candidates(withStartRequest(s, vm), in, cfg)
+	return Admission{vm: id, before: before, after: after}
 }
 
 // Stranded reports whether a protected VM was stopped in a boot of its host that is over. vm may be nil.
@@ -100,8 +102,10 @@ func (p pendingOutlook) placed() Outlook {
 			continue
 		}
 		vm, h := p.waiting[i], &o.Hosts[slices.IndexFunc(o.Hosts, func(h vmrestart.PlanHost) bool { return h.ID == at.Host })]
-		h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
-		h.VCPUs += vm.VCPUs
+		if !slices.Contains(h.Returning, vm.ID) {
+			h.FreeMiB -= min(h.FreeMiB, vm.MemoryMiB+vm.OverheadMiB)
+			h.VCPUs += vm.VCPUs
+		}
 		vm.Last = at.Host
 		o.VMs = append(o.VMs, vm)
 	}

@@ -115,7 +115,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	placement := dryRun(s, in, cfg).placement
 	placement.tryAnyway(vm, &want)
 	placement.avoidFaultyStorage(vm, &want)
-	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(s, in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
+	if p := vmrestart.Plan([]vmrestart.PlanVM{want}, Candidates(withStartRequest(s, vm), in, cfg), cfg.Limits)[0]; p.Host == "" && p.Hold != "" {
 		return errors.New(p.Why)
 	}
 	return nil

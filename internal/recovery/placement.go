@@ -48,15 +48,18 @@ func (r freeMemory) take(mib uint64) bool {
 // is stopped with nowhere to go. VMs that wait for a host, and those being stopped for a restart
 // elsewhere, come first.
 func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
-	left := freeMemory{}
+	left, hasRoom := freeMemory{}, map[haven.VMID]bool{}
 	for _, c := range Candidates(s, pl.in, pl.cfg) {
 		if c.ID != of && c.Refuses == "" {
 			left[c.ID] = c.FreeMiB
+			for _, id := range c.Returning {
+				hasRoom[id] = true
+			}
 		}
 	}
 	for _, id := range pl.vmIDs {
 		vm := s.VMs[id]
-		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && pl.startsElsewhere(s, vm)
+		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !hasRoom[id] && pl.startsElsewhere(s, vm)
 		r, treated := vm.Treated()
 		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || treated && r.Do == ledger.TreatStop
 		if waits || vm.Phase == ledger.PhaseOwned && stops {

@@ -29,7 +29,7 @@ func describe(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.
 	needs := vm.Facts.Needs
 	p := vmrestart.PlanVM{
 		ID: vm.ID, Name: vm.Name, MemoryMiB: vm.MemoryMiB, OverheadMiB: cfg.OverheadMiB, VCPUs: vm.VCPUs,
-		Priority: policy.Priority, Last: vm.Owner,
+		Priority: policy.Priority, Last: vm.Owner, RanOn: vm.LastHost,
 		Allowed: policy.AllowedHosts, Preferred: policy.PreferredHosts, Groups: planGroups(policy.Groups),
 		MachineType: needs.MachineType, CPUModel: needs.CPUModel, Networks: needs.Networks,
 	}
@@ -70,6 +70,9 @@ type tenancy struct {
 	promised uint64
 	vcpus    int
 	groups   map[vmrestart.PlanGroup]int
+	// assignedMiB is the memory of the ledger's VMs that run, start or arrive there.
+	assignedMiB uint64
+	waiting     []*ledger.VM // see keepsRoom
 }
 
 // join counts a VM as a member of its groups on this host.
@@ -94,6 +97,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 			continue
 		}
 		t := at(c.Host)
+		t.assignedMiB += c.MemoryMiB
 		if in.Hosts[c.Host].Inventory.Has(id) != haven.Yes {
 			t.promised += c.MemoryMiB + cfg.OverheadMiB
 			t.vcpus += c.VCPUs
@@ -105,16 +109,22 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 	for _, vm := range s.VMs {
 		if mig := vm.Moving(); mig != nil && vm.Phase == ledger.PhaseOwned { // it is at both ends for a while
 			t := at(mig.To)
+			t.assignedMiB += vm.MemoryMiB
 			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
 				t.promised += vm.MemoryMiB + cfg.OverheadMiB
 				t.vcpus += vm.VCPUs
 			}
 			t.join(s, vm)
 		}
+		if keepsRoom(s, &in, vm) {
+			t := at(vm.LastHost)
+			t.waiting = append(t.waiting, vm)
+		}
 		if vm.Phase == ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning {
 			continue
 		}
 		t := at(vm.Owner)
+		t.assignedMiB += vm.MemoryMiB
 		if vm.Phase == ledger.PhaseOrdered {
 			t.starting++
 			age := in.Now.Sub(vm.Order.CommittedAt) // another master's clock may be ahead
@@ -158,11 +168,12 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			}
 		}
 		free := unpromised(view, cfg.MemoryPercent)
-		used := t.promised + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
+		returning, reserved := t.reserve(h, &cfg)
+		used := t.promised + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
 			ID: id, Refuses: refuses(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Zones[id],
-			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups,
+			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,
 			MachineTypes: offered(view.Offers.MachineTypes), CPUModels: offered(view.Offers.CPUModels), Networks: offered(view.Offers.Networks),
 		})
 	}

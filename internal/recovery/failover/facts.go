@@ -82,6 +82,8 @@ type Host struct {
 	Hang, Mains recovery.Prediction
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
+	// Overcommitted means that its VMs have more memory than restart.memory_percent allows.
+	Overcommitted bool
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.
 	Unchecked int
 	// Locks says how long its storage locks would outlive it.
@@ -91,6 +93,7 @@ type Host struct {
 // Predicted returns a host with the fields that the predictor knows.
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
+	h.Overcommitted = p.Overcommitted(id)
 	if alone := []haven.HostID{id}; h.InService {
 		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
 	}

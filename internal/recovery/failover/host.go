@@ -36,6 +36,13 @@ func hostFindings(h Host) (all []finding) {
 		}
 		all = append(all, x)
 	}
+	if h.Overcommitted {
+		all = append(all, finding{
+			cause: client.CauseOvercommitted, level: client.LevelWarning, host: h.ID,
+			detail: "the VMs there have more memory than restart.memory_percent allows, so no other host's VM can restart there",
+			fix:    "If you overcommit memory on purpose, with balloons or KSM, raise restart.memory_percent",
+		})
+	}
 	for _, w := range h.Locks {
 		if w.ReleaseProblem {
 			all = append(all, finding{cause: client.CauseLockRelease, level: client.LevelWarning, host: h.ID, detail: w.Sentence, fix: strings.TrimSuffix(w.Advice, ".")})

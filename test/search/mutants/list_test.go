@@ -322,7 +322,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a host is given more VMs than its memory holds", promise: "rules", file: "vmrestart/planner.go",
-			old: "case host.FreeMiB < p.need[v] || !p.cpusFor(h, p.vms[v].VCPUs):", new: "case !p.cpusFor(h, p.vms[v].VCPUs):", tests: "vmrestart",
+			old: "p.hosts[h].FreeMiB >= mib &&", new: "(p.hosts[h].FreeMiB >= mib || true) &&", tests: "vmrestart",
 		},
 	}...)
 }
