@@ -15,7 +15,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"os/signal"
 	"strings"
 	"sync"
@@ -24,7 +23,6 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing/command"
-	"github.com/haven-ha/haven/internal/agent"
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 	"github.com/haven-ha/haven/internal/agent/core/paths"
 	"github.com/haven-ha/haven/internal/agent/operator/diagnose"
@@ -38,8 +36,6 @@ import (
 	buildversion "github.com/haven-ha/haven/internal/daemon/version"
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 	"github.com/haven-ha/haven/internal/sys/imagelock"
-	"github.com/haven-ha/haven/internal/sys/logind"
-	"github.com/haven-ha/haven/internal/sys/systemd"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -267,18 +263,15 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 		return err
 	case sig := <-signals:
 		signal.Stop(signals) // who asks twice does not want to wait
-		unwatch()
-		reason := a.Leaving()
-		if reason == haven.LeaveNone {
-			reason = leaveReason()
-		}
-		log.Info("stopping", "signal", sig.String(), "reason", reason)
 		service.Tell(log, service.Stopping)
+		reason := leaveReason(ctx, a, log)
+		unwatch()
+		log.Info("stopping", "signal", sig.String(), "reason", reason)
 		if reason == haven.LeaveShutdown {
-			if systemd.Rebooting(ctx) {
-				a.NoteReboot()
-			}
+			var noted sync.WaitGroup
+			noted.Go(func() { noteReboot(ctx, a, log) }) // The VMs do not wait for systemd's answer.
 			leaveVMs(ctx, a, log)
+			noted.Wait()
 		}
 		bye, cancel := context.WithTimeout(ctx, leaveTimeout)
 		defer cancel()
@@ -367,54 +360,4 @@ func printFacts(path, name string, stdout io.Writer) error {
 	}
 	fmt.Fprintf(stdout, "%s\n", data)
 	return nil
-}
-
-// leaveVMs keeps the shutdown of the host waiting until its VMs are where the
-// configuration wants them. What delays a shutdown before it begins has five seconds;
-// a service that is being stopped may ask for more time, again and again.
-func leaveVMs(ctx context.Context, a *agent.Agent, log *slog.Logger) {
-	announced, cancel := context.WithTimeout(ctx, leaveTimeout)
-	err := a.Announce(announced, haven.LeaveShutdown)
-	cancel()
-	if err != nil {
-		log.Warn("could not notify all hosts of the shutdown", "error", err)
-	}
-	if err := a.LeaveVMs(ctx, func(more time.Duration) {
-		service.Tell(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (more+leaveTimeout).Microseconds()))
-	}); err != nil {
-		log.Warn("the host is shutting down with VMs still on it", "error", err)
-	}
-}
-
-// watchShutdown has the cluster told as soon as this host begins to shut down,
-// before anything on it is stopped, and again should it be called off.
-func watchShutdown(ctx context.Context, a *agent.Agent, log *slog.Logger) {
-	w := logind.Watcher{Log: log, Told: func(ctx context.Context, coming bool) {
-		reason := haven.LeaveNone
-		if coming {
-			reason = haven.LeaveShutdown
-		}
-		if err := a.Announce(ctx, reason); err != nil {
-			log.Warn("could not notify all hosts of the shutdown", "coming", coming, "error", err)
-		}
-	}}
-	w.Run(ctx)
-}
-
-// leaveReason tells a stop of the agent from a shutdown of the host.
-func leaveReason() haven.LeaveReason {
-	if _, err := os.Stat("/run/systemd/system"); err != nil {
-		return haven.LeaveStopped // no systemd to ask
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	// It exits with an error unless all is well; what it prints is what counts.
-	out, err := exec.CommandContext(ctx, "systemctl", "is-system-running").Output()
-	if err != nil && len(out) == 0 {
-		return haven.LeaveStopped
-	}
-	if strings.TrimSpace(string(out)) == "stopping" {
-		return haven.LeaveShutdown
-	}
-	return haven.LeaveStopped
 }

@@ -1,0 +1,93 @@
+package systemd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
+)
+
+const (
+	// answerTimeout bounds the wait for systemd on an overloaded host. A shutdown makes no progress
+	// without systemd either, so waiting costs little.
+	answerTimeout = 5 * time.Minute
+	// An attempt that fails within quickFailure has not timed out. After maxQuickFailures of those,
+	// systemctl counts as broken.
+	quickFailure     = 5 * time.Second
+	maxQuickFailures = 5
+)
+
+// Stopping reports whether systemd is shutting the host down. It can take minutes.
+func Stopping(ctx context.Context) (bool, error) {
+	if !isInit() {
+		return false, nil
+	}
+	return awaitAnswer(ctx, func(ctx context.Context) (bool, error) {
+		// The exit status is an error in every state but "running", so only the output counts.
+		state, err := query(ctx, "is-system-running")
+		if state == "" || state == "unknown" {
+			return false, errors.Join(errors.New("systemctl did not report the system's state"), err)
+		}
+		return state == "stopping", nil
+	})
+}
+
+// Rebooting reports whether systemd is on its way to a reboot, as opposed to a power-off. It can take minutes.
+func Rebooting(ctx context.Context) (bool, error) {
+	if !isInit() {
+		return false, nil
+	}
+	return awaitAnswer(ctx, func(ctx context.Context) (bool, error) {
+		jobs, err := query(ctx, "list-jobs", "--no-legend", "--full")
+		return hasRebootJob(jobs), err
+	})
+}
+
+// isInit reports whether the host runs systemd.
+func isInit() bool {
+	_, err := os.Stat("/run/systemd/system")
+	return err == nil
+}
+
+// query returns the standard output of systemctl, also with an error.
+func query(ctx context.Context, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, "systemctl", args...)
+	cmd.WaitDelay = commandTimeout
+	out, err := cmd.Output()
+	return strings.TrimSpace(string(out)), err
+}
+
+// awaitAnswer repeats a question, because systemctl has a timeout of its own.
+func awaitAnswer(ctx context.Context, ask func(context.Context) (bool, error)) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	for quickFailures := 0; ; {
+		begin := time.Now()
+		answer, err := ask(ctx)
+		if err == nil {
+			return answer, nil
+		}
+		if time.Since(begin) < quickFailure {
+			quickFailures++
+		}
+		if quickFailures == maxQuickFailures || !sleep.For(ctx, 500*time.Millisecond) {
+			return false, fmt.Errorf("systemd does not answer: %w", err)
+		}
+	}
+}
+
+// hasRebootJob reads a list with the columns job, unit, type and state.
+func hasRebootJob(jobs string) bool {
+	for line := range strings.Lines(jobs) {
+		f := strings.Fields(line)
+		if len(f) >= 3 && (f[1] == "reboot.target" || f[1] == "kexec.target") && f[2] == "start" {
+			return true
+		}
+	}
+	return false
+}

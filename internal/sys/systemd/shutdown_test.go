@@ -1,0 +1,50 @@
+package systemd
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/haven-ha/haven/internal/sys/sleep"
+)
+
+func TestSlowSystemdIsAwaited(t *testing.T) {
+	for name, tt := range map[string]struct {
+		attempt, limit time.Duration
+		failures       int
+		want           bool
+	}{
+		"slow":            {attempt: 2 * time.Minute, limit: 2 * time.Minute, want: true},
+		"calls time out":  {attempt: 25 * time.Second, failures: 8, limit: 4 * time.Minute, want: true},
+		"one failed fork": {failures: 1, limit: time.Second, want: true},
+		"broken":          {failures: 1000, limit: 2 * time.Second},
+		"hung":            {attempt: time.Hour, limit: answerTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			begin, attempts := time.Now(), 0
+			got, err := awaitAnswer(t.Context(), func(ctx context.Context) (bool, error) {
+				if attempts++; !sleep.For(ctx, tt.attempt) || attempts <= tt.failures {
+					return false, errors.New("no answer")
+				}
+				return true, nil
+			})
+			if took := time.Since(begin); got != tt.want || (err == nil) != tt.want || took > tt.limit {
+				t.Errorf("%s: %t, %v after %v", name, got, err, took)
+			}
+		})
+	}
+}
+
+func TestPowerOffIsNoReboot(t *testing.T) {
+	for jobs, want := range map[string]bool{
+		"412 havend.service stop  running\n371 reboot.target  start waiting\n":   true,
+		"412 havend.service  stop  running\n371 poweroff.target start waiting\n": false,
+		"No jobs running.\n": false,
+	} {
+		if got := hasRebootJob(jobs); got != want {
+			t.Errorf("%q: got %t", jobs, got)
+		}
+	}
+}
