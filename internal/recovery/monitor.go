@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -152,7 +153,7 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 	case vanishedInStart:
 		mon.freeGone(vm, "a snapshot revert or a restart by hand failed or was refused", true)
 	case vanishedCrashed:
-		mon.freeGone(vm, info.Reason, false)
+		mon.freeGone(vm, cmp.Or(info.Signal, info.Reason), false)
 	}
 }
 

@@ -79,7 +79,7 @@ func TestLabStandings(t *testing.T) {
 		}
 	}
 	d := startDaemon(t)
-	c := d.client("qemu:///session")
+	c := d.client("qemu:///session", func(o *Options) { o.LogDir = filepath.Join(d.dir, "cache/libvirt/qemu/log") })
 	ctx := t.Context()
 	id, xml := d.guest(1)
 	t.Cleanup(func() { _ = c.Destroy(context.WithoutCancel(ctx), id) })
@@ -113,7 +113,8 @@ func TestLabStandings(t *testing.T) {
 	}{
 		{syscall.SIGKILL, haven.StandingFailed, "crashed"},
 		{syscall.SIGSEGV, haven.StandingFailed, "crashed"},
-		{syscall.SIGTERM, haven.StandingStopped, "shutdown"},
+		{syscall.SIGTERM, haven.StandingFailed, "crashed"},
+		{syscall.SIGHUP, haven.StandingFailed, "crashed"},
 	} {
 		start()
 		if err := syscall.Kill(d.process("vm1"), tt.signal); err != nil {

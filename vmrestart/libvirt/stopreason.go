@@ -1,10 +1,15 @@
 package libvirt
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 
 	"github.com/haven-ha/haven"
 )
@@ -15,26 +20,79 @@ var lifecycleLine = regexp.MustCompile(`(?m)^[0-9-]+ [0-9:.+]+: (?:starting up|s
 // logTail is how much of the end of a log is searched. QEMU writes little after it was told to stop.
 const logTail = 2048
 
-// recallStopReason fills in why a VM is shut off if a restart of libvirt has erased that, and the VM's
-// log says that it was on purpose. Without a reason it would count as crashed.
+// signalLine matches what QEMU logs when a signal ends it: the signal, and the sender's pid and program.
+var signalLine = regexp.MustCompile(`(?m): terminating on signal (\d+)(?: from pid (\d+) \((.*)\))?$`)
+
+// unknownSender replaces the program if the sender has exited, or if SELinux or AppArmor hides it from QEMU.
+const unknownSender = "<unknown process>"
+
+// recallStopReason corrects why a VM is shut off, from its log. A restart of libvirt erases the
+// reason, and the VM would then count as crashed. And libvirt reports a clean shutdown when
+// another program, such as earlyoom, has terminated QEMU.
 func (c *Client) recallStopReason(vm *haven.VMInfo) {
-	if vm.State != haven.VMShutOff || vm.Reason != "" {
+	if vm.State != haven.VMShutOff || vm.Reason != "" && vm.Reason != "shutdown" {
 		return
 	}
-	var tail []byte
-	for _, suffix := range []string{".log", ".log.0", ".log.1"} { // virtlogd and logrotate make the latter.
-		if tail = readTail(filepath.Join(c.opts.LogDir, vm.Name+suffix)); len(tail) > 0 {
-			break
-		}
+	erased := vm.Reason == ""
+	reason, log := c.lastRun(vm.Name)
+	if reason == "shutdown" {
+		vm.Signal = c.foreignSignal(log, erased)
 	}
-	if lines := lifecycleLine.FindAllSubmatch(tail, -1); len(lines) > 0 {
-		switch reason := string(lines[len(lines)-1][1]); reason {
+	switch {
+	case vm.Signal != "" && !erased:
+		vm.Reason = "crashed" // as after SIGKILL
+	case vm.Signal == "" && erased:
+		switch reason {
 		case "shutdown", "destroyed", "saved", "migrated":
 			vm.Reason = reason
 		case "from snapshot":
 			vm.Reason = "from-snapshot"
 		}
 	}
+}
+
+// lastRun returns the logged reason for the end of a VM's last run, and the end of that run's log.
+func (c *Client) lastRun(name string) (reason string, log []byte) {
+	for _, suffix := range []string{".log", ".log.0", ".log.1"} { // virtlogd and logrotate make the latter.
+		if log = readTail(filepath.Join(c.opts.LogDir, name+suffix)); len(log) > 0 {
+			break
+		}
+	}
+	start := 0
+	for _, at := range lifecycleLine.FindAllSubmatchIndex(log, -1) {
+		if at[2] < 0 { // "starting up"
+			reason, start = "", at[1]
+		} else {
+			reason = string(log[at[2]:at[3]])
+		}
+	}
+	return reason, log[start:]
+}
+
+// foreignSignal describes the signal that ended QEMU. It returns nothing if the sender may be
+// libvirt, which also ends QEMU after a guest's own shutdown, or init, which stops it on request.
+func (c *Client) foreignSignal(log []byte, libvirtRestarted bool) string {
+	line := signalLine.FindSubmatch(log)
+	if line == nil {
+		return ""
+	}
+	signal, pid, program := string(line[1]), string(line[2]), cmp.Or(string(line[3]), unknownSender)
+	switch {
+	case pid == "":
+		return fmt.Sprintf("QEMU got signal %s from the kernel or from another PID namespace", signal)
+	case pid == "1", program == unknownSender && libvirtRestarted:
+		return ""
+	case program == unknownSender: // If libvirt sent it, then libvirt still has that pid.
+		comm, err := os.ReadFile(filepath.Join(c.opts.ProcRoot, pid, "comm"))
+		if errors.Is(err, os.ErrNotExist) {
+			return fmt.Sprintf("QEMU got signal %s from pid %s, which has exited", signal, pid)
+		}
+		program = string(bytes.TrimSpace(comm))
+	}
+	if name := filepath.Base(program); program != "" && !strings.Contains(name, "libvirtd") && !strings.Contains(name, "virtqemud") {
+		return fmt.Sprintf("QEMU got signal %s from %.64q, pid %s", signal, name, pid)
+	}
+	return ""
 }
 
 // readTail returns the end of a file, or nothing if it cannot be read.

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,6 +31,45 @@ func TestStopReasonFromTheLog(t *testing.T) {
 		vm := haven.VMInfo{Name: "db", State: haven.VMShutOff}
 		if c.recallStopReason(&vm); vm.Reason != tt.want {
 			t.Errorf("%s: reason %q, want %q", name, vm.Reason, tt.want)
+		}
+	}
+}
+
+func TestOnlyAForeignSignalIsACrash(t *testing.T) {
+	run := func(sender string) string {
+		return "2026-01-02 03:04:05.678+0000: starting up libvirt version: 9.0.0\n" +
+			"2026-01-02T03:04:06.123456Z qemu-system-x86_64: terminating on signal 15" + sender + "\n" +
+			"2026-01-02 03:04:06.789+0000: shutting down, reason=shutdown\n"
+	}
+	proc := t.TempDir()
+	for pid, name := range map[string]string{"7": "earlyoom\n", "8": "virtqemud\n"} {
+		if err := errors.Join(os.Mkdir(filepath.Join(proc, pid), 0o700), os.WriteFile(filepath.Join(proc, pid, "comm"), []byte(name), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	earlyoom, guest := run(" from pid 7 (/usr/bin/earlyoom)"), run(" from pid 8 (/usr/sbin/libvirtd)")
+	for name, tt := range map[string]struct{ log, reason, want, sender string }{
+		"earlyoom":                    {earlyoom, "shutdown", "crashed", `"earlyoom", pid 7`},
+		"earlyoom, libvirt restarted": {earlyoom, "", "", "earlyoom"},
+		"earlyoom in an earlier run":  {earlyoom + guest, "shutdown", "shutdown", ""},
+		"destroyed meanwhile":         {earlyoom, "destroyed", "destroyed", ""},
+		"guest's shutdown":            {guest, "shutdown", "shutdown", ""},
+		"host's shutdown":             {run(" from pid 1 (/sbin/init)"), "shutdown", "shutdown", ""},
+		"hidden earlyoom":             {run(" from pid 7 (<unknown process>)"), "shutdown", "crashed", "earlyoom"},
+		"hidden libvirt":              {run(" from pid 8 (<unknown process>)"), "shutdown", "shutdown", ""},
+		"hidden, libvirt restarted":   {run(" from pid 9 (<unknown process>)"), "", "shutdown", ""},
+		"pkill has exited":            {run(" from pid 9 (<unknown process>)"), "shutdown", "crashed", "pid 9"},
+		"pkill is a zombie":           {run(" from pid 9 ()"), "shutdown", "crashed", "pid 9"},
+		"no sender":                   {run(""), "shutdown", "crashed", "kernel"},
+		"no log":                      {"", "shutdown", "shutdown", ""},
+	} {
+		c := &Client{opts: Options{LogDir: t.TempDir(), ProcRoot: proc}}
+		if err := os.WriteFile(filepath.Join(c.opts.LogDir, "db.log"), []byte(tt.log), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		vm := haven.VMInfo{Name: "db", State: haven.VMShutOff, Reason: tt.reason}
+		if c.recallStopReason(&vm); vm.Reason != tt.want || !strings.Contains(vm.Signal, tt.sender) || tt.sender == "" && vm.Signal != "" {
+			t.Errorf("%s: reason %q and signal %q, want %q and %q", name, vm.Reason, vm.Signal, tt.want, tt.sender)
 		}
 	}
 }

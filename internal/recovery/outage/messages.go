@@ -194,6 +194,11 @@ func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 	}
 	began := event("vm-ended")
 	began.Severity, began.Text = notify.Warning, fmt.Sprintf("%s stopped unexpectedly on %s.", first.VM.Name, first.Host)
+	for _, a := range first.VM.Attempts {
+		if a.Ended && a.At.Equal(first.Noticed) {
+			began.Text = fmt.Sprintf("%s on %s %s.", first.VM.Name, first.Host, strings.TrimSuffix(a.Detail, ": "))
+		}
+	}
 	if first.Cause == ledger.FreedByFailure {
 		began.Text = fmt.Sprintf("%s stopped on %s, because a snapshot revert or a restart by hand failed or was refused.", first.VM.Name, first.Host)
 	}

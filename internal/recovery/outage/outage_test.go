@@ -243,3 +243,15 @@ func TestShutdownThatWasNotWatchedToItsEnd(t *testing.T) {
 		}
 	}
 }
+
+func TestCrashMessageHasItsCause(t *testing.T) {
+	s, _ := withOutage(ledger.Outage{Noticed: at(5), Cause: ledger.FreedByGone, Due: ledger.DueBoth})
+	s.VMs["v"].Name = "db"
+	s.VMs["v"].Attempts = []ledger.Attempt{
+		{At: at(5), Ended: true, Detail: "stopped unexpectedly: a signal from earlyoom"},
+		{At: at(8), Ended: true, Detail: "stopped unexpectedly: panicked"},
+	}
+	if got := Messages(s, at(9)); len(got) == 0 || got[0].Event.Text != "db on a stopped unexpectedly: a signal from earlyoom." {
+		t.Errorf("the messages are %+v", got)
+	}
+}
