@@ -101,8 +101,11 @@ func (s *spec) prepareBMC(h HostInfo) error {
 	)
 }
 
-// startBMC starts a host's BMC and waits until it answers.
-func (s *spec) startBMC(ctx context.Context, h HostInfo) (*daemon, error) {
+// bmcBootScript runs in the BMC's cgroup, so that another loss of power ends it.
+const bmcBootScript = `sleep "$0" && ip link set ` + oob + ` up && exec "$@"`
+
+// startBMC starts a host's BMC. Without a boot time, it waits until the BMC answers.
+func (s *spec) startBMC(ctx context.Context, h HostInfo, bootTime time.Duration) (*daemon, error) {
 	args := []string{s.binary(), childBMC, s.Dir, h.Name}
 	if s.BMC == BMCSim {
 		sim, err := toolPath("ipmi_sim")
@@ -112,10 +115,16 @@ func (s *spec) startBMC(ctx context.Context, h HostInfo) (*daemon, error) {
 		dir := s.bmcDir(h.Name)
 		args = []string{sim, "-c", filepath.Join(dir, "lan.conf"), "-f", filepath.Join(dir, "sim.emu"), "-s", filepath.Join(dir, "state"), "-n"}
 	}
+	if bootTime > 0 {
+		args = append([]string{"/bin/sh", "-c", bmcBootScript, fmt.Sprint(bootTime.Seconds())}, args...)
+	}
 	log := s.file("log", "bmc-"+h.Name+".log")
 	d, err := startDaemon(log, s.netnsPath(bmcNS(h.Name)), s.bmcCgroup(h.Name), args...)
 	if err != nil {
 		return nil, fmt.Errorf("start BMC of %s: %w", h.Name, err)
+	}
+	if bootTime > 0 {
+		return d, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -132,17 +141,16 @@ func (s *spec) startBMC(ctx context.Context, h HostInfo) (*daemon, error) {
 }
 
 // bmcOn plugs a host's BMC in and starts it, unless it runs.
-func (s *spec) bmcOn(ctx context.Context, h HostInfo) (*daemon, error) {
-	if err := setLinks(s.netnsPath(bmcNS(h.Name)), true, oob); err != nil {
-		return nil, err
-	}
-	if err := s.waitLeg(ctx, bmcNS(h.Name), oob); err != nil {
-		return nil, err
+func (s *spec) bmcOn(ctx context.Context, h HostInfo, bootTime time.Duration) (*daemon, error) {
+	if bootTime == 0 {
+		if err := errors.Join(setLinks(s.netnsPath(bmcNS(h.Name)), true, oob), s.waitLeg(ctx, bmcNS(h.Name), oob)); err != nil {
+			return nil, err
+		}
 	}
 	if on, err := s.bmcCgroup(h.Name).populated(); on || err != nil {
 		return nil, err
 	}
-	return s.startBMC(ctx, h)
+	return s.startBMC(ctx, h, bootTime)
 }
 
 // bmcOff ends a host's BMC and, if it is to be unplugged, its link.

@@ -115,10 +115,11 @@ func (c chassis) onLocked(ctx context.Context) (*daemon, error) {
 	if err := c.spec.hostCgroup(c.host).thaw(); err != nil {
 		return nil, fmt.Errorf("power on %s: %w", c.host, err)
 	}
-	if err := setLinks(c.spec.netnsPath(c.host), true, networks()...); err != nil {
-		return nil, fmt.Errorf("power on %s: %w", c.host, err)
+	boot, err := c.boot()
+	if err == nil && boot.POST == 0 {
+		err = errors.Join(setLinks(c.spec.netnsPath(c.host), true, networks()...), c.spec.setGateway(ctx, c.host))
 	}
-	if err := c.spec.setGateway(ctx, c.host); err != nil {
+	if err != nil {
 		return nil, fmt.Errorf("power on %s: %w", c.host, err)
 	}
 	h, err := c.spec.host(c.host)
@@ -127,7 +128,7 @@ func (c chassis) onLocked(ctx context.Context) (*daemon, error) {
 	}
 	const private = unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC
 	d, err := start(filepath.Join(h.LogDir, "init.log"), c.spec.netnsPath(c.host), c.spec.hostCgroup(c.host),
-		private, c.spec.binary(), childInit, c.spec.Dir, c.host)
+		private, c.spec.binary(), childInit, c.spec.Dir, c.host, boot.POST.String())
 	if err != nil {
 		return nil, fmt.Errorf("power on %s: %w", c.host, err)
 	}

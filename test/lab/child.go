@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // The lab's helpers are this program itself, started with one of these words.
@@ -43,13 +44,17 @@ func RunChild() {
 func isChild() bool { return len(os.Args) > 1 && strings.HasPrefix(os.Args[1], childMark) }
 
 func runChild(word string, args []string) error {
-	need := map[string]int{childInit: 2, childStorage: 3, childBMC: 2, childChassis: 4, childGuard: 2, childDog: 2, childStrip: 2, childOutlet: 3, childDropLocks: 2, childNFSFence: 3}
+	need := map[string]int{childInit: 3, childStorage: 3, childBMC: 2, childChassis: 4, childGuard: 2, childDog: 2, childStrip: 2, childOutlet: 3, childDropLocks: 2, childNFSFence: 3}
 	if n, ok := need[word]; !ok || len(args) < n {
 		return errors.New("started with wrong arguments")
 	}
 	switch word {
 	case childInit:
-		return runInit(args[0], args[1])
+		post, err := time.ParseDuration(args[2])
+		if err != nil {
+			return err
+		}
+		return runInit(args[0], args[1], post)
 	case childStorage:
 		return runStorage(args[0], args[1], args[2])
 	case childDropLocks:

@@ -49,13 +49,25 @@ func (h *Host) CutPower(ctx context.Context) error {
 // CutMains ends the host and its BMC.
 func (h *Host) CutMains(ctx context.Context) error {
 	h.mark("mains cut")
-	return errors.Join(h.killBMC(ctx, true), h.chassis().off(ctx))
+	return errors.Join(h.chassis().recordOutage(), h.killBMC(ctx, true), h.chassis().off(ctx))
 }
 
-// RestoreMains starts the BMC after [Host.CutMains]; the host stays off.
+// RestoreMains starts the BMC after [Host.CutMains]; the host stays off, unless [Host.SetBoot]
+// gave it a restore policy. It waits for neither of the boot times.
 func (h *Host) RestoreMains(ctx context.Context) error {
 	h.mark("mains back")
-	return h.startBMC(ctx)
+	ctx, cancel := context.WithTimeout(ctx, 2*powerTimeout)
+	defer cancel()
+	unlock, err := h.chassis().lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	started, err := h.chassis().powerReturns(ctx, RestoreOff)
+	for _, d := range started {
+		h.lab.adopt(d)
+	}
+	return err
 }
 
 // Shutdown presses the power button: the host's init ends its programs in order
@@ -206,7 +218,7 @@ func (h *Host) StorageStatus(ctx context.Context) (StorageStatus, error) {
 }
 
 func (h *Host) startBMC(ctx context.Context) error {
-	d, err := h.lab.spec.bmcOn(ctx, h.HostInfo)
+	d, err := h.lab.spec.bmcOn(ctx, h.HostInfo, 0)
 	h.lab.adopt(d)
 	return err
 }
@@ -345,10 +357,14 @@ func (h *Host) LibvirtSocket() string { return h.inside(HostLibvirtSocket) }
 
 // WaitReady waits until the host has booted and its libvirtd answers.
 func (h *Host) WaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	boot, err := h.chassis().boot()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, boot.POST+time.Minute)
 	defer cancel()
 	var last error
-	err := poll(ctx, 20*time.Millisecond, func() (bool, error) {
+	err = poll(ctx, 20*time.Millisecond, func() (bool, error) {
 		if on, err := h.PowerIsOn(); err != nil || !on {
 			return false, errors.Join(err, fmt.Errorf("off: %s", lastLines(filepath.Join(h.LogDir, "init.log"))))
 		}

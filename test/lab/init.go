@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -146,6 +147,7 @@ const (
 
 // systemctl is all that a host has of one.
 const systemctl = `#!/bin/sh
+[ "$1" != list-jobs ] || exit 0
 [ "$*" = is-system-running ] || exit 1
 state=$(cat ` + systemState + `)
 echo "$state"
@@ -153,7 +155,7 @@ echo "$state"
 `
 
 // runInit is the child that is PID 1 of a host.
-func runInit(dir, host string) error {
+func runInit(dir, host string, post time.Duration) error {
 	s, err := loadSpec(dir)
 	if err != nil {
 		return err
@@ -168,6 +170,11 @@ func runInit(dir, host string) error {
 	if err := s.setUpHost(h); err != nil {
 		return fmt.Errorf("set up host: %w", err)
 	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	if err := (chassis{spec: s, host: host}).runPOST(ctx, post); err != nil {
+		return err
+	}
 	programs, err := s.loadPrograms(host)
 	if err != nil {
 		return err
@@ -175,8 +182,6 @@ func runInit(dir, host string) error {
 	if err := s.holdWatchdog(); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	defer stop()
 	if err := supervise(ctx, h.LogDir, programs); err != nil {
 		return err
 	}

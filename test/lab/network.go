@@ -155,8 +155,10 @@ func (s *spec) nft(ctx context.Context, commands string) error {
 // setGateway gives a host its default route, to the operator's seat, which answers
 // pings. The kernel forgets it whenever the host's own end of the wire is down.
 func (s *spec) setGateway(ctx context.Context, host string) error {
-	return ipBatch(ctx, s.netns(host), "route replace default via "+seatAddress+" dev "+mgmt+"\n")
+	return ipBatch(ctx, s.netns(host), defaultRoute)
 }
+
+const defaultRoute = "route replace default via " + seatAddress + " dev " + mgmt + "\n"
 
 // waitLeg waits until a host's leg carries frames, if it is up at both ends.
 func (s *spec) waitLeg(ctx context.Context, host, network string) error {

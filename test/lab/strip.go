@@ -121,7 +121,7 @@ func (c chassis) switchOutlet(ctx context.Context, feed string, on bool) ([]*dae
 	}
 	if !on {
 		if !lives {
-			err = errors.Join(c.spec.bmcOff(ctx, c.host, true), c.offLocked(ctx))
+			err = errors.Join(c.recordOutage(), c.spec.bmcOff(ctx, c.host, true), c.offLocked(ctx))
 		}
 		if err != nil {
 			return nil, err
@@ -131,23 +131,7 @@ func (c chassis) switchOutlet(ctx context.Context, feed string, on bool) ([]*dae
 	if err := os.Remove(c.outletOff(feed)); err != nil || lives {
 		return nil, err
 	}
-	return c.powerReturns(ctx)
-}
-
-// powerReturns starts the BMC and boots the host.
-func (c chassis) powerReturns(ctx context.Context) (started []*daemon, err error) {
-	h, err := c.spec.host(c.host)
-	if err != nil {
-		return nil, err
-	}
-	bmc, bmcErr := c.spec.bmcOn(ctx, h)
-	host, hostErr := c.onLocked(ctx)
-	for _, d := range []*daemon{bmc, host} {
-		if d != nil {
-			started = append(started, d)
-		}
-	}
-	return started, errors.Join(bmcErr, hostErr)
+	return c.powerReturns(ctx, RestoreOn)
 }
 
 // startStrips starts the lab's power strips and waits until they answer.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,7 +35,7 @@ func TestMainsCut(t *testing.T) {
 	}{
 		{"an operator confirms it", (*site).confirm, haven.ProofOperator, "I pulled both plugs"},
 		{"the BMC comes back and says off", func(s *site, v *lab.Host, _ string) { s.ok(v.RestoreMains(s.t.Context())) }, haven.ProofPowerOff, ""},
-		// A BMC that returns first may be used to power the booting host off: see TestPowerReturnsBeforeTheProof.
+		// A BMC that returns first may be used to power the booting host off: see TestHostRejoinsAfterReplug.
 		{"the host comes back before its BMC", func(s *site, v *lab.Host, _ string) { s.ok(v.PowerOn(s.t.Context())) }, haven.ProofReboot, ""},
 	} {
 		if !t.Run(tc.name, func(t *testing.T) {
@@ -85,6 +86,49 @@ func (s *site) mainsCut(i int, ends func(*site, *lab.Host, string), proof haven.
 		s.t.Errorf("P4: a BMC that was back got %v", cmds)
 	}
 	s.remove(g)
+}
+
+// TestHostRejoinsAfterReplug restores the mains so that the BMC reads "on" while the host is still
+// in its POST. A short POST is awaited. In a long one the host is powered off, and on again (P12).
+func TestHostRejoinsAfterReplug(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		post time.Duration
+		want []string
+	}{
+		"short POST": {35 * time.Second, nil},
+		"long POST":  {6 * time.Minute, []string{"off", "on"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, options{action: "reboot"})
+			s.trusted()
+			victim := s.slave()
+			g := s.guests(victim, "a")[0]
+			s.neverTwice(g)
+			nonce := s.nonce(g)
+			s.ok(victim.SetBoot(lab.Boot{BMC: 20 * time.Second, POST: tt.post, Restore: lab.RestoreOn}))
+			s.ok(victim.CutMains(t.Context()))
+			s.ok(victim.RestoreMains(t.Context()))
+			s.ok(victim.SetBoot(lab.Boot{POST: 20 * time.Second})) // A second long POST would only take time.
+			s.elsewhere(4*time.Minute, g, nonce)
+			s.eventually(3*time.Minute, victim.Name+" to be on", func() bool {
+				on, err := victim.PowerIsOn()
+				return err == nil && on
+			})
+			s.back(victim, g)
+			s.once(2, g)
+			cmds, err := victim.PowerCommands()
+			s.ok(err)
+			var got []string
+			for _, c := range cmds {
+				got = append(got, c.Command)
+			}
+			if !slices.Equal(slices.Compact(got), tt.want) {
+				t.Errorf("the BMC got %v, want %v", cmds, tt.want)
+			}
+		})
+	}
 }
 
 // refusedWhileAlive says of a host that lives that it is dead, and is not believed.

@@ -3,21 +3,24 @@
 package packages
 
 import (
+	"bufio"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
+	"github.com/haven-ha/haven/test/lab"
 )
 
 var (
@@ -31,13 +34,20 @@ Their BMCs are 10.1.0.11 to 13, with the user haven and the password ` + bmcPass
   kvm-01 [COMMAND]         open a root shell on that host, or run a command line there
   hosts off HOST           cut its power; its BMC still answers
   hosts unplug HOST        cut the power of the host and of its BMC
-  hosts on HOST            restore the power, and wait until it has booted
+  hosts plug HOST          put the plug back; the host follows its restore policy
+  hosts on HOST            restore the power and switch it on; without a POST, wait until it has booted
+  hosts panic HOST         crash it, and let it reboot by itself
   hosts hang HOST          freeze it, as a kernel hang does
   hosts disconnect HOST    take its network link down
   hosts connect HOST       bring the link up again
+  hosts post HOST 2m       be silent for so long at each boot, while the BMC reads "on"
+  hosts bmc-boot HOST 30s  let its BMC be silent for so long after the plug is back
+  hosts restore HOST WHAT  set its restore policy: always-on (the default), always-off or previous
+  hosts nomount HOST       leave /mnt/nfs1 empty from its next boot on
+  hosts mount HOST         mount /mnt/nfs1 again
   exit                     remove the hosts
 
-Other terminals find these commands in build/hosts/. Continue with "Create the cluster" in docs/guide/tutorial.md.`
+HOST can be "all". Other terminals find these commands in build/hosts/. Continue with "Create the cluster" in docs/guide/tutorial.md.`
 
 // enterHost is the command that is named after a host.
 const enterHost = `#!/bin/sh
@@ -77,12 +87,8 @@ func TestHosts(t *testing.T) {
 				t.Errorf("%s: %v", *hostsScript, err)
 			}
 			return
-		case name := <-s.poweredOn:
-			if _, err := s.control("on", name); err != nil {
-				t.Error(err)
-			}
 		default:
-			s.followShutdowns()
+			s.runFirmware()
 			s.serveCommand(listener)
 		}
 	}
@@ -140,37 +146,63 @@ func (s *site) serveCommand(listener *net.UnixListener) {
 		s.t.Fatal(err)
 	}
 	defer conn.Close()
-	var verb, name string
-	if _, err := fmt.Fscanln(conn, &verb, &name); err != nil {
+	line, err := bufio.NewReader(conn).ReadString('\n')
+	words := strings.Fields(line)
+	if err != nil || len(words) < 2 {
 		fmt.Fprint(conn, hostsHelp)
-	} else if out, err := s.control(verb, name); err != nil {
-		fmt.Fprint(conn, err)
-	} else {
-		fmt.Fprint(conn, "ok ", out)
+		return
 	}
+	names := words[1:2]
+	if words[1] == "all" {
+		names = slices.Sorted(maps.Keys(s.hosts))
+	}
+	var answer strings.Builder
+	for _, name := range names {
+		out, err := s.control(words[0], name, strings.Join(words[2:], " "))
+		if err != nil {
+			fmt.Fprint(conn, err)
+			return
+		}
+		answer.WriteString(out)
+	}
+	if words[0] != "pid" { // A boot would delay that answer, which could then be outdated.
+		s.runFirmware()
+	}
+	fmt.Fprint(conn, "ok ", answer.String())
 }
 
-func (s *site) control(verb, name string) (string, error) {
+func (s *site) control(verb, name, value string) (string, error) {
 	s.power.Lock()
 	defer s.power.Unlock()
-	m, bmc := s.hosts[name], s.bmcs[name]
+	m := s.hosts[name]
 	switch {
 	case m == nil:
-		return "", fmt.Errorf("there is no host %q; use kvm-01, kvm-02 or kvm-03", name)
-	case verb == "off" || verb == "unplug":
-		bmc.SetFaults(func(f *ipmitest.Faults) { f.Dead = verb == "unplug" })
-		defer bmc.SetPower(false)
-		return "", m.cutPower()
-	case verb == "on":
-		bmc.SetPower(true)
-		bmc.SetFaults(func(f *ipmitest.Faults) { f.Dead = false })
-		if !m.running() {
-			s.powerOn(name)
+		return "", fmt.Errorf("there is no host %q; use kvm-01, kvm-02, kvm-03 or all", name)
+	case verb == "post" || verb == "bmc-boot" || verb == "restore":
+		return "", m.chassis.set(verb, value)
+	case value != "":
+		return "", fmt.Errorf("unexpected %q after the host; run hosts without arguments for the commands", value)
+	case verb == "off" || verb == "on":
+		return "", errors.Join(s.plug(name), s.setPower(name, verb == "on"))
+	case verb == "unplug":
+		return "", s.unplug(name)
+	case verb == "plug":
+		return "", s.plug(name)
+	case verb == "nomount":
+		m.chassis.noMount = true
+	case verb == "mount":
+		m.chassis.noMount = false
+		if m.running() {
+			m.run("! mountpoint -q " + parkedStorage + " || mount --move " + parkedStorage + " /mnt/nfs1")
 		}
+	case !m.chassis.postEnds.IsZero():
+		return "", fmt.Errorf("%s is in its POST for another %v", name, time.Until(m.chassis.postEnds).Round(time.Second))
 	case !m.running():
 		return "", fmt.Errorf("%s is off; run: hosts on %[1]s", name)
 	case verb == "pid":
 		return fmt.Sprintln(m.pid), nil
+	case verb == "panic":
+		return "", errors.Join(m.switchPower(false), m.switchPower(true))
 	case verb == "hang":
 		s.hang(name)
 	case verb == "disconnect":
@@ -183,23 +215,21 @@ func (s *site) control(verb, name string) (string, error) {
 	return "", nil
 }
 
-// followShutdowns does the firmware's part after "reboot" or "poweroff" on a host. In a PID
-// namespace, the kernel reports a reboot as the death of the first process by SIGHUP.
-func (s *site) followShutdowns() {
-	s.power.Lock()
-	defer s.power.Unlock()
-	for name, m := range s.hosts {
-		if m.pid == 0 || m.running() {
-			continue
-		}
-		_ = m.host.Wait() // Its status is read below.
-		m.pid = 0
-		switch m.host.ProcessState.Sys().(syscall.WaitStatus).Signal() {
-		case syscall.SIGHUP:
-			s.powerOn(name)
-		case syscall.SIGKILL: // cutPower, whose caller sets the BMC's state
-		default:
-			s.bmcs[name].SetPower(false)
-		}
+// set changes a boot time or the restore policy.
+func (c *chassis) set(verb, value string) (err error) {
+	boot := c.Boot
+	switch {
+	case value == "":
+		err = fmt.Errorf("hosts %s needs a value after the host", verb)
+	case verb == "post":
+		boot.POST, err = time.ParseDuration(value)
+	case verb == "bmc-boot":
+		boot.BMC, err = time.ParseDuration(value)
+	default:
+		boot.Restore = lab.RestorePolicy(value)
 	}
+	if err = errors.Join(err, boot.Check()); err == nil {
+		c.Boot = boot
+	}
+	return err
 }

@@ -35,6 +35,8 @@ type machine struct {
 	root string
 	pid  int // of its systemd; 0 while it is off
 	host *exec.Cmd
+
+	chassis chassis
 }
 
 // newMachine lays an empty layer over the Debian. The process must have mounts of its

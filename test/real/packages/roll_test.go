@@ -14,7 +14,7 @@ func (s *site) comesAcrossBoots(name, line string) (out string) {
 	s.t.Helper()
 	for end, m := time.Now().Add(3*limit), s.hosts[name]; time.Now().Before(end); time.Sleep(time.Second) {
 		var err error
-		if s.followShutdowns(); m.pid == 0 {
+		if s.runFirmware(); m.pid == 0 {
 			continue
 		}
 		if out, err = m.try(line); err == nil {
@@ -98,7 +98,7 @@ func clusterRestarts(s *site, home string) {
 	t.Log(first.run("haven cluster shutdown --guest-timeout 3s"))
 	for name, m := range s.hosts {
 		for end := time.Now().Add(limit); m.pid != 0; time.Sleep(200 * time.Millisecond) {
-			if s.followShutdowns(); time.Now().After(end) {
+			if s.runFirmware(); time.Now().After(end) {
 				t.Fatalf("%s does not power off", name)
 			}
 		}

@@ -48,10 +48,8 @@ type site struct {
 	token string
 	// tutorialCommands are the lines of the tutorial that follow has run.
 	tutorialCommands []string
-	// power keeps a BMC from cutting the power of a host that TestHosts is booting.
+	// power keeps a BMC from cutting the power of a host that runFirmware is booting.
 	power sync.Mutex
-	// poweredOn receives the hosts that their BMCs power on. Only TestHosts boots them.
-	poweredOn chan string
 }
 
 func newSite(t *testing.T, hosts int) *site {
@@ -60,7 +58,6 @@ func newSite(t *testing.T, hosts int) *site {
 		t.Skip("make installtest runs this")
 	}
 	s := &site{t: t, storage: t.TempDir(), hosts: map[string]*machine{}, bmcs: map[string]*ipmitest.BMC{}}
-	s.poweredOn = make(chan string, hosts)
 	must(t, "sh", "-ec", "ip link add lan address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.1/24 dev lan; ip link set lan up")
 	t.Cleanup(func() { must(t, "ip", "link", "del", "lan") })
 	for n := 1; n <= hosts; n++ {
@@ -97,16 +94,9 @@ func (s *site) addBareHost(n int) *machine {
 		Accounts: []ipmitest.Account{{Name: "haven", Password: bmcPassword, Privilege: ipmitest.Operator}},
 		GUID:     [16]byte{0x5a, 0x17, 0xc3, 0x9e, 0x41, 0x08, 0x4d, 0xb2, 0x86, 0x6f, 0x20, 0xe4, 0x73, 0x1c, 0xd9, byte(n)},
 		OnPower: func(on bool) error {
-			if on {
-				select {
-				case s.poweredOn <- name:
-				default:
-				}
-				return nil
-			}
 			s.power.Lock()
 			defer s.power.Unlock()
-			return m.cutPower()
+			return m.switchPower(on && !m.chassis.unplugged)
 		},
 	})
 	if err != nil {
@@ -152,10 +142,17 @@ func (s *site) mountStorage(m *machine) {
 	m.comes("test $(stat -c %d /mnt/nfs1) != $(stat -c %d /mnt)")
 }
 
+// parkedStorage holds a machine's shared storage while /mnt/nfs1 is to be empty.
+const parkedStorage = "/media"
+
 // powerOn boots a machine and gives it its address.
 func (s *site) powerOn(name string) {
 	s.t.Helper()
 	m, n := s.hosts[name], name[len(name)-1:]
+	if m.chassis.noMount { // The machine keeps the mounts with which it boots.
+		must(s.t, "mount", "--move", m.path("/mnt/nfs1"), m.path(parkedStorage))
+		defer must(s.t, "mount", "--move", m.path(parkedStorage), m.path("/mnt/nfs1"))
+	}
 	m.boot()
 	port := m.port()
 	must(s.t, "ip", "link", "add", port, "master", "lan", "type", "veth", "peer", "name", "eth0", "address", "02:00:00:00:00:1"+n, "netns", fmt.Sprint(m.pid))

@@ -4,6 +4,7 @@
 //	lab [-dir DIR] up [-hosts 3] [-bmc sim|go] [-nolocks] [-locklease 90s] [-rootsquash] [-twostores] [-watchdogs] [-feeds 0]
 //	lab down | status
 //	lab power HOST on|off|mains|restore|shutdown
+//	lab boot HOST [-post 2m] [-bmc 30s] [-restore always-on|always-off|previous]
 //	lab hang HOST | unhang HOST
 //	lab cut HOST mgmt|stor|oob|in|out | heal HOST mgmt|stor|oob|in|out
 //	lab uplinks                        connect the guests' bridges; then: lab cut|block|heal HOST uplink
@@ -51,7 +52,7 @@ func run() int {
 	flags := flag.NewFlagSet("lab", flag.ExitOnError)
 	dir := flags.String("dir", defaultDir, "state directory")
 	flags.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: lab [-dir DIR] up|down|status|power|hang|unhang|cut|heal|lose|flap|partition|whole|switch|oneway|storage|storage2|droplocks|bmc|outlet|guest|program|exec …")
+		fmt.Fprintln(os.Stderr, "usage: lab [-dir DIR] up|down|status|power|boot|hang|unhang|cut|heal|lose|flap|partition|whole|switch|oneway|storage|storage2|droplocks|bmc|outlet|guest|program|exec …")
 		flags.PrintDefaults()
 	}
 	_ = flags.Parse(os.Args[1:]) // exits on error
@@ -167,6 +168,8 @@ func status(ctx context.Context, l *lab.Lab) error {
 
 func breakHost(ctx context.Context, h *lab.Host, verb string, args []string) error {
 	switch verb {
+	case "boot":
+		return setBoot(h, args)
 	case "hang":
 		return h.Hang(ctx)
 	case "unhang":
@@ -212,6 +215,18 @@ func breakHost(ctx context.Context, h *lab.Host, verb string, args []string) err
 		}
 	}
 	return errUsage
+}
+
+func setBoot(h *lab.Host, args []string) error {
+	flags := flag.NewFlagSet("boot", flag.ExitOnError)
+	post := flags.Duration("post", 0, "how long the host is silent after a power-on")
+	bmc := flags.Duration("bmc", 0, "how long the BMC is silent after mains power returns")
+	restore := flags.String("restore", "", "restore policy: always-on, always-off or previous")
+	_ = flags.Parse(args) // exits on error
+	if flags.NArg() > 0 {
+		return errUsage
+	}
+	return h.SetBoot(lab.Boot{POST: *post, BMC: *bmc, Restore: lab.RestorePolicy(*restore)})
 }
 
 func storage(ctx context.Context, h *lab.Host, args []string) error {
