@@ -10,7 +10,7 @@ import (
 // slowSystemctl answers as on an overloaded host: first with a timeout, later than havend's
 // TimeoutStopSec, and then slowly.
 const slowSystemctl = `#!/bin/sh
-if mkdir /run/timed-out; then sleep 25; echo unknown; exit 1; fi
+if mkdir /root/timed-out; then sleep 25; echo unknown; exit 1; fi
 sleep 3
 exec /bin/systemctl "$@"
 `
