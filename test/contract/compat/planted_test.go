@@ -24,7 +24,7 @@ func TestPlantedChanges(t *testing.T) {
 		{"internal/cli/cli.go", `"output", "o"`, `"output", "O"`, "flag haven -o is --output"},
 		{"cmd/havend/main.go", `Bool("give-back"`, `Bool("return"`, "flag cmd/havend --give-back bool"},
 		{"cmd/haven-helper/main.go", `String("libvirt-uri"`, `String("uri"`, "flag cmd/haven-helper --libvirt-uri string"},
-		{"internal/peer/calls.go", `"POST "+PathPromise`, `"PUT "+PathPromise`, "route POST /v1/agent/promise"},
+		{"internal/api/peer/calls.go", `"POST "+PathPromise`, `"PUT "+PathPromise`, "route POST /v1/agent/promise"},
 		{"internal/notify/kinds.go", `"no-quorum"`, `"quorum-lost"`, "notification no-quorum"},
 		{"internal/agent/testdata/api.txt", "Act.force: boolean\n", "", "api Act.force: boolean"},
 		{"docs/reference/configuration.md", "| `data_dir` |", "| `state_dir` |", "key data_dir"},
