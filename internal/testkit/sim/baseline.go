@@ -19,6 +19,8 @@ const (
 	StartsAfterShutdownWithin = 6 * time.Minute
 	// returnsWithin is how long a host may stay silent after an outage that the master suffered too.
 	returnsWithin = 2 * time.Minute
+	// followsBMCWithin is how long a host may stay silent after the return of a BMC that fell silent with it.
+	followsBMCWithin = time.Minute
 	// noticeTime is how long the hosts may need to learn of a change.
 	noticeTime = 15 * time.Second
 )
@@ -57,6 +59,9 @@ type baselineHost struct {
 	outage  period // it lacked a quorum or the storage
 	silent  period // it lacked both
 	useless period // its reset could have helped nobody
+	noBMC   period // its BMC could not be reached
+	sentOff bool   // Haven has sent it a power-off since its agent last started
+	back    hostReturn
 }
 
 // baseline checks P12: it compares each VM with what plain libvirt would have done. It assumes that all VMs
@@ -64,16 +69,18 @@ type baselineHost struct {
 type baseline struct {
 	c *Cluster
 
-	mu       sync.Mutex
-	vms      map[haven.VMID]*baselineVM
-	hosts    []baselineHost
-	shutdown bool // a cluster shutdown has begun, and not all VMs have run since its end
+	mu        sync.Mutex
+	vms       map[haven.VMID]*baselineVM
+	hosts     []baselineHost
+	incidents map[haven.IncidentID]haven.HostID
+	shutdown  bool // a cluster shutdown has begun, and not all VMs have run since its end
 }
 
 // CompareWithPlainLibvirt checks P12 from now until the script ends. The returned function reports
-// whether every VM runs that P12 expects to.
+// whether every VM runs, and every host is on, that P12 expects to.
 func (c *Cluster) CompareWithPlainLibvirt() (noStartIsDue func() bool) {
 	b := &baseline{c: c, vms: map[haven.VMID]*baselineVM{}, hosts: make([]baselineHost, len(c.hosts))}
+	b.incidents = map[haven.IncidentID]haven.HostID{}
 	for _, h := range c.hosts {
 		for _, id := range h.Machine.Present() {
 			b.vms[id] = &baselineVM{host: h, boot: h.Boot(), running: true}
@@ -103,7 +110,7 @@ func (b *baseline) noStartIsDue() bool {
 			return false
 		}
 	}
-	return true
+	return !slices.ContainsFunc(b.hosts, func(h baselineHost) bool { return b.c.Now()-h.back.due.until <= sampleEvery })
 }
 
 // see follows the VMs, and checks each event that ends one.
@@ -111,10 +118,21 @@ func (b *baseline) see(e Event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	h, vm := b.c.Host(e.Host), b.vms[e.VM]
-	if _, begins := e.Command.(ledger.BeginShutdown); begins {
+	switch cmd := e.Command.(type) {
+	case ledger.BeginShutdown:
 		b.shutdown = true
+	case ledger.OpenIncident:
+		b.incidents[cmd.ID] = cmd.Host
+	case ledger.BeginOn:
+		b.checkPowerOn(b.c.Host(b.incidents[cmd.ID]))
+	}
+	if e.What == BMCOff || e.What == AgentUp {
+		b.hosts[h.n].sentOff = e.What == BMCOff
 	}
 	switch kind := world.Kind(e.What); {
+	case e.What == SwitchedOff:
+		b.hosts[h.n].sentOff = true
+		b.hosts[h.n].back.switchedOff(e.At)
 	case kind == world.VMRuns:
 		b.vms[e.VM] = &baselineVM{host: h, boot: e.Boot, running: true}
 		if vm != nil && vm.running {
@@ -149,12 +167,15 @@ func (b *baseline) runsVMs(h *Host) bool {
 }
 
 // checkPowerOff allows the power-off of a silent host, unless it may be about to return from an
-// outage that its fencer suffered too. That also holds for an empty host, which stays off afterwards.
+// outage that its fencer or its BMC suffered too.
 func (b *baseline) checkPowerOff(e Event, h *Host) {
 	silent := b.hosts[h.n].silent
 	if e.At-silent.until > seenFor {
 		b.c.check.violate("P12", "%s is powered off, although it is not silent", h.ID)
 		return
+	}
+	if bmc := b.hosts[h.n].noBMC; bmc.length() > noticeTime && (bmc.from-silent.from).Abs() < noticeTime && e.At-bmc.until < followsBMCWithin {
+		b.c.check.violate("P12", "%s is powered off %s after an outage that its BMC suffered too", h.ID, e.At-bmc.until)
 	}
 	if by := b.c.Host(e.By); by != nil {
 		if shared := b.hosts[by.n].outage; shared.until >= silent.from && e.At-shared.until < returnsWithin {
@@ -184,7 +205,9 @@ func (b *baseline) sample(site siteState) {
 		b.hosts[i].outage.observe(now, !h.quorum || !h.heartbeats)
 		b.hosts[i].silent.observe(now, !h.quorum && !h.heartbeats)
 		b.hosts[i].useless.observe(now, !site.canTakeOver(i))
+		b.hosts[i].noBMC.observe(now, !h.bmc)
 	}
+	b.sampleReturns(site, now)
 	limit, allRun := StartsWithin, true
 	if b.shutdown {
 		limit = StartsAfterShutdownWithin

@@ -17,11 +17,14 @@ const (
 // siteHost is the true state of a host at one moment.
 type siteHost struct {
 	boot        haven.BootID
+	power       bool // it is switched on
+	bmc         bool // its BMC answers
 	agent       bool // it runs, and its system disk works
 	quorum      bool // it reaches a majority of the voters
 	heartbeats  bool // the store takes its writes in time
 	disks       bool // a VM could boot from its storage
 	maintenance bool // an operator has asked for it
+	planned     bool // it is in maintenance, also for a roll or a cluster shutdown
 }
 
 // siteState is what the exceptions of P12 depend on. From the ledger it takes only what operators
@@ -43,6 +46,7 @@ func (c *Cluster) siteState() siteState {
 		mounted := store.fault(h.ID) == ""
 		site.hosts = append(site.hosts, siteHost{
 			boot: h.Boot(), agent: h.Up() && !h.frozen() && !h.full.Load() && h.stuck.Load() == nil,
+			power: h.HasPower(), bmc: h.BMC.answers(),
 			heartbeats: mounted && delay <= slowestHeartbeats, disks: mounted && delay <= slowestDisks,
 		})
 	}
@@ -54,6 +58,7 @@ func (c *Cluster) siteState() siteState {
 		site.disarmed, site.shuttingDown = s.Disarm != nil, s.Shutdown.Active()
 		for id, h := range s.Hosts {
 			site.hosts[c.Host(id).n].maintenance = h.Maintenance != nil && h.Maintenance.For == ""
+			site.hosts[c.Host(id).n].planned = h.Maintenance != nil
 		}
 		for id, vm := range s.VMs {
 			m := vm.Moving()
@@ -77,6 +82,11 @@ func (s siteState) hasQuorum(h *Host) bool {
 		return master == nil || master == h
 	}
 	return 2*votes > voters
+}
+
+// hasMaster reports whether some host could be the master, and evaluate the others.
+func (s siteState) hasMaster() bool {
+	return slices.ContainsFunc(s.hosts, func(h siteHost) bool { return h.agent && h.quorum && h.heartbeats })
 }
 
 // canTakeOver reports whether the other hosts could restart the VMs of the n-th, if all cables worked.

@@ -107,6 +107,13 @@ func (b *BMC) noted(on bool) {
 	}
 }
 
+// answers reports whether the BMC has power and a network.
+func (b *BMC) answers() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.dark && !b.dead
+}
+
 // change breaks or mends the board.
 func (b *BMC) change(f func(b *BMC)) {
 	b.mu.Lock()
@@ -284,7 +291,11 @@ func (b *BMC) turnOff() {
 		b.Switch(false)
 		return
 	}
+	wasOn := b.h.HasPower()
 	b.h.powerLost("its BMC was told to")
+	if wasOn {
+		b.h.c.emit(Event{What: SwitchedOff, Host: b.h.ID, Text: "switched off by its BMC"})
+	}
 	if b.h.broken.Load() {
 		b.noted(false)
 	}
@@ -295,5 +306,7 @@ func (b *BMC) turnOn() {
 		b.Switch(true)
 		return
 	}
-	b.h.PowerOn()
+	if !b.h.chassisState().unplugged {
+		b.h.PowerOn()
+	}
 }

@@ -259,7 +259,7 @@ func Kill(b *BMC) {
 // Light gives a board its power back, and not its machine.
 func Light(b *BMC) {
 	b.h.c.tell(false, b.h, "its board has power again")
-	b.change(func(b *BMC) { b.dark = false })
+	b.h.connectMains()
 }
 
 // Slow makes a board, or an outlet, take its time: for a session, until its word

@@ -64,6 +64,7 @@ type Host struct {
 
 	mu      sync.Mutex
 	boot    haven.BootID // empty without power
+	chassis chassis
 	disk    disk
 	agent   *process
 	helper  *process
@@ -116,7 +117,7 @@ const restartAfter = 2 * time.Second
 // went.
 func (h *Host) PowerOff(mains bool) {
 	if mains {
-		h.BMC.change(func(b *BMC) { b.dark = true })
+		h.cutMains()
 	}
 	h.powerLost("its power is cut")
 }
@@ -146,10 +147,11 @@ func (h *Host) sayGoodbye() error {
 
 func (h *Host) powerLost(why string) {
 	h.mu.Lock()
-	if h.boot == "" {
+	if h.boot == "" && !h.chassis.inPOST {
 		h.mu.Unlock()
 		return
 	}
+	h.chassis.inPOST = false
 	a, p := h.agent, h.helper
 	h.agent, h.helper, h.boot, h.offAt = nil, nil, "", time.Now()
 	h.mu.Unlock()
@@ -175,11 +177,16 @@ func (h *Host) PowerOn() {
 	if h.broken.Load() {
 		return
 	}
-	h.BMC.change(func(b *BMC) { b.dark = false })
-	if on, _ := h.Machine.On(); on || h.spare.Load() {
+	h.connectMains()
+	if on, _ := h.Machine.On(); on || h.InPOST() || h.spare.Load() {
 		return
 	}
 	h.plugIn()
+	h.runPOST()
+}
+
+// startKernel begins a boot.
+func (h *Host) startKernel() {
 	h.thaw()
 	h.net.PowerOn()
 	h.bootGate()
@@ -190,6 +197,7 @@ func (h *Host) PowerOn() {
 	h.BMC.noted(true)
 	h.mu.Lock()
 	h.boot, h.libHung, h.onAt = boot, false, time.Now()
+	h.chassis.inPOST = false
 	h.mu.Unlock()
 	h.c.After(h.c.s.BootTakes, func() {
 		if h.bootIs(boot) {

@@ -160,7 +160,7 @@ func Together(names ...string) func(*Cluster) {
 func (c *Cluster) repair() {
 	for _, h := range c.hosts {
 		h.mu.Lock()
-		off := h.boot == "" && !h.keptOff && !h.spare.Load() && time.Since(h.offAt) > 30*time.Second
+		off := h.boot == "" && !h.chassis.inPOST && !h.keptOff && !h.spare.Load() && time.Since(h.offAt) > 30*time.Second
 		h.mu.Unlock()
 		if off {
 			c.tell(false, h, "gets its power back from an operator")
