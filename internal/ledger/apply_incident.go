@@ -126,6 +126,7 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	if c.Released != (ReleasedClient{}) && !slices.Contains(in.Released, c.Released) {
 		in.Released = append(in.Released, c.Released)
 	}
+	in.notePower(c)
 	s.note(in, c.Entry)
 	return nil
 }

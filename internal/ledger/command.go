@@ -203,6 +203,13 @@ type NoteIncident struct {
 	Entry    Entry  `json:"entry"` // What empty: no line
 	// Released, if set, is added to Incident.Released.
 	Released ReleasedClient `json:"released,omitzero" level:"5"`
+	// Sending, if set, is the number of the fence attempt whose power-off is about to be sent.
+	Sending int `json:"sending,omitempty" level:"6"`
+	// BMCLost sets Incident.BMCLost. The first BMCBack sets Incident.BMCBackAt to the entry's time.
+	BMCLost bool `json:"bmc_lost,omitempty" level:"6"`
+	BMCBack bool `json:"bmc_back,omitempty" level:"6"`
+	// StaysOff, if set, replaces Incident.StaysOff.
+	StaysOff string `json:"stays_off,omitempty" level:"6"`
 }
 
 // BeginFence records a power command before it is sent.

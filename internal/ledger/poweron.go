@@ -1,10 +1,18 @@
 package ledger
 
 import (
+	"slices"
 	"time"
 
 	"github.com/haven-ha/haven"
 )
+
+// PowerEventsLevel is the level from which an incident records whether its power-off was sent, the
+// outage of its host's BMC, and why the host stays off.
+const PowerEventsLevel = 6
+
+// OffTakesEffect is how long a slow BMC may take to carry out a power-off.
+const OffTakesEffect = 30 * time.Second
 
 // PowerOn is the second half of a power cycle: the host that was powered off is
 // switched on again. It proves nothing, and its failure frees nobody.
@@ -18,7 +26,7 @@ type PowerOn struct {
 }
 
 // BeginOn records that a host that Haven powered off is switched on, before the
-// command is sent. Only a host whose boot is confirmed off by its own devices is.
+// command is sent.
 type BeginOn struct {
 	ID haven.IncidentID `json:"id"`
 	On PowerOn          `json:"on"`
@@ -38,6 +46,53 @@ func (EndOn) kind() string   { return "end-on" }
 // SwitchingOn says whether a power-on was decided and is not over.
 func (i *Incident) SwitchingOn() bool { return i.On != nil && i.On.EndedAt.IsZero() }
 
+// Sent reports whether the attempt has sent a power-off, or may have.
+func (a FenceAttempt) Sent() bool { return !a.Unsent && !a.NothingSent }
+
+// SwitchedOff reports whether the host of an incident is confirmed off, and Haven sent it the power-off.
+// A host that was only cut off from its storage may still run VMs that restart elsewhere (P1), and one
+// that an operator confirmed off is in that operator's hands.
+func (s *State) SwitchedOff(in *Incident) bool {
+	if in.Proof == nil {
+		return false
+	}
+	sent, kind := slices.ContainsFunc(in.Attempts, FenceAttempt.Sent), in.Proof.Kind
+	if s.Level < PowerEventsLevel {
+		return sent && kind == haven.ProofPowerOff
+	}
+	if kind == haven.ProofWatchdog || kind == haven.ProofKdump { // These can overtake a slow BMC.
+		return sent
+	}
+	return kind == haven.ProofPowerOff && (sent || s.hitByLateOff(in))
+}
+
+// hitByLateOff reports whether the boot of an incident registered while a power-off for the previous
+// boot was under way, and fell silent right afterwards.
+func (s *State) hitByLateOff(in *Incident) bool {
+	justSent := func(a FenceAttempt) bool { return a.Sent() && in.OpenedAt.Sub(a.EndedAt).Abs() < OffTakesEffect }
+	for _, earlier := range s.Incidents {
+		rebooted := earlier.Host == in.Host && earlier.Proof != nil && earlier.Proof.Kind == haven.ProofReboot
+		if rebooted && slices.ContainsFunc(earlier.Attempts, justSent) {
+			return true
+		}
+	}
+	return false
+}
+
+// notePower applies the fields of a note that came with PowerEventsLevel.
+func (i *Incident) notePower(c NoteIncident) {
+	if a := i.attempt(c.Sending); a != nil {
+		a.Unsent = false
+	}
+	i.BMCLost = i.BMCLost || c.BMCLost
+	if c.BMCBack && i.BMCBackAt.IsZero() {
+		i.BMCBackAt = c.Entry.At
+	}
+	if c.StaysOff != "" && i.On == nil {
+		i.StaysOff = c.StaysOff
+	}
+}
+
 func (c BeginOn) apply(s *State, at Position) error {
 	in, err := s.open(c.ID)
 	if err != nil {
@@ -55,9 +110,11 @@ func (c BeginOn) apply(s *State, at Position) error {
 		return reworded(oldRebootedOrNotDead, "host %s has rebooted since boot %s, or is not confirmed off", in.Host, in.Boot)
 	case h.Maintenance != nil:
 		return reject("host %s is in maintenance by %s", in.Host, h.Maintenance.By)
-	case in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff:
+	case s.Level >= PowerEventsLevel && !s.SwitchedOff(in):
+		return reject("Haven did not power off host %s in incident %s", in.Host, c.ID)
+	case s.Level < PowerEventsLevel && (in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff):
 		return reject("no device proved host %s off", in.Host) // cut off its storage, it may run on (P1)
-	case len(in.Attempts) == 0:
+	case s.Level < PowerEventsLevel && len(in.Attempts) == 0:
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:
 		return reworded(oldStillFencing, "a fence attempt of incident %s is still in progress", c.ID)
@@ -70,7 +127,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	}
 	on := c.On
 	on.EndedAt, on.Failed, on.Detail = time.Time{}, false, ""
-	in.On = &on
+	in.On, in.StaysOff = &on, ""
 	s.note(in, Entry{At: on.BegunAt, Term: on.Term, By: on.By, What: s.text(textPowerOnBegun)})
 	return nil
 }

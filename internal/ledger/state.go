@@ -333,6 +333,12 @@ type Incident struct {
 	Guests string `json:"guests,omitempty" level:"3"`
 	// Attempts are the latest power commands that were decided for this incident.
 	Attempts []FenceAttempt `json:"attempts,omitempty"`
+	// BMCLost is set if the host's power devices fell silent with it. BMCBackAt is when one of them
+	// first reported "on" again.
+	BMCLost   bool      `json:"bmc_lost,omitempty" level:"6"`
+	BMCBackAt time.Time `json:"bmc_back_at,omitzero" level:"6"`
+	// StaysOff says why the host is not powered on again, although its action is reboot.
+	StaysOff string `json:"stays_off,omitempty" level:"6"`
 	// Manual says that the host, once it is fenced, waits for an operator's release.
 	Manual bool `json:"manual,omitempty"`
 	// On is the power-on after the proof, with action reboot.
@@ -399,6 +405,9 @@ type FenceAttempt struct {
 	Detail  string            `json:"detail,omitempty"`
 	// NothingSent is set when the attempt ended and no power command can have left.
 	NothingSent bool `json:"nothing_sent,omitempty" level:"3"`
+	// Unsent is set until a device is about to get the power-off. Unlike NothingSent, it is also
+	// known for an attempt whose master has failed.
+	Unsent bool `json:"unsent,omitempty" level:"6"`
 }
 
 // Fence is the latest power-down of one incident, in the history that the cap
