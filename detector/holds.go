@@ -91,7 +91,7 @@ func (m *Machine) applyLimits(v *clusterView, in *Input, out *Output) {
 			case mass.Held():
 				j.Hold, m.mass.blocked = mass, true
 			case h.Awaited:
-				j.Hold = newHold(haven.HoldAfterOutage, "the master lost its network or storage at the same time, so a switch port may only be late",
+				j.Hold = newHold(haven.HoldAfterOutage, "the outage also hit the master, so the host may still be booting, or its switch port may be late",
 					"", "it answers again, or the time for its return is over")
 			}
 		}

@@ -37,7 +37,8 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	}
 	lp.lateHosts.Step(at, step)
 	for i := range in.Hosts {
-		in.Hosts[i].Awaited = lp.lateHosts.Left(in.Hosts[i].ID, step.Wait) > 0
+		h := &in.Hosts[i]
+		h.Awaited = lp.lateHosts.Left(h.ID, step.Wait) > 0 || lp.grace.bootWait(h.ID) > 0
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/detector"
+	"github.com/haven-ha/haven/internal/agent/core/evidence"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/ledger"
 )
@@ -15,6 +16,9 @@ type grace struct {
 	began time.Duration // on the detector's clock
 	over  bool
 	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
+	// bootLeft is what is left of the boot timer of the other hosts. Unlike the grace, that timer begins
+	// again whenever the quorum returns after a loss of power.
+	bootLeft time.Duration
 }
 
 // addStartup sets when the cluster started, and whether its start-up grace is over.
@@ -35,6 +39,32 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
 	}
 	in.Self.Started, in.Self.Running = g.began, g.over
+	g.bootLeft = 0
+	if age := state.Age.Duration(); known && !state.Complete && powerWasLost(s, now.Add(-age)) && !lp.d.Heartbeats.RebootedAlone() {
+		g.bootLeft = max(0, evidence.BootTime-age)
+	}
+}
+
+// clockMargin allows for the clock of the master that dated a ledger entry.
+const clockMargin = 10 * time.Second
+
+// powerWasLost reports whether a loss of power may have ended the quorum that returned at the given time:
+// a host has rebooted since, or a missing host's BMC fell silent too. Otherwise only the network failed.
+func powerWasLost(s *ledger.State, returned time.Time) bool {
+	for _, h := range s.Hosts {
+		if in := s.Incidents[h.Incident]; h.RebootedAt.After(returned.Add(-clockMargin)) || in != nil && in.BMCLost {
+			return true
+		}
+	}
+	return false
+}
+
+// bootWait returns how much longer a host that fell silent with the quorum may be booting, or 0.
+func (g *grace) bootWait(host haven.HostID) time.Duration {
+	if g.seen[host] {
+		return 0
+	}
+	return g.bootLeft
 }
 
 // allBooted notes the hosts that are up, and reports whether the grace protects no other from fencing.

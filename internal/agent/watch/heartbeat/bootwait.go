@@ -15,7 +15,7 @@ const longestReboot = 5 * time.Minute
 func (hb *Stores) BootWait() time.Duration {
 	start, _ := hb.d.Startup.State(time.Now())
 	left := evidence.BootTime - max(hb.d.Boottime(), start.Age.Duration())
-	if start.Complete || left <= 0 || hb.rebootedAlone() {
+	if start.Complete || left <= 0 || hb.RebootedAlone() {
 		return 0
 	}
 	return left
@@ -32,9 +32,9 @@ func (hb *Stores) NoteRebooted(at time.Time) {
 	hb.rebooted.Store(took > -10*time.Second && took <= longestReboot)
 }
 
-// rebootedAlone reports whether this one of two hosts has only rebooted, and the other announced no
+// RebootedAlone reports whether this one of two hosts has only rebooted, and the other announced no
 // stop. No third host can have seen the other's heartbeat end, but there was no power cut to wait out.
-func (hb *Stores) rebootedAlone() bool {
+func (hb *Stores) RebootedAlone() bool {
 	if !hb.rebooted.Load() || !hb.d.Consensus.IsPair() {
 		return false
 	}
