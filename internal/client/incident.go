@@ -29,6 +29,13 @@ type Incident struct {
 	Missing []haven.HostID `json:"missing,omitempty"`
 	// PoweredOffBy is the operator whose power-off led to the proof.
 	PoweredOffBy string `json:"powered_off_by,omitempty"`
+	// BMCLost is set if the host's BMC stopped responding together with the host.
+	BMCLost bool `json:"bmc_lost,omitempty"`
+	// PowerOnDue is set while Haven has yet to power the host on again, and PoweredOnAt once it has.
+	// StaysOff says why it does not, although fencing.action is reboot.
+	PowerOnDue  bool      `json:"power_on_due,omitempty"`
+	PoweredOnAt time.Time `json:"powered_on_at,omitzero"`
+	StaysOff    string    `json:"stays_off,omitempty"`
 	// PartialProof is the latest proof that freed some VMs without proving the host dead.
 	PartialProof *haven.Proof    `json:"partial_proof,omitempty"`
 	Attempts     []FenceAttempt  `json:"attempts,omitempty"`

@@ -68,6 +68,9 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 	if hold.Reason == "" {
 		hold = fc.dumpHold(h, in, view)
 	}
+	if hold.Reason == "" {
+		hold = fc.bmcHold(s, in, view)
+	}
 	if fc.leftToCut(s, h, in, view, hold) {
 		return
 	}
@@ -90,7 +93,7 @@ func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, vi
 		fc.fenceBackoff[in.ID] = r
 	}
 	fc.propose(ledger.BeginFence{ID: in.ID, Attempt: ledger.FenceAttempt{
-		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now,
+		N: in.NextAttempt(), Action: haven.ActionOff, Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now, Unsent: s.Level >= ledger.PowerEventsLevel,
 	}, Manual: fc.cfg.ManualRelease[h.ID]})
 	fc.notice(Notice{Kind: "fencing", Alarm: true, Host: h.ID, Incident: in.ID, About: fmt.Sprint(in.NextAttempt()), Text: plain.About(h.ID, "fencing started: "+view.Explanation)})
 	fc.wake(time.Millisecond)
@@ -199,6 +202,9 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	fc.attemptEnds[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent}
 	if in.Proof != nil || fc.keepProof(s, act, d) {
 		return
+	}
+	if BMCWaitLeft(fc.now, s, in, fc.in.Hosts[in.Host].BMC) > 0 {
+		return // The attempt was withdrawn for that wait.
 	}
 	r := fc.fenceBackoff[in.ID]
 	r.n++

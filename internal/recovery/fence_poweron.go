@@ -28,13 +28,8 @@ func (a PowerOn) Key() string { return Fence{Host: a.Host}.Key() }
 // Key of a blink.
 func (a Blink) Key() string { return Fence{Host: a.Host}.Key() }
 
-const (
-	// onAfter is how long a host that is to be rebooted stays off for VMs that find
-	// no host: its return may be what they wait for.
-	onAfter = time.Minute
-	// blinkEvery is shorter than a BMC's light blinks for at most.
-	blinkEvery = 4 * time.Minute
-)
+// blinkEvery is shorter than a BMC's light blinks for at most.
+const blinkEvery = 4 * time.Minute
 
 // powerOn advances the power-on half of the action "reboot". It reports whether the incident must
 // stay open for it.
@@ -69,21 +64,24 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 		fc.wake(time.Millisecond)
 		return true
 	}
-	if !fc.shouldPowerOn(h, in) {
-		return false
-	}
-	if waited := fc.now.Sub(fc.offSince[in.Host]); waiting > 0 && waited < onAfter {
-		fc.wake(onAfter - waited)
+	if !rebootApplies(s, in, fc.cfg.action(in.Host)) {
 		return false
 	}
 	if why != "" {
+		if s.Level >= ledger.PowerEventsLevel && in.StaysOff == "" {
+			fc.propose(ledger.NoteIncident{ID: in.ID, StaysOff: why, Entry: fc.entry(nil, "it stays off: %s", why)})
+		}
 		if waiting+ordered == 0 {
-			fc.notice(Notice{Kind: "power-on-withheld", Host: in.Host, Incident: in.ID, Text: string(in.Host) + " stays off: " + why})
+			fc.notice(Notice{Kind: "power-on-withheld", Host: in.Host, Incident: in.ID, Text: fmt.Sprintf("%s stays off: %s. To power it on, run: haven fence on %[1]s", in.Host, why)})
 		}
 		return false
 	}
+	if left := fc.powerOnDelay(in, waiting) - fc.now.Sub(fc.offSince[in.Host]); left > 0 {
+		fc.wake(left)
+		return true
+	}
 	fc.propose(ledger.BeginOn{ID: in.ID, On: ledger.PowerOn{Term: fc.in.Term, By: fc.in.Self, BegunAt: fc.now}})
-	fc.notice(Notice{Kind: "power-on", Host: in.Host, Incident: in.ID, Text: string(in.Host) + " is being powered on again; its VMs are reassigned"})
+	fc.notice(Notice{Kind: "power-on", Host: in.Host, Incident: in.ID, Text: string(in.Host) + " is being powered on again"})
 	fc.wake(time.Millisecond)
 	return true
 }
@@ -108,65 +106,6 @@ func (fc *fencer) powerOnBlocked(in *ledger.Incident, waiting int, end *ledger.E
 		return true
 	}
 	return false
-}
-
-// shouldPowerOn reports whether a host is to be powered on: Haven decided the power-off, and a
-// device proved it. A host that was found off, or that an operator confirmed off, is left alone.
-// One that was only cut off from its storage may still run VMs that restart elsewhere, and must not
-// get its disks back (P1).
-func (fc *fencer) shouldPowerOn(h *ledger.Host, in *ledger.Incident) bool {
-	return fc.cfg.action(in.Host) == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && len(in.Attempts) > 0 &&
-		in.Proof != nil && in.Proof.Kind == haven.ProofPowerOff
-}
-
-// staysOff returns what forbids powering a host on.
-func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
-	switch {
-	case s.Disarm != nil:
-		return "recovery is disarmed by " + s.Disarm.By
-	case h != nil && h.Maintenance != nil:
-		return "it was put into maintenance by " + h.Maintenance.By
-	}
-	if by := poweredOff(s, in); by != "" {
-		return "it was powered off by " + by + ". To power it on, run: haven fence on " + string(in.Host)
-	}
-	return fc.atHostLimit(s, in)
-}
-
-// shortlyBefore is how long before an incident an operator's power-off may have been
-// its cause.
-const shortlyBefore = 10 * time.Minute
-
-// poweredOff names the operator who powered a host off in an incident or shortly
-// before it, if nobody switched it on since. Haven may have decided the same
-// meanwhile; that the host is off is the operator's request all the same.
-func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
-	for _, act := range s.Acts {
-		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {
-			continue
-		}
-		switch act.Action {
-		case haven.ActionOff:
-			by = act.By
-		case haven.ActionOn:
-			by = ""
-		case haven.ActionNone, haven.ActionReboot, haven.ActionBlink, haven.ActionStatus, haven.ActionTest:
-		}
-	}
-	return by
-}
-
-// atHostLimit returns why a host could not be powered off once more if it were powered on. A host
-// that keeps failing stays off at its limit.
-func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
-	limit := fc.cfg.hostCap(in.Host)
-	if limit.Count <= 0 {
-		return ""
-	}
-	if may := limit.Allow(fc.now, fc.history(s, in.Host), "", in.Host); !may.Allowed {
-		return "it reached its own power-off limit: " + may.Why
-	}
-	return ""
 }
 
 // powerOnDone handles the result of a power-on.

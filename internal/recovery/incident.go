@@ -142,6 +142,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 		ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: in.Host, Incident: in.ID, Text: plain.Confirmed(proof.Proof)})
 		ih.wake(time.Millisecond)
 	}
+	ih.fencing.recordBMCOutage(s, in, view)
 	if attempt, pending := in.Pending(); pending {
 		if ih.fencing.endIfFinished(in.ID, attempt.N) {
 			return

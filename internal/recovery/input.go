@@ -25,6 +25,8 @@ type Input struct {
 	DiskSums map[HostBoot]haven.DiskSums
 	// AwaitingRelease are the VMs whose start would meet a lock that is about to be released.
 	AwaitingRelease map[haven.VMID]bool
+	// Releasing are the incidents whose lock release is not over.
+	Releasing map[haven.IncidentID]bool
 	// Networks says where the guests' networks work.
 	Networks guestnet.State
 	// MigrationChecks has the latest checks of VMs that were to migrate; see MigrationCheckOf. It is never modified.
@@ -103,6 +105,8 @@ type HostView struct {
 	// DevicesAnswer is set if the fence devices of one level have answered since the host was
 	// first suspected, and have not failed since.
 	DevicesAnswer bool
+	// BMC is set for a host with an open incident.
+	BMC BMCState
 	// Disowned are the VMs of a host whose reports the ledger does not take, because
 	// its boot is confirmed off, for example. They only show what runs twice.
 	Disowned []haven.VMInfo

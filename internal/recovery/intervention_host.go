@@ -109,11 +109,12 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 	return "", ""
 }
 
-// lastFailure returns an incident's latest fence attempt that ended without a proof.
+// lastFailure returns an incident's latest fence attempt that ended without a proof. Attempts from
+// before the return of its BMC do not count.
 func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
 	for _, a := range slices.Backward(in.Attempts) {
 		if !a.EndedAt.IsZero() {
-			return a, !a.Proved
+			return a, !a.Proved && !a.BegunAt.Before(in.BMCBackAt)
 		}
 	}
 	return ledger.FenceAttempt{}, false

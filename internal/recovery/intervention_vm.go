@@ -88,7 +88,7 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 	case haven.HoldContradiction:
 		return inspect(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
 	case haven.HoldCapacity, haven.HoldNoHost:
-		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s.Hosts[from])
+		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s, s.Incidents[vm.Incident])
 	}
 	return Intervention{}, false
 }
@@ -118,9 +118,9 @@ func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Interve
 // bootPatience is how long a host may take to boot. A server with much memory takes minutes.
 const bootPatience = 15 * time.Minute
 
-// mayBeBooting reports whether Haven has power-cycled a host that may still be booting.
-func (al *alerter) mayBeBooting(h *ledger.Host) bool {
-	return h != nil && h.ProvedDead() && h.Proof.Kind == haven.ProofPowerOff && al.cfg.action(h.ID) == haven.ActionReboot && al.now.Sub(h.Proof.At) < bootPatience
+// mayBeBooting reports whether Haven power-cycles the host of an incident, which may still be booting.
+func (al *alerter) mayBeBooting(s *ledger.State, in *ledger.Incident) bool {
+	return in != nil && PowersOn(s, in, al.cfg.action(in.Host)) && al.now.Sub(in.Proof.At) < bootPatience
 }
 
 // ownedIntervention is for a VM that is still on its host.

@@ -110,9 +110,13 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 // FillLedgerViews marks the hosts that are connected under the identity that the ledger has, and
 // adds the VMs of rejected reports. reports must be those that the views were built from.
 func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, reports map[haven.HostID]*evidence.HostReport) {
-	in.AwaitingRelease = rn.d.Fencer.AwaitingRelease(in.Now, s)
+	in.AwaitingRelease, in.Releasing = rn.d.Fencer.AwaitingRelease(in.Now, s)
 	for id, v := range in.Hosts {
 		rep := reports[id]
+		if h := s.Hosts[id]; h != nil && s.Incidents[h.Incident] != nil {
+			v.BMC = rn.d.Fencer.BMCState(in.Now, s.Incidents[h.Incident])
+			in.Hosts[id] = v
+		}
 		if h := s.Hosts[id]; s.Contests(h, v.Beat.Boot) && rn.Boots.doubts(h, v.Beat.Boot) {
 			v.Contested = true
 			in.Hosts[id] = v

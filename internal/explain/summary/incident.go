@@ -31,6 +31,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	switch {
 	case in.Proof != nil:
 		s.Title, s.Happened = f.proved(in)
+		s.Happened += whyStillOff(in, h)
 		a = f.afterProof(in, h)
 	case in.Step == haven.StepClosed:
 		s.Title, s.Happened, a = f.ended(in)
@@ -103,6 +104,8 @@ func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict
 		return began + "; Haven cut it off from its storage, but it may still be running."
 	case responds(verdict) || t.next != "":
 		return t.happened(in.Host, ago)
+	case reason == haven.HoldAfterOutage && in.BMCLost && h.Power.State == string(haven.PowerOn):
+		return fmt.Sprintf("%s and its BMC stopped responding%s. The BMC is back, and reports that the host is on.", in.Host, ago)
 	case reason != "":
 		return fmt.Sprintf("%s, and Haven cannot confirm that it is off: %s.", began, obstacle(reason, h))
 	case in.Step == haven.StepFencing:
@@ -147,6 +150,8 @@ func (f Facts) proved(in client.Incident) (title, happened string) {
 		return title, began + ", for so long that its watchdog must have reset it."
 	case p.Kind == haven.ProofKdump:
 		return fmt.Sprintf("%s crashed", id), fmt.Sprintf("%s crashed%s, and its crash kernel reported a dump.", id, ago)
+	case p.Kind == haven.ProofReboot && in.BMCLost:
+		return fmt.Sprintf("%s rebooted", id), fmt.Sprintf("%s and its BMC stopped responding%s, as in a loss of power, and the host came back from a reboot.", id, ago)
 	case p.Kind == haven.ProofReboot:
 		return fmt.Sprintf("%s rebooted", id), began + ", and came back from a reboot."
 	case p.Kind == haven.ProofDevice:
@@ -155,6 +160,8 @@ func (f Facts) proved(in client.Incident) (title, happened string) {
 		return title + " and was fenced", began + ", and a fence device confirmed that it was fenced."
 	case in.PoweredOffBy != "":
 		return fmt.Sprintf("%s was powered off", id), fmt.Sprintf("%s powered %s off%s.", in.PoweredOffBy, id, f.ago(p.At))
+	case fenced && in.BMCLost:
+		return title + " and was fenced", fmt.Sprintf("%s and its BMC stopped responding%s. Only the BMC came back, so Haven fenced the host and confirmed that it was off.", id, ago)
 	case fenced:
 		return title + " and was fenced", began + ", so Haven fenced it and confirmed that it was off."
 	case in.Verdict == haven.VerdictShutdown:
@@ -167,7 +174,13 @@ func (f Facts) proved(in client.Incident) (title, happened string) {
 func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 	groups := byFate(in)
 	waiting, open := groups[fateWaiting], in.Step != haven.StepClosed
+	cycle, returns := f.forPowerCycle(in, h)
+	needsHost := func(v client.IncidentVM) bool {
+		return v.Hold.Reason == haven.HoldNoHost || v.Hold.Reason == haven.HoldCapacity
+	}
 	switch {
+	case returns && slices.ContainsFunc(waiting, needsHost):
+		return cycle
 	case open && len(waiting) > 0:
 		v := waiting[max(0, slices.IndexFunc(waiting, func(v client.IncidentVM) bool { return v.Hold.Reason != "" }))]
 		return f.forVMHold(cmp.Or(v.Hold, in.Hold), in.Host, v.Name)
@@ -177,6 +190,8 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).run("haven explain %s --verbose", in.ID)
 	case len(groups[fateLeft]) > 0:
 		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").run("haven explain %s --verbose", in.ID)
+	case returns:
+		return cycle
 	case stillDown(in, h) && in.PoweredOffBy != "" && f.readsOff(in.Host):
 		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").run("haven fence on %s", in.Host)
 	case stillDown(in, h):

@@ -234,10 +234,10 @@ var table = map[string]Row{
 		Manual: Manual{"VM", "Its last start failed. Haven [retries](placement.md#failed-starts).", "Fix the error shown in `haven vms`. `haven vm retry` retries at once."},
 	},
 	haven.HoldAfterOutage: {
-		Title:  "the host has not returned from a network or storage outage",
+		Title:  "the host has not returned from an outage",
 		Ends:   "the host's return, or the end of the wait",
-		Advice: Advice{Text: "Nothing yet: the outage also hit the master, so a switch port may only be late. Haven fences the host if it stays silent."}, Passes: true,
-		Manual: Manual{"Host", "It fell silent in an outage that also hit the master, such as a switch reboot.", "Check its switch port, or wait: `haven status` says how long."},
+		Advice: Advice{Text: "Nothing yet: the host may still be booting, or its switch port may be late. Haven fences it if it stays silent."}, Passes: true,
+		Manual: Manual{"Host", "It fell silent in an outage that also hit the master or its own BMC, such as a power cut or a switch reboot.", "Check its console and switch port, or wait: `haven status` says how long."},
 	},
 	haven.HoldGrace: {
 		Title:  "the cluster has just started",

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// BootWindow is how long steps may run after a host was reset or switched on.
+	// BootWindow is how long steps may run after a host was reset.
 	// Later, the host may have booted far enough to hold new locks.
 	BootWindow = 30 * time.Second
 	// afterClose is how long steps may start after the incident closed. An incident
@@ -57,6 +57,9 @@ func Due(now time.Time, s *ledger.State) []*ledger.Incident {
 // Check returns the objection, if any, to releasing locks for an incident that
 // Due returned.
 func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation) Objection {
+	if in.On != nil { // The master that decided this waited for its own release, so it is no alarm.
+		return Objection{Why: "the host was switched on again and may have booted since", Final: true}
+	}
 	if why := mayRun(now, s.Hosts[in.Host], in, seen); why != "" {
 		o := Objection{Why: why, Final: true}
 		if in.Open() && len(in.VMs) > 0 && in.Proof.Kind != haven.ProofReboot {
@@ -93,9 +96,6 @@ func mayRun(now time.Time, h *ledger.Host, in *ledger.Incident, seen Observation
 		return booted
 	default:
 		return "the host is only cut off from its storage and may still be running"
-	}
-	if in.On != nil && now.Sub(in.On.BegunAt) > BootWindow {
-		return "the host was switched on again and may have booted since"
 	}
 	for _, boot := range seen.Boots {
 		if h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {

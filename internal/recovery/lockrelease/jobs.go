@@ -90,6 +90,16 @@ func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) m
 	return awaiting
 }
 
+// Unfinished returns the incidents with a release that is running or may still run. finished is from the
+// latest Output.
+func (c Settings) Unfinished(now time.Time, s *ledger.State, finished map[Job]bool) map[haven.IncidentID]bool {
+	unfinished := map[haven.IncidentID]bool{}
+	for _, in := range Due(now, s) {
+		unfinished[in.ID] = slices.ContainsFunc(c.coverages(now, s, in), func(c coverage) bool { return !finished[c.Job] })
+	}
+	return unfinished
+}
+
 func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 	covering := slices.DeleteFunc(slices.Clone(all), func(c coverage) bool { return !strings.HasPrefix(disk+"/", c.path+"/") })
 	if slices.ContainsFunc(covering, func(c coverage) bool { return c.Owner != "" && tried[c.Job] }) {

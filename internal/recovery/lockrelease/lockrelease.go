@@ -78,6 +78,8 @@ type Output struct {
 	Busy bool
 	// Tried are the jobs that no start should wait for any longer.
 	Tried map[Job]bool
+	// Finished are the jobs that will not run again.
+	Finished map[Job]bool
 }
 
 // Machine tracks the jobs of one master term.
@@ -105,7 +107,7 @@ func New(settings Settings) *Machine {
 // Step takes in the results of runs and decides what to start and to cancel.
 // The state must be the committed ledger.
 func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
-	out := Output{Tried: map[Job]bool{}}
+	out := Output{Tried: map[Job]bool{}, Finished: map[Job]bool{}}
 	for _, r := range in.Results {
 		m.finish(now, r, &out)
 	}
@@ -134,6 +136,7 @@ func (m *Machine) Step(now time.Time, s *ledger.State, in Input) Output {
 		}
 		out.Busy = out.Busy || !p.finished
 		out.Tried[job] = p.finished || p.attempts > 0
+		out.Finished[job] = p.finished
 	}
 	return out
 }

@@ -129,11 +129,11 @@ func TestNeverForAHostThatMayRun(t *testing.T) {
 		"crashed long ago": {
 			haven.ProofKdump, func(b *bench) { b.now = b.now.Add(lockrelease.BootWindow + 1) }, []string{"not-run:may have booted"},
 		},
-		"switched on long ago": {
+		"switched on": {
 			haven.ProofPowerOff, func(b *bench) {
-				b.s.Incidents["i1"].On = &ledger.PowerOn{BegunAt: b.now.Add(-lockrelease.BootWindow - 1)}
+				b.s.Incidents["i1"].On = &ledger.PowerOn{BegunAt: b.now}
 			},
-			[]string{"not-run:may have booted"},
+			[]string{":may have booted"},
 		},
 		"restored ledger": {haven.ProofPowerOff, func(b *bench) { b.apply(ledger.Found{Cluster: "test", Generation: 2}) }, nil},
 		"witness":         {haven.ProofOperator, func(b *bench) { b.s.Hosts["h2"].Role = haven.RoleWitness }, nil},
@@ -153,7 +153,6 @@ func TestRunsInSpiteOfHarmlessSigns(t *testing.T) {
 	for name, change := range map[string]func(*bench){
 		"last heartbeat not stale yet": func(b *bench) { b.seen.Heartbeat = true },
 		"heartbeat of an earlier boot": func(b *bench) { b.seen.Boots = []haven.BootID{"b0"} },
-		"just switched on":             func(b *bench) { b.s.Incidents["i1"].On = &ledger.PowerOn{BegunAt: b.now} },
 		"disarm waits for the incident": func(b *bench) {
 			b.s.Disarm = &ledger.Disarm{Finishing: []haven.IncidentID{"i1"}}
 		},

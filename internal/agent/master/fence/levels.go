@@ -50,7 +50,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	levels := fc.rungs(act.Host, devices)
 	fc.awaitSilence(levels, devices, act, &notSilent)
 	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, func(ctx context.Context) error {
-		err := fc.mayFence(ctx, m, act)
+		err := fc.mayPowerOff(ctx, m, act)
 		if err == nil {
 			permitted.Store(true)
 		}

@@ -41,7 +41,7 @@ type lockReleaser struct {
 // RunLockRelease releases the locks of dead hosts during one master term. After a change of the
 // settings it begins again, as a new master does.
 func (fc *Fencer) RunLockRelease(ctx context.Context, term *consensus.Leadership) {
-	defer fc.tried.Store(map[lockrelease.Job]bool{})
+	defer fc.releases.Store(lockrelease.Output{})
 	config.Follow(ctx, config.Select(fc.d.Config, fc.releaseSettings), func(ctx context.Context, settings lockrelease.Settings) {
 		if !settings.NFS && len(settings.Steps) == 0 {
 			return
@@ -63,10 +63,12 @@ func (fc *Fencer) releaseSettings(c *config.Config) lockrelease.Settings {
 	return settings
 }
 
-// AwaitingRelease returns the VMs whose start would meet a lock that is about to be released.
-func (fc *Fencer) AwaitingRelease(now time.Time, s *ledger.State) map[haven.VMID]bool {
-	tried, _ := fc.tried.Load().(map[lockrelease.Job]bool)
-	return fc.releaseSettings(fc.d.Config.Current()).Awaiting(now, s, tried)
+// AwaitingRelease returns the VMs whose start would meet a lock that is about to be released, and the
+// incidents whose release is not over.
+func (fc *Fencer) AwaitingRelease(now time.Time, s *ledger.State) (map[haven.VMID]bool, map[haven.IncidentID]bool) {
+	latest, _ := fc.releases.Load().(lockrelease.Output)
+	settings := fc.releaseSettings(fc.d.Config.Current())
+	return settings.Awaiting(now, s, latest.Tried), settings.Unfinished(now, s, latest.Finished)
 }
 
 // run returns when ctx has ended and all commands are stopped.
@@ -97,7 +99,7 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 	in := lockrelease.Input{Results: results, Hosts: r.observeDue(now)}
 	var out lockrelease.Output
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { out = r.machine.Step(now, s, in) })
-	r.fc.tried.Store(out.Tried)
+	r.fc.releases.Store(out)
 	if len(results)+len(out.Reports) > 0 {
 		r.fc.d.Detector.Wake() // Starts may be waiting.
 	}

@@ -56,8 +56,8 @@ type Deps struct {
 type Fencer struct {
 	d *Deps
 
-	sent  *sentPills
-	tried atomic.Value // the latest lockrelease.Output.Tried
+	sent     *sentPills
+	releases atomic.Value // the latest lockrelease.Output
 }
 
 // New returns the part without starting it. It does no I/O.

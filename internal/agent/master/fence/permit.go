@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,6 +57,38 @@ func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act rec
 		return err
 	}
 	return fc.checkAttempt(act)
+}
+
+// mayPowerOff is mayFence for a device's power-off. Before an attempt's first one, it records that the
+// command is sent, so that any later master knows whether to power the host on again (P7).
+func (fc *Fencer) mayPowerOff(ctx context.Context, m *consensus.Leadership, act recovery.Fence) error {
+	var attempt ledger.FenceAttempt
+	var wait time.Duration
+	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
+		if in := s.Incidents[act.Incident]; in != nil {
+			now := time.Now()
+			attempt, _ = in.Pending()
+			wait = recovery.BMCWaitLeft(now, s, in, fc.BMCState(now, in))
+		}
+	})
+	if wait > 0 {
+		return errors.New("the BMC has only just returned, and the host may follow")
+	}
+	if attempt.Unsent {
+		if err := fc.checkAttempt(act); err != nil {
+			return err
+		}
+		if err := fc.d.Consensus.Propose(ctx, ledger.NoteIncident{ID: act.Incident, Sending: act.N}); err != nil {
+			return fmt.Errorf("%w: the power-off could not be recorded: %w", fencing.ErrNotYet, err)
+		}
+	}
+	return fc.mayFence(ctx, m, act)
+}
+
+// BMCState returns what this agent has seen of the power devices of an incident's host.
+func (fc *Fencer) BMCState(now time.Time, in *ledger.Incident) recovery.BMCState {
+	lost, on := fc.d.Power.Readings.Outage(in.Host, now, cmp.Or(in.SuspectedAt, in.OpenedAt))
+	return recovery.BMCState{Lost: lost, On: on}
 }
 
 // checkAttempt returns an error if the ledger or the detector no longer supports an attempt.

@@ -83,11 +83,19 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 		Outcome: in.Outcome, Proof: in.Proof, Dropped: in.Dropped, Response: in.Response, PartialProof: in.Partial, VMs: r.incidentVMs(in), Stopped: r.stoppedVMs(in),
 		ActionRequired: actionsAbout(r.facts.Actions, func(a client.ActionRequired) bool { return a.Incident == in.ID }),
 	}
-	v.PoweredOffBy = poweredOffBy(r.s, in)
+	v.PoweredOffBy, v.BMCLost, v.StaysOff = poweredOffBy(r.s, in), in.BMCLost, in.StaysOff
+	switch {
+	case in.On == nil || in.SwitchingOn():
+		v.PowerOnDue = recovery.PowersOn(r.s, in, r.vw.d.Config.Current().Hosts[in.Host].Fencing.Action)
+	case in.On.Failed:
+		v.StaysOff = "the power-on failed: " + in.On.Detail
+	default:
+		v.PoweredOnAt = in.On.EndedAt
+	}
 	for _, f := range in.Attempts {
 		v.Attempts = append(v.Attempts, client.FenceAttempt{
 			N: f.N, Action: f.Action, By: f.By, BegunAt: f.BegunAt, EndedAt: f.EndedAt, Proved: f.Proved, Detail: f.Detail,
-			NothingSent: f.NothingSent,
+			NothingSent: !f.EndedAt.IsZero() && !f.Sent(),
 		})
 	}
 	for _, e := range in.Timeline {

@@ -14,7 +14,7 @@ import (
 )
 
 // Contacts records the result of the latest exchange with each fence device, whether a test, a reading or
-// part of a fence. It is for display only: no proof depends on it.
+// part of a fence. No proof depends on it.
 type Contacts struct {
 	mu   sync.Mutex
 	last map[string]Contact // by device key
@@ -25,9 +25,11 @@ type Contact struct {
 	At    time.Time // when it ended
 	State haven.PowerState
 	err   error
-	took  time.Duration // of one that failed
+	took  time.Duration
 	// asked is when the first reading after it began; zero if none did.
 	asked time.Time
+	// gaps is carried over from one contact to the next.
+	gaps gaps
 }
 
 // answerTimeout is how long a reading may stay unanswered before the device counts as unresponsive.
@@ -41,6 +43,7 @@ func (c *Contacts) ask(key string) {
 	defer c.mu.Unlock()
 	if last, ok := c.last[key]; ok && last.asked.IsZero() {
 		last.asked = time.Now()
+		last.gaps.asked(last.asked)
 		c.last[key] = last
 	}
 }
@@ -52,9 +55,17 @@ func (c *Contacts) Set(key string, is Contact) {
 	if c.last == nil {
 		c.last = map[string]Contact{}
 	}
-	if !is.At.Before(c.last[key].At) {
-		c.last[key] = is
+	if is.At.Before(c.last[key].At) {
+		return
 	}
+	is.gaps = c.last[key].gaps
+	// A fence program's failure does not show whether its device answered.
+	if failure := fencing.FailureOf(is.err); failure == fencing.FailureUnreachable || failure == fencing.FailureOther {
+		is.gaps.asked(is.At)
+	} else {
+		is.gaps.answered(is.At, is.took)
+	}
+	c.last[key] = is
 }
 
 func (c *Contacts) forget(key string) {
@@ -67,6 +78,11 @@ func (c *Contacts) get(key string) Contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last[key]
+}
+
+// answered records a reading that succeeded.
+func (c *Contacts) answered(key string, r fencing.Reading) {
+	c.Set(key, Contact{At: r.Finish, State: r.State, took: r.Finish.Sub(r.Start)})
 }
 
 // failed records a failed exchange, unless this agent cancelled it.

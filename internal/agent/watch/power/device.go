@@ -75,11 +75,14 @@ func (pw *Devices) DeviceKeys(host haven.HostID) []string {
 // FenceDriver returns a device's driver with priority over background readings.
 func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 	return observedDriver{
-		dev:      dev,
-		Driver:   pw.Readings.Gate.Fence(dev.Key, dev.Driver),
-		answered: func(g fencing.GUID) { pw.Readings.meet(dev.Key, g) },
-		asked:    func() { pw.Readings.Contacts.ask(dev.Key) },
-		failed:   func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },
+		dev:    dev,
+		Driver: pw.Readings.Gate.Fence(dev.Key, dev.Driver),
+		answered: func(r fencing.Reading) {
+			pw.Readings.Contacts.answered(dev.Key, r)
+			pw.Readings.meet(dev.Key, r.GUID)
+		},
+		asked:  func() { pw.Readings.Contacts.ask(dev.Key) },
+		failed: func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },
 	}
 }
 
@@ -88,7 +91,7 @@ func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 type observedDriver struct {
 	fencing.Driver
 	dev      Device
-	answered func(fencing.GUID)
+	answered func(fencing.Reading)
 	asked    func()
 	failed   func(error)
 }
@@ -100,7 +103,7 @@ func (d observedDriver) Power(ctx context.Context) (fencing.Reading, error) {
 		return fencing.Reading{State: haven.PowerUnknown, Start: r.Start, Finish: r.Finish}, ErrReplaced
 	}
 	if err == nil {
-		d.answered(r.GUID)
+		d.answered(r)
 	} else {
 		d.failed(err)
 	}

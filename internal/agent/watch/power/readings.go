@@ -151,7 +151,7 @@ func (p *Readings) Unread(host haven.HostID) bool {
 
 // Add records a reading that succeeded.
 func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
-	p.Contacts.Set(key, Contact{At: r.Finish, State: r.State})
+	p.Contacts.answered(key, r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.isCurrent(host, key, r) {

@@ -1,0 +1,72 @@
+package power
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+)
+
+// suspectedWithin is how much earlier than its host a device may seem to have fallen silent, if both did
+// at the same time.
+const suspectedWithin = 30 * time.Second
+
+// gap is a period in which a device was asked, and did not answer.
+type gap struct {
+	from, until time.Time
+	// usual is how long the device's last reading before it took.
+	usual time.Duration
+}
+
+// isOutage reports whether the gap is too long for a lost packet or a slow device. A fence interrupts
+// a reading and begins its own, so a working device can take twice its usual time.
+func (g gap) isOutage() bool {
+	return !g.from.IsZero() && g.until.Sub(g.from) >= answerTimeout+2*g.usual
+}
+
+// sharedWith reports whether the gap is an outage that began with that of a host, or later.
+func (g gap) sharedWith(suspected time.Time) bool {
+	if g.from.Before(suspected.Add(-suspectedWithin)) {
+		return false
+	}
+	g.from = latest(g.from, suspected)
+	return g.isOutage()
+}
+
+// gaps follows the answers of one device.
+type gaps struct {
+	open gap // from is zero while no request is unanswered
+	last gap // the latest outage that has ended
+}
+
+func (g *gaps) asked(at time.Time) {
+	if g.open.from.IsZero() {
+		g.open.from = at
+	}
+}
+
+func (g *gaps) answered(at time.Time, took time.Duration) {
+	if g.open.until = at; g.open.isOutage() {
+		g.last = g.open
+	}
+	g.open = gap{usual: took}
+}
+
+// fellSilent reports whether the device has had an outage together with a host that is suspected.
+func (g gaps) fellSilent(now, suspected time.Time) bool {
+	g.open.until = now
+	return g.open.sharedWith(suspected) || g.last.sharedWith(suspected)
+}
+
+// Outage describes the power devices of a host that has been suspected since the given time. lost means
+// that all of them fell silent with it, even if they are back. on means that one of them now reports "on".
+func (p *Readings) Outage(host haven.HostID, now, suspected time.Time) (lost, on bool) {
+	devices := slices.DeleteFunc(slices.Concat(p.layout.Load().levels[host]...), func(d Device) bool { return !d.reportsPower() })
+	lost = len(devices) > 0
+	for _, d := range devices {
+		c := p.Contacts.get(d.Key)
+		lost = lost && c.gaps.fellSilent(now, suspected)
+		on = on || c.State == haven.PowerOn && c.At.After(suspected) && !c.overdue()
+	}
+	return lost, on
+}

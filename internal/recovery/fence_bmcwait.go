@@ -1,0 +1,57 @@
+package recovery
+
+import (
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+// bmcWait is how long power commands wait when a BMC that fell silent with its host reports "on" again.
+// Both may have lost their switch, and the host's port can be the later one to forward (P12).
+const bmcWait = time.Minute
+
+// BMCState is what one master has seen of a failed host's power devices.
+type BMCState struct {
+	// Lost is set if they fell silent with the host, even if they are back.
+	Lost bool
+	// On is set while one of them reports "on".
+	On bool
+}
+
+// BMCWaitLeft returns how much longer the power commands of an incident must wait, or 0.
+func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCState) time.Duration {
+	switch since := now.Sub(in.BMCBackAt); {
+	case s.Level < ledger.PowerEventsLevel:
+	case in.BMCBackAt.IsZero() && (in.BMCLost || seen.Lost) && seen.On:
+		return bmcWait // The ledger is about to record the return.
+	case since.Abs() < bmcWait: // An earlier master's clock may have been ahead.
+		return bmcWait - since
+	}
+	return 0
+}
+
+// recordBMCOutage keeps the loss and the first return of a failed host's BMC in the ledger, so that a
+// new master neither skips the wait nor repeats it.
+func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view HostView) {
+	if s.Level < ledger.PowerEventsLevel || !hasFailed(s, in, view) {
+		return
+	}
+	if view.BMC.Lost && !in.BMCLost {
+		fc.propose(ledger.NoteIncident{ID: in.ID, BMCLost: true, Entry: fc.entry(nil, "its BMC stopped responding too")})
+	}
+	if in.BMCBackAt.IsZero() && BMCWaitLeft(fc.now, s, in, view.BMC) > 0 {
+		fc.propose(ledger.NoteIncident{ID: in.ID, BMCBack: true, Entry: fc.entry(nil, `its BMC responds again, and reports "on"`)})
+	}
+}
+
+// bmcHold postpones a power-off while the host may be about to follow its BMC.
+func (fc *fencer) bmcHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
+	left := BMCWaitLeft(fc.now, s, in, view.BMC)
+	if left <= 0 {
+		return haven.Hold{}
+	}
+	delete(fc.fenceBackoff, in.ID) // The outage explains the failed attempts.
+	fc.await(Timer{Kind: TimerAfterOutage, Host: in.Host}, left)
+	return haven.Hold{Reason: haven.HoldAfterOutage, Detail: "its BMC stopped responding with it and is back, so the host gets a minute to follow"}
+}

@@ -1,0 +1,135 @@
+package recovery
+
+import (
+	"slices"
+	"time"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/ledger"
+)
+
+const (
+	// leastOff is the shortest time for which a host stays off. It outlasts a lock release that a
+	// previous master had already sent.
+	leastOff = 5 * time.Second
+	// onAfter is how long a host that is to be rebooted stays off for VMs that find
+	// no host: its return may be what they wait for.
+	onAfter = time.Minute
+	// releaseWithin is how long it stays off for a lock release that does not end. All attempts of a step
+	// fit into it. The decision to power the host on ends the release (P11).
+	releaseWithin = 5 * time.Minute
+	// A host that Haven switches off twice within refenceWindow stays off.
+	refenceWindow = 24 * time.Hour
+)
+
+// rebootApplies reports whether Haven has switched off the host of an incident under the action reboot,
+// and the host has not rejoined. A host that was found off is left alone: somebody may be working on it.
+func rebootApplies(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
+	h := s.Hosts[in.Host]
+	return action == haven.ActionReboot && h != nil && h.Boot == in.Boot && h.ProvedDead() && s.SwitchedOff(in)
+}
+
+// PowersOn reports whether Haven is going to power on the host of an incident, or has done so and waits
+// for it to rejoin.
+func PowersOn(s *ledger.State, in *ledger.Incident, action haven.FenceAction) bool {
+	if !rebootApplies(s, in, action) {
+		return false
+	}
+	if in.On != nil {
+		return !in.On.Failed
+	}
+	return in.Open() && in.StaysOff == ""
+}
+
+// powerOnDelay returns how long after the proof the power-on is due. waiting is the number of VMs that
+// have no host yet.
+func (fc *fencer) powerOnDelay(in *ledger.Incident, waiting int) time.Duration {
+	switch {
+	case fc.in.Releasing[in.ID]:
+		return releaseWithin
+	case waiting > 0:
+		return onAfter
+	case in.Proof.Kind != haven.ProofPowerOff: // The BMC may not have switched the host off yet.
+		return ledger.OffTakesEffect
+	}
+	return leastOff
+}
+
+// staysOff returns what forbids powering a host on.
+func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
+	switch {
+	case s.Disarm != nil:
+		return "recovery is disarmed by " + s.Disarm.By
+	case h != nil && h.Maintenance != nil:
+		return "it was put into maintenance by " + h.Maintenance.By
+	}
+	if by := poweredOff(s, in); by != "" {
+		return "it was powered off by " + by
+	}
+	if in.Proof != nil && fencedTwice(s, in) {
+		return "it was fenced twice within a day"
+	}
+	if h != nil && managerMayRecover(h, in) {
+		return "its cloud manager may still be recovering its guests"
+	}
+	return fc.atHostLimit(s, in)
+}
+
+// shortlyBefore is how long before an incident an operator's power-off may have been
+// its cause.
+const shortlyBefore = 10 * time.Minute
+
+// poweredOff names the operator who powered a host off in an incident or shortly
+// before it, if nobody switched it on since. Haven may have decided the same
+// meanwhile; that the host is off is the operator's request all the same.
+func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
+	for _, act := range s.Acts {
+		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {
+			continue
+		}
+		switch act.Action {
+		case haven.ActionOff:
+			by = act.By
+		case haven.ActionOn:
+			by = ""
+		case haven.ActionNone, haven.ActionReboot, haven.ActionBlink, haven.ActionStatus, haven.ActionTest:
+		}
+	}
+	return by
+}
+
+// atHostLimit returns why a host could not be powered off once more if it were powered on. A host
+// that keeps failing stays off at its limit.
+func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
+	limit := fc.cfg.hostCap(in.Host)
+	if limit.Count <= 0 {
+		return ""
+	}
+	if may := limit.Allow(fc.now, fc.history(s, in.Host), "", in.Host); !may.Allowed {
+		return "it reached its own power-off limit: " + may.Why
+	}
+	return ""
+}
+
+// fencedTwice reports whether Haven had already switched off the host of an incident in the day before.
+// A host that hangs after every boot would otherwise use up the power-off limit of the whole cluster.
+func fencedTwice(s *ledger.State, in *ledger.Incident) bool {
+	for _, earlier := range s.Incidents {
+		if earlier.Host == in.Host && earlier.Boot != in.Boot && s.SwitchedOff(earlier) && in.Proof.At.Sub(earlier.Proof.At) < refenceWindow {
+			return true
+		}
+	}
+	return false
+}
+
+// managerMayRecover reports whether a cloud manager may be moving a host's guests in a recovery whose
+// end Haven will not see: it has stopped following one, or has no access to that manager.
+func managerMayRecover(h *ledger.Host, in *ledger.Incident) bool {
+	t := h.Takeover()
+	if t == nil || t.Incident != in.ID {
+		return len(h.Guests) > 0 && in.Guests == ""
+	}
+	return slices.ContainsFunc(t.Guests, func(g ledger.ManagedGuest) bool {
+		return g.Result == ledger.GuestAbandoned && g.Call.InEffect()
+	})
+}
