@@ -63,7 +63,7 @@ detection:
 # What is done to a host that has failed, and by which devices. The level "bmc"
 # is the host's own BMC. The settings that all BMCs share go here.
 fencing:
-  action: "off"                       # or none, reboot, blink: docs/reference/fencing.md
+  action: reboot                      # or none, "off", blink: docs/reference/fencing.md
   limit: {count: 3, window: 1h}       # then stop, and raise an alarm
   levels: [[bmc]]
   devices:

@@ -29,8 +29,8 @@ the services. Then add each further host with 'haven host add'.
 
 On a terminal, init asks for what is missing. With --cluster, --store and the
 three --bmc flags it asks nothing. The BMC account is the default for all hosts.
-The cluster powers a failed host off through its BMC, unless --fence-action
-says otherwise.
+The cluster powers a failed host off through its BMC and then on again, unless
+--fence-action says otherwise.
 
 It is safe to repeat: it finishes an interrupted run, starts services that are
 stopped, and says whether it changed anything. It refuses values that differ
@@ -48,7 +48,7 @@ from the cluster's; 'haven config set' changes those. 'haven reset' undoes it.`,
 	f.StringVar(&p.BMC, "bmc", "", "`address` of this host's BMC, or none")
 	f.StringVar(&p.BMCUser, "bmc-user", "", "user `name` on the BMCs")
 	f.StringVar(&in.passwordFile, "bmc-password-file", "", "`file` with that user's password")
-	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: off (default), reboot, blink or none")
+	f.StringVar(&p.Action, "fence-action", "", "`action` for a failed host: reboot (default), off, blink or none")
 	oneOf(cmd, "fence-action", "off", "reboot", "blink", "none")
 	watchdog := f.VarPF(watchdogFlag{p}, "watchdog", "", "arm each host's watchdog, which can reset a running host; --watchdog=patient outlasts a switch reboot, but recovers in 9 minutes instead of 25 s")
 	watchdog.NoOptDefVal = "true"
@@ -151,6 +151,8 @@ func fencingText(r setup.Result) string {
 		return fmt.Sprintf("disabled (fencing.action is %s): this host is never powered off, so its VMs may wait for an operator", r.Action)
 	case r.BMC == "":
 		return "not possible yet: no BMC is set for this host; see docs/recipes/bmcs.md"
+	case r.Action == haven.ActionReboot:
+		return fmt.Sprintf("enabled: if this host fails, it is POWERED OFF through its BMC at %s, its VMs restart elsewhere, and it is powered on again", r.BMC)
 	}
 	return fmt.Sprintf("enabled: if this host fails, it is POWERED OFF through its BMC at %s, and its VMs restart elsewhere", r.BMC)
 }

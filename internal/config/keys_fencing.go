@@ -8,7 +8,7 @@ import (
 
 func (f *Fencing) keys() []field {
 	return []field{
-		actionKey(&f.Action, "What to do to a failed host. none: only report it. off: power it off and verify that. reboot: as off, then power it on once its VMs are placed elsewhere; a host that was found off stays off. blink: only blink its identify light. With none and blink, its VMs wait for another proof."),
+		actionKey(&f.Action, "What to do to a failed host. none: only report it. off: power it off and verify that. reboot: as off, then power it on once its VMs are placed elsewhere; a host that was found off, or is fenced twice within a day, stays off. haven init sets reboot. blink: only blink its identify light. With none and blink, its VMs wait for another proof."),
 		releaseKey(&f.Release, "When a fenced host may get VMs again. auto: after it has booted and reported its VMs. manual: after that and \"haven fence release\"."),
 		section("limit", "The power-off limit of the whole cluster. At the limit Haven powers off no more hosts and raises an alarm.", []field{
 			integer("count", &f.Limit.Count, 1, 100, "Number of power-offs allowed within the window."),

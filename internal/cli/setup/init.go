@@ -33,7 +33,7 @@ type Plan struct {
 	// BMC is the address of this host's BMC. The account is the default for all hosts.
 	BMC, BMCUser string
 	BMCPassword  config.Secret
-	// Action is the fence action; empty for the default, off.
+	// Action is the fence action; empty for reboot in a new cluster, and for no change in an existing one.
 	Action   string
 	Watchdog bool
 	// PatientWatchdog, with Watchdog, selects the patient timing instead of the fast one.
@@ -292,8 +292,8 @@ func (p Plan) Settings(id haven.HostID) (config.Settings, error) {
 	pairs := [][2]string{
 		{"cluster", p.Cluster},
 		{"helper.username", "haven"},
-		{"fencing.action", string(haven.ActionOff)},
 		// These are not the keys' defaults, so that an upgrade does not change an existing cluster.
+		{"fencing.action", string(haven.ActionReboot)},
 		{"response.shutdown.restart_after", "10m"},
 		{"response.shutdown.fence", "true"},
 		{"restart.start_guard", string(config.GuardEnforce)},

@@ -22,7 +22,7 @@ func TestInit(t *testing.T) {
 	m, p := newMachine(t, "kvm-01.example.com"), newPlan(t)
 	r, err := m.Init(t.Context(), p)
 	check(t, err)
-	if !r.Changed || r.Host != "kvm-01" || r.Action != haven.ActionOff || r.BMC != p.BMC || r.Status == nil || len(m.units()) != 2 {
+	if !r.Changed || r.Host != "kvm-01" || r.Action != haven.ActionReboot || r.BMC != p.BMC || r.Status == nil || len(m.units()) != 2 {
 		t.Errorf("result %+v, units %v", r, m.units())
 	}
 	if !strings.Contains(r.PowerLoss, "haven config set 'fencing={watchdog:") || !strings.Contains(r.PowerLoss, "Cost:") {
@@ -251,6 +251,18 @@ func TestFindAddress(t *testing.T) {
 		}
 		if addr, err := FindAddress(all, routes); addr.String() != want && (err == nil || err.Error() != want) {
 			t.Errorf("%s: got %v, %v; want %s", interfaces, addr, err, want)
+		}
+	}
+}
+
+func TestRepeatedInitKeepsTheFenceAction(t *testing.T) {
+	t.Parallel()
+	m, p := newMachine(t, "kvm-01"), newPlan(t)
+	for _, p.Action = range []string{"off", ""} {
+		r, err := m.Init(t.Context(), p)
+		check(t, err)
+		if got := m.load().Fencing.Action; got != haven.ActionOff || r.Action != haven.ActionOff {
+			t.Errorf("with --fence-action %q, the cluster has %s and init reports %s", p.Action, got, r.Action)
 		}
 	}
 }

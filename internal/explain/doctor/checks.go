@@ -33,7 +33,7 @@ func checks() []check {
 		{"locks", checkLocks},
 		{"libvirt", together(each(checkVMManager), each(checkGuard))},
 		{"boot", each(checkBoot)},
-		{"fencing", together(checkFencing, each(checkKdump), each(checkCephConf))},
+		{"fencing", together(checkFencing, each(checkFenceAction), each(checkKdump), each(checkCephConf))},
 		{"watchdog", each(checkWatchdog)},
 		{"power-loss", checkPowerLoss},
 		{"capacity", checkCapacity},

@@ -193,6 +193,7 @@ func TestEachFactCounts(t *testing.T) {
 		{"old version", func(s *Seen) { one(s).Version = "v0" }, "warn versions [] v0 on kvm-02"},
 		{"old QEMU", func(s *Seen) { one(s).VMs.QEMU = "6.2.0" }, "warn versions [] QEMU: 6.2 on kvm-02; 7.2 on kvm-01"},
 		{"old libvirt", func(s *Seen) { one(s).VMs.Libvirt = "8.10.0" }, "warn versions [] libvirt: 8.10 on kvm-02"},
+		{"a fenced host stays off", func(s *Seen) { one(s).Config.FenceAction.Off = true }, "warn fencing [kvm-02] fencing.action is off"},
 		{"nobody is notified", func(s *Seen) { one(s).Config.Notifies = haven.No }, "warn notify [kvm-02] no notification target"},
 		{"disk nearly full", func(s *Seen) { one(s).Data.FreeMiB = 900 }, "warn space [kvm-02] 900 MiB"},
 		{"disk full", func(s *Seen) { one(s).Data.FreeMiB = 20 }, "fail space [kvm-02] 20 MiB"},

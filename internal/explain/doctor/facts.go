@@ -49,8 +49,9 @@ type Config struct {
 	// Settings is zero on a host that is configured by its file.
 	Settings Settings `json:"settings,omitzero"`
 	// Shared has a fingerprint of each part that must be the same on all hosts.
-	Shared map[string]string `json:"shared,omitempty"`
-	Hosts  []Member          `json:"hosts,omitempty"`
+	Shared      map[string]string `json:"shared,omitempty"`
+	Hosts       []Member          `json:"hosts,omitempty"`
+	FenceAction FenceAction       `json:"fence_action,omitzero"`
 	// Notifies is whether a notification target is set; unknown from an older agent.
 	Notifies haven.Tri `json:"notifies,omitzero"`
 	// Foreign is the host's configured address when no interface of the host has it.

@@ -52,6 +52,7 @@ func (dr *Doctor) Facts(ctx context.Context) doctor.Facts {
 		shareConfig(&f.Config, dr.d.Config.Current())
 	}
 	f.Config.Settings = dr.d.Settings.Facts()
+	f.Config.FenceAction = fenceAction(dr.d.Config.Current(), dr.d.Host)
 	f.Watchdog.View = dr.d.SelfFence.ViewWatchdog()
 	if keys := dr.d.Consensus.Gossip.Keys(); len(keys) > 0 {
 		f.GossipKey = keys[0].ID

@@ -157,6 +157,12 @@ func shareConfig(c *doctor.Config, cfg *config.Config) {
 	}
 }
 
+// fenceAction returns whether a host stays off after it is fenced.
+func fenceAction(cfg *config.Config, id haven.HostID) doctor.FenceAction {
+	f := cfg.Hosts[id].Fencing
+	return doctor.FenceAction{Off: f.Action == haven.ActionOff && len(f.Levels) > 0, Own: f.Action != cfg.Fencing.Action}
+}
+
 // Release returns the name of the operating system and the version of its kernel. It reads files, and may hang.
 func (m *Machine) Release() (system, kernel string) {
 	return setting(m.text("etc/os-release"), "PRETTY_NAME"), strings.TrimSpace(m.text("proc/sys/kernel/osrelease"))

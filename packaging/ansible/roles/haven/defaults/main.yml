@@ -10,7 +10,7 @@ haven_bmc_password: ""
 
 # The cluster.
 haven_hosts: "{{ groups['haven'] | default([]) }}"
-haven_fence_action: "off"
+haven_fence_action: ""
 haven_init_args: []
 
 # Each host.

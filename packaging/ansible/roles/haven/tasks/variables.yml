@@ -18,7 +18,7 @@
         text: Set haven_bmc_user to the user name on the BMCs.
       - broken: "{{ haven_has_bmc and not haven_bmc_password }}"
         text: Set haven_bmc_password to the password on the BMCs.
-      - broken: "{{ haven_action not in ['off', 'reboot', 'blink', 'none'] }}"
+      - broken: "{{ haven_action not in ['', 'off', 'reboot', 'blink', 'none'] }}"
         text: Set haven_fence_action to off, reboot, blink or none.
       - broken: "{{ haven_hosts is string or inventory_hostname not in haven_hosts }}"
         text: Put this host into the group haven, or set haven_hosts to a list of all hosts of its cluster.

@@ -1,0 +1,25 @@
+package doctor
+
+// FenceAction is set for a host that stays off after Haven has fenced it.
+type FenceAction struct {
+	Off bool `json:"off,omitempty"`
+	// Own is set if the host overrides the cluster's fencing.action.
+	Own bool `json:"own,omitempty"`
+}
+
+func checkFenceAction(b *book, f *Facts) {
+	action := f.Config.FenceAction
+	if !action.Off {
+		return
+	}
+	how := "run: haven config set fencing.action=reboot"
+	switch {
+	case !f.Config.Managed:
+		how = "set fencing.action to reboot in haven.yaml on every host."
+	case action.Own:
+		how += " --host " + string(f.Host)
+	}
+	b.warn(f.Host, "a fenced host stays off, because fencing.action is off",
+		"After a kernel panic or a short loss of power, Haven powers the host off while it boots. VMs that cannot run elsewhere then wait for an operator.",
+		"To have Haven power it on again, "+how)
+}
