@@ -17,6 +17,10 @@ type site struct {
 	r            *rand.Rand
 	bootTakes    time.Duration
 	noStartIsDue func() bool
+	// drawServers sets these.
+	bmcsOnSwitch bool // the BMCs share the hosts' switch
+	pinned       bool // some VMs can run only on their own host
+	lateMounts   bool // after a blackout, the NAS boots later than the hosts
 }
 
 // between draws a time. Each order of magnitude is as likely as the next.
@@ -47,21 +51,42 @@ func (s site) wait(limit time.Duration, ok func() bool) {
 	}
 }
 
-// awaitStarts changes nothing until the VMs have started, or P12 is broken.
+// awaitStarts changes nothing until the hosts have booted and the VMs have started, or P12 is broken.
 func (s site) awaitStarts() {
 	s.Sleep(s.bootTakes + 5*time.Second) // A host may have only just been switched on.
 	s.wait(2*sim.StartsAfterShutdownWithin, s.noStartIsDue)
+	if booting := func() bool { return slices.ContainsFunc(s.Hosts(), (*sim.Host).Booting) }; booting() {
+		s.wait(longestPOST+s.bootTakes, func() bool { return !booting() })
+		s.awaitStarts()
+	}
 }
 
 // switchReboots takes all ports down. The switch mostly carries the storage too.
-func (s site) switchReboots() {
+func (s site) switchReboots() { s.portsGoDown(s.Hosts(), 100*time.Second) }
+
+// portsGoDown takes the ports of some hosts down for a while. They return within spread of each other.
+func (s site) portsGoDown(hosts []*sim.Host, spread time.Duration) {
 	port := s.Silence
 	if s.oneIn(4) {
 		port = s.Isolate
 	}
-	s.oneByOne(s.Hosts(), time.Second, func(h *sim.Host) { port(h, true) })
+	s.oneByOne(hosts, time.Second, func(h *sim.Host) {
+		port(h, true)
+		if s.bmcsOnSwitch {
+			s.BMCPort(h, true)
+			s.Boards(h, true)
+		}
+	})
 	s.Sleep(s.between(5*time.Second, 5*time.Minute))
-	s.oneByOne(s.Hosts(), 100*time.Second, func(h *sim.Host) { port(h, false) })
+	if s.bmcsOnSwitch {
+		s.oneByOne(hosts, 5*time.Second, func(h *sim.Host) { s.BMCPort(h, false) })
+	}
+	s.oneByOne(hosts, spread, func(h *sim.Host) {
+		port(h, false)
+		if s.bmcsOnSwitch {
+			s.Boards(h, false)
+		}
+	})
 }
 
 // nasReboots stalls or fails all requests. Each client finds the server again at its next retry.
@@ -114,23 +139,25 @@ func (s site) powerFails() {
 	s.oneByOne(s.Hosts(), 3*time.Second, func(h *sim.Host) { h.PowerOff(true) })
 	s.Sleep(s.between(5*time.Second, time.Hour))
 	var wg sync.WaitGroup
-	late := func(fault func(*sim.Host, bool)) {
+	late := func(least, most time.Duration, fault func(*sim.Host, bool)) {
 		for _, h := range s.Hosts() {
 			fault(h, true)
 		}
-		after := s.between(10*time.Second, 3*time.Minute)
+		after := s.between(least, most)
 		own := site{desk: s.desk, r: rand.New(rand.NewPCG(s.r.Uint64(), 0))}
 		wg.Go(func() {
 			s.Sleep(after)
 			own.oneByOne(s.Hosts(), 30*time.Second, func(h *sim.Host) { fault(h, false) })
 		})
 	}
-	switch s.r.IntN(6) {
-	case 0:
-		late(s.Silence)
-	case 1:
-		late(func(h *sim.Host, down bool) { s.Store(h, map[bool]sim.StoreFault{true: sim.StoreUnmounted}[down]) })
-	case 2: // The NAS checks its disks.
+	switch trouble := s.r.IntN(6); {
+	case s.lateMounts:
+		late(4*time.Minute, 10*time.Minute, s.DelayMounts)
+	case trouble == 0:
+		late(10*time.Second, 3*time.Minute, s.Silence)
+	case trouble == 1:
+		late(10*time.Second, 3*time.Minute, s.DelayMounts)
+	case trouble == 2: // The NAS checks its disks.
 		s.DelayStores(s.between(5*time.Millisecond, 2*time.Second))
 	}
 	unlucky := s.anyHost()
@@ -139,7 +166,7 @@ func (s site) powerFails() {
 		if h == unlucky {
 			boot()
 		} else {
-			h.PowerOn()
+			h.RestoreMains()
 		}
 	})
 	wg.Wait()
@@ -156,11 +183,17 @@ func (s site) bootTrouble(h *sim.Host) (boot, repair func()) {
 	case 1:
 		return func() { sim.Light(h.BMC) }, h.PowerOn
 	case 2:
-		return func() { s.Note(h, "hangs in its boot"); h.PowerOn(); h.Freeze(true) }, func() { h.Freeze(false); h.PowerOn() }
+		hang := func() {
+			s.Note(h, "hangs in its boot")
+			h.PowerOn()
+			s.wait(longestPOST, func() bool { return !h.InPOST() })
+			h.Freeze(true)
+		}
+		return hang, func() { h.Freeze(false); h.PowerOn() }
 	case 3:
 		return func() { h.BreakConfig(true); h.PowerOn() }, func() { h.BreakConfig(false); h.PowerOn() }
 	case 4:
 		return func() { s.Note(h, "boots with a full disk"); h.FillDisk(true); h.PowerOn() }, func() { h.FillDisk(false) }
 	}
-	return h.PowerOn, func() {}
+	return h.RestoreMains, func() {}
 }

@@ -11,10 +11,17 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// TestSiteSeeds plays events that hit a whole site, often during planned work, and checks P12 beside
-// the other rules.
+// TestSiteSeeds plays events that hit a site of slow servers or some of its hosts, often during planned
+// work, and checks P12 beside the other rules.
 func TestSiteSeeds(t *testing.T) {
-	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
+	playSites(t, seedsAnd(3), func(s site) {
+		s.drawServers()
+		s.play(append(s.siteEvents(), s.hostEvents()...))
+	})
+}
+
+// TestInstantSiteSeeds is TestSiteSeeds for hosts without a POST, such as virtual machines.
+func TestInstantSiteSeeds(t *testing.T) {
 	failedBefore := []uint64{
 		47,   // P12: no VM started from a busy NAS.
 		108,  // The status blamed the only host whose storage worked.
@@ -23,7 +30,13 @@ func TestSiteSeeds(t *testing.T) {
 		278,  // P12: after an interrupted migration, a VM waited for a silent host that was neither end.
 		7069, // P12: power returned during a cluster shutdown, and the wait for a missing host began late.
 	}
-	for _, seed := range seedsAnd(3, failedBefore...) {
+	playSites(t, seedsAnd(0, failedBefore...), func(s site) { s.play(s.siteEvents()) })
+}
+
+func playSites(t *testing.T, seeds []uint64, play func(site)) {
+	t.Helper()
+	plans := []setup.Plan{{}, {Watchdog: true}, {}, {Watchdog: true, PatientWatchdog: true}}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bootTakes := []time.Duration{4 * time.Second, 45 * time.Second}[seed/12%2]
 			whenReady(t, func(s *sim.Scenario) {
@@ -32,14 +45,17 @@ func TestSiteSeeds(t *testing.T) {
 				s.BootTakes = bootTakes
 				checkStatus(t, s, seed%5 < 2) // In the others, P12 must hold without an operator.
 			}, func(d *desk) {
-				site{d, rand.New(rand.NewPCG(seed, 12)), bootTakes, d.CompareWithPlainLibvirt()}.play()
+				play(site{desk: d, r: rand.New(rand.NewPCG(seed, 12)), bootTakes: bootTakes, noStartIsDue: d.CompareWithPlainLibvirt()})
 			})
 		})
 	}
 }
 
-func (s site) play() {
-	events := []func(){s.switchReboots, s.switchReboots, s.nasReboots, s.nasIsSlow, s.systemDiskFails, s.powerFails, s.powerFails, s.upsShutsDown, s.upsShutsDown}
+func (s site) siteEvents() []func() {
+	return []func(){s.switchReboots, s.switchReboots, s.nasReboots, s.nasIsSlow, s.systemDiskFails, s.powerFails, s.powerFails, s.upsShutsDown, s.upsShutsDown}
+}
+
+func (s site) play(events []func()) {
 	endWork := s.beginWork()
 	for range 1 + s.r.IntN(3)/2 {
 		s.Sleep(s.between(time.Second, 40*time.Second))
@@ -66,7 +82,11 @@ func (s site) beginWork() (end func()) {
 		s.sitAtMaster()
 		s.haven(line, false) // The event may have made it unnecessary.
 	}
-	switch s.r.IntN(8) {
+	work := s.r.IntN(8)
+	if s.pinned && work > 0 { // The other kinds of work empty a host.
+		return func() {}
+	}
+	switch work {
 	case 0:
 		s.expect("haven disarm --reason work", 0)
 		return func() { command("haven arm") }

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/cli"
-	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -246,6 +244,7 @@ func TestFencingResumesWhenTheBMCReturns(t *testing.T) {
 	withDefaults(t, sim.Scenario{}, func(c *sim.Cluster) {
 		h := c.Slave()
 		sim.Kill(h.BMC)
+		c.Sleep(2 * time.Minute) // Fencing would wait for a host that fell silent together with its BMC.
 		h.Freeze(true)
 		for began := c.Now(); c.Now()-began < 10*time.Minute; c.Sleep(2 * time.Second) {
 			if all := get[client.Status](c, "/v1/status").Timers; len(all) > 0 && time.Until(all[0].Until) > 35*time.Second {
@@ -256,31 +255,6 @@ func TestFencingResumesWhenTheBMCReturns(t *testing.T) {
 		sim.Revive(h.BMC)
 		movesWithin(c, h, left-10*time.Second)
 	})
-}
-
-// TestPowerReturnsBeforeTheProof shows a documented limit: a host that is still in its firmware looks
-// like one that hangs. It is powered off, and fencing.action decides who powers it on again.
-func TestPowerReturnsBeforeTheProof(t *testing.T) {
-	for _, action := range []haven.FenceAction{haven.ActionOff, haven.ActionReboot} {
-		t.Run(string(action), func(t *testing.T) {
-			whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
-				d.expect("haven config set fencing.action="+string(action), cli.ExitOK)
-				d.Sleep(10 * time.Second)
-				d.h.PowerOff(true)
-				d.Sleep(2 * time.Minute)
-				d.h.PowerOn()
-				d.h.Freeze(true)
-				d.Recovered(time.Minute, d.h.N())
-				d.Sleep(time.Minute)
-				if action == haven.ActionOff {
-					d.expect("haven status", cli.ExitOK, "was fenced", "haven fence on {host}")
-					d.follow("haven fence on {host}", true)
-				}
-				d.Sleep(2 * time.Minute)
-				d.expect("haven status --check", cli.ExitOK)
-			})
-		})
-	}
 }
 
 // TestShutdownThatDoesNotEnd guards P4: only a host without its helper and without writing VMs is

@@ -20,6 +20,18 @@ func waitMutants() []mutant {
 			old: "if !in.Blind {", new: "if true {", tests: "internal/agent/watch/detect/latehosts", only: "TestWaitForLateHost",
 		},
 		{
+			name: "a host is powered off as soon as its BMC returns", promise: "P12", file: "internal/agent/master/fence/permit.go",
+			old: "if wait > 0 {", new: "if wait < 0 {", tests: "internal/testkit/sim", only: "TestHostWhoseBMCReturnsFirstIsNotTouched",
+		},
+		{
+			name: "a survivor gives no host time to boot", promise: "P12", file: "internal/agent/watch/detect/outage.go",
+			old: " || lp.grace.bootWait(h.ID) > 0", new: "", tests: "internal/testkit/sim", only: "TestHostsThatFailedWithTheQuorumGetTimeToBoot",
+		},
+		{
+			name: "a power-on races with the lock release", promise: "P11", file: "internal/recovery/fence_poweron_rules.go",
+			old: "case fc.in.Releasing[in.ID]:", new: "case false:", tests: "internal/testkit/sim", only: "TestPowerOnWaitsForTheLockRelease",
+		},
+		{
 			name: "outdated gossip ends the grace", promise: "P12", file: "internal/agent/watch/detect/startup.go",
 			old: "(writes || h.Storeless)", new: "(writes || true)", tests: "internal/testkit/sim", only: "TestOldGossipDoesNotEndTheGrace",
 		},
