@@ -14,7 +14,10 @@ import (
 // TestSiteSeeds plays events that hit a site of slow servers or some of its hosts, often during planned
 // work, and checks P12 beside the other rules.
 func TestSiteSeeds(t *testing.T) {
-	playSites(t, seedsAnd(3), func(s site) {
+	failedBefore := []uint64{
+		7, // The source of a migration loses power, and the VM is down although its target has a copy.
+	}
+	playSites(t, seedsAnd(3, failedBefore...), func(s site) {
 		s.drawServers()
 		s.play(append(s.siteEvents(), s.hostEvents()...))
 	})

@@ -85,7 +85,9 @@ func (k *statusCheck) sample() {
 	runsOn, master := map[haven.VMID]haven.HostID{}, k.Master()
 	for _, h := range k.Hosts() {
 		for _, id := range h.Machine.Present() {
-			runsOn[id] = h.ID
+			if !h.Machine.Receives(id) {
+				runsOn[id] = h.ID
+			}
 		}
 	}
 	k.mu.Lock()

@@ -106,6 +106,13 @@ func (h *Hypervisor) receive(conn net.Conn) {
 	h.lost(id)
 }
 
+// Receives reports whether the machine's copy of a VM only waits for the memory of a migration.
+func (m *Machine) Receives(id haven.VMID) bool {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+	return m.vms[id] != nil && m.vms[id].info.State == haven.VMIncoming
+}
+
 // incoming makes room for a VM.
 func (h *Hypervisor) incoming(id haven.VMID, from haven.HostID) error {
 	if err := h.enter(context.Background()); err != nil {
