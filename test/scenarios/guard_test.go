@@ -23,7 +23,7 @@ import (
 
 const enforced = "restart: {start_guard: enforce}"
 
-// initSettings are what "haven init" sets, beyond what newSite does.
+// initSettings are what "haven init" sets, beyond what newSite does. The fence action is options.action.
 const initSettings = enforced + "\nresponse: {shutdown: {restart_after: 10m, fence: true}}"
 
 // installHooks puts the shipped hook on each host of the lab. libvirt does not know of it yet.

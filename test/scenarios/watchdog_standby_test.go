@@ -17,7 +17,7 @@ import (
 // pastDeadline is longer than an unfed watchdog with the fast timing can take to fire.
 const pastDeadline = 20 * time.Second
 
-// newWatchdogSite has the settings of 'haven init --watchdog', with the lab's device.
+// newWatchdogSite has the settings of 'haven init --watchdog', with the lab's device and the fence action off.
 func newWatchdogSite(t *testing.T, hosts int) *site {
 	t.Helper()
 	_, terms, _ := strings.Cut(strings.TrimSuffix(doctor.FastWatchdog.Setting(), "}"), "device: auto, ")

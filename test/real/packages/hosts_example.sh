@@ -19,14 +19,12 @@ await 'haven status --check >/dev/null'
 
 hosts hang kvm-03
 await "haven vm list | grep 'db1 .*kvm-0[12]'"
-kvm-01 haven fence on kvm-03 --reason repaired
+# Haven powers the fenced host on again.
 await "haven status | grep '3 of 3 healthy'"
 
 for pair in disconnect:connect off:on unplug:on; do
 	hosts "${pair%:*}" kvm-03
 	await "haven status | grep '2 of 3 healthy'"
-	# Until the host is confirmed off, Haven may power it off while it boots.
-	[ "$pair" != unplug:on ] || await "haven fence confirm kvm-03 --reason unplugged --by example --yes"
 	hosts "${pair#*:}" kvm-03
 	await "haven status | grep '3 of 3 healthy'"
 done

@@ -24,7 +24,7 @@ running_vms() { kvm-01 virsh list --name --state-running && kvm-02 virsh list --
 
 all_up() {
 	local vms
-	kvm-01 "haven status --check && haven status | grep '3 of 3 healthy' && haven status | grep '3 of 3 protected'" &&
+	kvm-01 "haven status --check && haven status | grep -z '3 of 3 healthy.*3 of 3 protected.*none open'" &&
 		vms=$(running_vms) && [ "$(sort <<<"$vms" | xargs)" = "db1 web1 web2" ]
 }
 

@@ -134,24 +134,17 @@ func secondStartIsRefused(s *site) {
 	m.refuses("virsh undefine test1; sed -i /uuid/d /root/test1.xml; virsh create /root/test1.xml", "in use by test1 on kvm-02")
 }
 
-// failsOver hangs the host with the VM, boots it again, and moves the VM back.
+// failsOver hangs the host with the VM, waits for its return, and moves the VM back.
 func failsOver(s *site) {
 	s.t.Helper()
-	first, second, bmc := s.hosts["kvm-01"], s.hosts["kvm-02"], s.bmcs["kvm-02"]
+	first, second := s.hosts["kvm-01"], s.hosts["kvm-02"]
 	s.follow(tutorialPage, "Crash a host")
 	first.comes("haven vm list | grep -E 'test1 +running +kvm-0[13]' && haven status | grep '1 of 1 protected'")
 	s.follow(tutorialPage, "See what happened")
 	if got := first.run("virsh list --name") + s.hosts["kvm-03"].run("virsh list --name"); got != "test1" {
 		s.t.Errorf("the other hosts run %q, want test1 once", got)
 	}
-	if bmc.On() || len(bmc.Commands()) == 0 {
-		s.t.Fatalf("the host was not powered off: %v", bmc.Commands())
-	}
-	s.follow(tutorialPage, "Bring the host back")
-	if !bmc.On() {
-		s.t.Fatalf("the host was not powered on: %v", bmc.Commands())
-	}
-	s.powerOn("kvm-02")
+	s.awaitReboot("kvm-02")
 	first.comes("haven status --check && haven status | grep '3 of 3 healthy' && haven status | grep 'none open'")
 	if got := second.run("virsh list --name"); got != "" {
 		s.t.Errorf("the returned host runs %q", got)

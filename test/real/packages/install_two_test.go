@@ -31,11 +31,7 @@ func TestInstallOnTwoHosts(t *testing.T) {
 
 	s.hang("kvm-01")
 	second.comes("virsh list --name | grep db1")
-	if bmc := s.bmcs["kvm-01"]; bmc.On() {
-		t.Fatalf("the host was not powered off: %v", bmc.Commands())
-	}
-	s.bmcs["kvm-01"].SetPower(true)
-	s.powerOn("kvm-01")
+	s.awaitReboot("kvm-01")
 	second.comes("haven status --check && haven status | grep '2 of 2 healthy'")
 
 	s.addHost(3)

@@ -3,6 +3,7 @@
 package packages
 
 import (
+	"slices"
 	"syscall"
 	"time"
 
@@ -93,4 +94,16 @@ func (s *site) followShutdown(name string) {
 	default:
 		s.bmcs[name].SetPower(false)
 	}
+}
+
+// awaitReboot waits until Haven has powered a host off and on again, and boots it.
+func (s *site) awaitReboot(name string) {
+	s.t.Helper()
+	bmc := s.bmcs[name]
+	for end := time.Now().Add(limit); !slices.Equal(slices.Compact(bmc.Commands()), []string{"off", "on"}) || !bmc.On(); time.Sleep(200 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.t.Fatalf("the BMC of %s got %v, want off and on", name, bmc.Commands())
+		}
+	}
+	s.runFirmware()
 }
