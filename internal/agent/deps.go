@@ -162,6 +162,8 @@ type Hypervisor struct {
 	Needs vms.Needs
 	// Storage tests the storage that holds the disks of VMs. The agent runs it.
 	Storage *storagewatch.Watcher
+	// Unmounted returns the mount point above a path on which nothing is mounted, or "".
+	Unmounted func(ctx context.Context, path string) string
 	// DiskHealth finds the VMs whose disk requests keep failing. The agent runs it.
 	DiskHealth *diskhealth.Monitor
 	// Usage reads the CPU and memory counters of the host and its VMs.

@@ -12,9 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/haven-ha/haven/internal/cli/setup"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/plain/natural"
 	"github.com/haven-ha/haven/internal/plain/suggest"
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -158,6 +160,9 @@ func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(
 		cause := strings.TrimSuffix(err.Error(), ": "+storagebeat.ErrNoIdentity.Error()) // The pool itself may be missing.
 		return reworded{path + " is not a Haven store; check that it is the right pool, or create the store with 'haven store init' (" + cause + ")", err}
 	case errors.Is(err, storagebeat.ErrNoIdentity):
+		if point := mountpoint.NewFinder("/").Unmounted(ctx, path); point != "" {
+			return reworded{setup.NotMounted(point).Error(), err}
+		}
 		return reworded{path + " is not a Haven store; check that it is mounted, or create the store with 'haven store init'", err}
 	}
 	return err
@@ -203,6 +208,9 @@ Agents ignore a recreated store until they see heartbeats on it again.`,
 			return usagef("--slots must be at least 1, not %d", o.Slots)
 		case o.Erase != "" && o.Erase != storagebeat.EraseName(path, o.Cluster):
 			return usagef("--erase %s: to erase this device for this cluster, write %s", o.Erase, storagebeat.EraseName(path, o.Cluster))
+		}
+		if point := mountpoint.NewFinder("/").Configured(cmd.Context(), path); p.kind == storagebeat.TypeDir && point != "" {
+			return setup.NotMounted(point)
 		}
 		var id storagebeat.Identity
 		err = f.with(cmd.Context(), p, "", func(ctx context.Context, c *storagebeat.Child) (err error) {

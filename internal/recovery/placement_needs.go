@@ -124,7 +124,11 @@ func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 			return unmet && n.HoldsData() && !n.Optional()
 		})
 		if i >= 0 && !vm.ChangedDisksAccepted {
-			want.Lacks[id] = fmt.Sprintf("%s, or if you restored it since: haven vm retry %s --accept-changed-disks", pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]], plain.ShellWord(vm.Name))
+			check := pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]]
+			want.Lacks[id] = check.String()
+			if !check.Unmounted {
+				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellWord(vm.Name))
+			}
 			continue
 		}
 		if delete(want.Lacks, id); want.Failed == nil {

@@ -77,6 +77,8 @@ type Needs struct {
 	// SharedPaths are paths that the operator declares to be right on every host, with
 	// everything below them. Check does not look at them.
 	SharedPaths []string
+	// Unmounted, if set, returns the mount point above a path on which nothing is mounted, or "".
+	Unmounted func(ctx context.Context, path string) string
 }
 
 // Of lists the needs of a definition, sorted and without duplicates. It must run on the

@@ -132,7 +132,7 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 	case pathAbsent(err) && f.optional, errors.Is(err, fs.ErrPermission) && trusted: // QEMU runs as another user.
 		return needMet()
 	case pathAbsent(err):
-		return needUnmet(what+" does not exist", remedy)
+		return n.unlessUnmounted(ctx, f, needUnmet(what+" does not exist", remedy))
 	case errors.Is(err, fs.ErrPermission):
 		return needUnmet(what+" cannot be identified: permission denied",
 			"let root search its directories (with root_squash: chmod o+x), or "+declare)
@@ -141,7 +141,7 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 	case fileid.Same(f.id, id):
 		return needMet()
 	case fileid.Shared(f.id) && !fileid.Shared(id):
-		return needUnmet(what+" is local here, but the VM uses one on shared storage", remedy)
+		return n.unlessUnmounted(ctx, f, needUnmet(what+" is local here, but the VM uses one on shared storage", remedy))
 	case trusted:
 		return needMet()
 	case f.id == "":
@@ -151,6 +151,18 @@ func (n Needs) checkSameFile(ctx context.Context, f sameFile, trusted bool) have
 		return needUnmet(what+" is not the one that the VM uses, which is local to the VM's host", remedy)
 	}
 	return needUnmet(what+" is not the one that the VM uses", remedy)
+}
+
+// unlessUnmounted returns unmet, or its cause if the file's shared file system is not mounted here.
+func (n Needs) unlessUnmounted(ctx context.Context, f sameFile, unmet haven.NeedCheck) haven.NeedCheck {
+	if n.Unmounted == nil || !fileid.Shared(f.id) || fileid.FileSystem(f.id) == "" {
+		return unmet
+	}
+	point := n.Unmounted(ctx, f.path)
+	if point == "" {
+		return unmet
+	}
+	return haven.NeedCheck{Met: haven.No, Unmounted: true, Problem: point + " is not mounted", Remedy: "check that its server is up, and mount it"}
 }
 
 // sharedPathFor suggests an entry of restart.shared_paths. That is the volume group for a

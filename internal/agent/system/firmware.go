@@ -9,6 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/vmstart"
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
 	"github.com/haven-ha/haven/vmrestart"
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
@@ -27,7 +28,9 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 // openVMParts sets up what follows a VM to another host. d.Hypervisor.Probe must be set.
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	store := &firmware.Store{Files: files}
-	h := liveHost{d.Live, libvirt.Needs{Client: hyp.Client, Files: files}, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Hypervisor.Probe, Log: r.Log}}
+	d.Hypervisor.Unmounted = mountpoint.NewFinder("/").Unmounted
+	needs := libvirt.Needs{Client: hyp.Client, Files: files, Unmounted: d.Hypervisor.Unmounted}
+	h := liveHost{d.Live, needs, vmstart.Host{Hypervisor: hyp, Firmware: store, Files: files, Prober: d.Hypervisor.Probe, Log: r.Log}}
 	d.Hypervisor.Needs, d.Hypervisor.Firmware, d.Hypervisor.Starts = h, realFirmware{store, hyp.Client}, h
 	d.Hypervisor.WritableDisks, d.Hypervisor.BackingFiles = h.writableDisks, h.backingFiles
 	d.Hypervisor.Histories = hyp

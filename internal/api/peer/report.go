@@ -91,6 +91,8 @@ type Report struct {
 	Settings SettingsState `json:"settings,omitzero"`
 	// LostPaths are the network paths from this host that have failed.
 	LostPaths []LostPath `json:"lost_paths,omitempty"`
+	// Unmounted are the mount points that the host needs now, and on which nothing is mounted.
+	Unmounted []Unmounted `json:"unmounted,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
@@ -99,6 +101,14 @@ type Report struct {
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
 	// Startup lets a master that has just restarted learn that the cluster has not.
 	Startup Startup `json:"startup,omitzero"`
+}
+
+// Unmounted is a mount point on which nothing is mounted.
+type Unmounted struct {
+	Point string `json:"point"`
+	// Store is set if it should hold a heartbeat store, and Disks if a disk of a VM that waits to start.
+	Store bool `json:"store,omitempty"`
+	Disks bool `json:"disks,omitempty"`
 }
 
 // Startup is what an agent knows about the start of the cluster. An older agent omits it.

@@ -101,6 +101,7 @@ func (f *findings) machine(facts *doctor.Facts) {
 	if facts.VMs != nil && facts.VMs.Error != "" {
 		f.fail(checkLibvirt, "%s; start libvirtd or virtqemud, or name its socket with --libvirt-socket", facts.VMs.Error)
 	}
+	f.warnings = append(f.warnings, doctor.MountWarnings(facts)...)
 }
 
 // watchdogProblem says why the configured watchdog cannot be armed, or returns "".

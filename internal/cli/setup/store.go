@@ -12,6 +12,8 @@ import (
 
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
+	"github.com/haven-ha/haven/internal/plain"
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
 	"github.com/haven-ha/haven/storagebeat"
 )
 
@@ -59,8 +61,16 @@ func (h *Host) readStore(ctx context.Context, s config.Store) (found storagebeat
 	return found, err
 }
 
-// checkMounted checks that the parent of a store's directory exists.
-func checkMounted(s config.Store) error {
+// NotMounted returns the error for a store whose mount point has nothing mounted on it.
+func NotMounted(point string) error {
+	return fmt.Errorf("%s is not mounted on this host; check that the storage server is up, then run: mount %s", point, plain.ShellWord(point))
+}
+
+// checkMounted checks that the parent of a store's directory exists, and that no later mount would hide it.
+func checkMounted(ctx context.Context, s config.Store) error {
+	if point := mountpoint.NewFinder("/").Configured(ctx, s.Path); s.Type == storagebeat.TypeDir && point != "" {
+		return NotMounted(point)
+	}
 	if info, err := os.Stat(filepath.Dir(s.Path)); s.Type == storagebeat.TypeDir && (err != nil || !info.IsDir()) {
 		return fmt.Errorf("%s is not a directory; mount the shared storage there", filepath.Dir(s.Path))
 	}
@@ -81,7 +91,7 @@ func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, c
 	case !errors.Is(err, storagebeat.ErrNoIdentity):
 		f.failures = append(f.failures, Failure{checkStore, fmt.Sprintf("%s: %v", s.Place(), err)})
 	default:
-		if err := checkMounted(s); err != nil {
+		if err := checkMounted(ctx, s); err != nil {
 			f.failures = append(f.failures, Failure{checkStore, err.Error()})
 		}
 	}

@@ -57,7 +57,7 @@ func (h *Host) PrepareStore(ctx context.Context, p StorePlan) error {
 	id, err := h.unusedStore(ctx, s, p.Cluster)
 	missing := errors.Is(err, storagebeat.ErrNoIdentity)
 	if missing {
-		err = checkMounted(s)
+		err = checkMounted(ctx, s)
 	}
 	if err != nil || p.DryRun {
 		return err

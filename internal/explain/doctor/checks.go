@@ -29,7 +29,7 @@ func checks() []check {
 		{"clock", checkClocks},
 		{"certificates", checkCertificates},
 		{"stores", each(checkStores)},
-		{"disks", together(each(checkDisks), checkSELinux)},
+		{"disks", together(each(checkDisks), checkSELinux, checkFragileMounts)},
 		{"locks", checkLocks},
 		{"libvirt", together(each(checkVMManager), each(checkGuard))},
 		{"boot", each(checkBoot)},

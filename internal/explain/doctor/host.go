@@ -15,6 +15,11 @@ import (
 func checkStores(b *book, f *Facts) {
 	for _, s := range f.Stores {
 		name := "store " + s.Name
+		if point := f.System.UnmountedStores[s.Name]; point != "" && s.Error != "" {
+			b.fail(f.Host, name+": "+point+" is not mounted", "This host cannot write heartbeats there, or start VMs with disks there.",
+				"Check that the storage server is up, then run 'mount "+plain.ShellWord(point)+"'.")
+			continue
+		}
 		slowest := max(s.Read, s.Write)
 		switch {
 		case s.Hung > 0:

@@ -1,11 +1,19 @@
 package doctor
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
+)
 
 // System holds the settings of a host's operating system that can defeat a failover.
 type System struct {
 	// SELinuxBlocks lists the NFS mount points on which SELinux denies QEMU access.
 	SELinuxBlocks []string `json:"selinux_blocks,omitempty"`
+	// FragileMounts are the network mounts that stay away if the host boots before their server.
+	FragileMounts []mountpoint.Fragile `json:"fragile_mounts,omitempty"`
+	// UnmountedStores has, by the name of a store, its mount point if nothing is mounted there.
+	UnmountedStores map[string]string `json:"unmounted_stores,omitempty"`
 	// Kdump is nil unless fencing.kdump is enabled and the host has RHEL's /etc/kdump.conf.
 	Kdump *Kdump `json:"kdump,omitempty"`
 	// NoCephConf lists the fence devices that rely on Ceph's default configuration file,

@@ -19,7 +19,7 @@ const Recent = time.Hour
 // simply healthy.
 func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []haven.HostID) []client.Summary {
 	if f.Stale { // Its incidents may be long over, and nothing can be done about them here.
-		return []client.Summary{f.withoutMaster(st)}
+		return append([]client.Summary{f.withoutMaster(st)}, f.ofUnmounted()...)
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
@@ -27,7 +27,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
-	all = slices.Concat(f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
+	all = slices.Concat(f.ofUnmounted(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
 	for _, v := range f.Troubled {
@@ -178,6 +178,9 @@ func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []
 		// The start of the cluster is part of the outage or the shutdown that came before it.
 		if h.Reason == haven.HoldGrace && (f.Work.Shutdown != nil || slices.ContainsFunc(others, func(s client.Summary) bool { return s.Severity != client.SeverityOK })) {
 			continue
+		}
+		if h.Reason == haven.HoldStorageOutage && slices.ContainsFunc(f.Unmounted, f.pausesFailover) {
+			continue // A repair of the server may not be enough, and the mount has its own summary.
 		}
 		if t := clusterHold(h.Reason); t.title != "" {
 			all = append(all, t.into(client.Summary{Of: "cluster", Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected}))

@@ -90,6 +90,9 @@ func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e
 
 // adviceFor returns the advice for a host that is not proved down.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
+	if u, found := f.unmountedStore(h.Host); found && verdict == haven.VerdictStorageLost {
+		return f.forUnmounted(u)
+	}
 	t := f.troubleNow(h.Host, verdict)
 	switch {
 	case verdict == haven.VerdictHealthy && h.StorageCut != nil:

@@ -57,6 +57,7 @@ func (h Host) Hypervisor(d *agent.Deps) *agent.Hypervisor {
 		Firmware: state, Histories: noHistories{}, GuestNetworks: uplinks{},
 
 		Dormant:    func(context.Context) ([]haven.VMID, error) { return h.Machine.Dormant() },
+		Unmounted:  h.Storage.Unmounted,
 		Probe:      h.Storage,
 		Storage:    storagewatch.New(h.Storage, h.IOTimeout),
 		DiskHealth: diskhealth.Open(h.Machine.Hypervisor(), cmp.Or[diskhealth.Store](h.DiskErrors, noDiskErrors{}), d.Boot, d.Log),

@@ -53,7 +53,7 @@ func (a adapter) Check(ctx context.Context, needs []haven.Need, home bool) []hav
 
 func (a adapter) check(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
 	if need.Kind != libvirt.NeedName && need.Kind != libvirt.NeedFilter {
-		return libvirt.Needs{Files: a.storage}.Check(ctx, []haven.Need{need}, home)[0]
+		return libvirt.Needs{Files: a.storage, Unmounted: a.storage.Unmounted}.Check(ctx, []haven.Need{need}, home)[0]
 	}
 	if _, err := a.Offers(ctx); err != nil {
 		return haven.NeedCheck{Problem: fmt.Sprintf("cannot check the %s %s: %v", need.Kind, need.Name, err), Remedy: "check that libvirt answers: virsh version"}

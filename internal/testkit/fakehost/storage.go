@@ -20,6 +20,8 @@ type Storage interface {
 	libvirt.Files
 	vmrestart.Prober
 	storagewatch.Host
+	// Unmounted returns the mount point above a path on which nothing is mounted, or "".
+	Unmounted(ctx context.Context, path string) string
 }
 
 // Share is NFS storage with every disk that the machine does not lack. It is also a detect.Disks.
@@ -59,6 +61,9 @@ func (Share) Locate(_ context.Context, disks []storagewatch.Disk) (places []stor
 	}
 	return places, nil
 }
+
+// Unmounted finds nothing: a Share is always mounted.
+func (Share) Unmounted(context.Context, string) string { return "" }
 
 // Probe tests a disk's storage.
 func (s Share) Probe(ctx context.Context, disk storagewatch.Disk) error {

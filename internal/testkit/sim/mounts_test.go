@@ -1,9 +1,13 @@
 package sim_test
 
 import (
+	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/plain"
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
@@ -29,9 +33,54 @@ func TestVMsStartWhenLateMountsArrive(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, NFS: true, Script: func(c *sim.Cluster) {
 		bootBeforeNAS(c)
 		c.Calm(late)
+		expectUnmounted(c, "/shared is not mounted on "+plain.List([]haven.HostID{c.At(1).ID, c.At(2).ID, c.At(3).ID}), "mount /shared")
 		for _, h := range c.Hosts() {
 			c.DelayMounts(h, false)
 		}
 		c.Recovered(time.Minute, 1, 2, 3)
+		untilHealthy(c)
+		if said := answersTo(c, "/v1/status"); strings.Contains(said, "not mounted on") {
+			c.Broken("after the mounts arrived: %s", said)
+		}
 	}})
+}
+
+func TestStatusNamesALateMountWithoutAStore(t *testing.T) {
+	run(t, sim.Scenario{Seed: 1, VMs: 1, PoolApart: true, Script: func(c *sim.Cluster) {
+		bootBeforeNAS(c)
+		for _, h := range c.Hosts() {
+			c.Store(h, "")
+		}
+		c.Calm(time.Minute)
+		expectUnmounted(c, "/shared is not mounted on "+string(c.At(1).ID), "mount /shared")
+		c.DelayMounts(c.At(2), false) // Any host with the mount will do.
+		c.Recovered(time.Minute, 1)
+	}})
+}
+
+// expectUnmounted checks that the status leads with a missing mount, and that nothing gives other advice.
+func expectUnmounted(c *sim.Cluster, title, command string) {
+	st, err := c.Status(c.At(1))
+	if err != nil || !strings.Contains(st.Sentence, title) || st.Summaries[0].Command != command {
+		c.Broken("want %q and %q, got %q, %+v, %v", title, command, st.Sentence, st.Summaries, err)
+	}
+	said := answersTo(c, "/v1/status", "/v1/vms")
+	for _, wrong := range []string{"accept-changed-disks", "resumes by itself", "store init"} {
+		if strings.Contains(said, wrong) {
+			c.Broken("%q is advised in %s", wrong, said)
+		}
+	}
+}
+
+func answersTo(c *sim.Cluster, paths ...string) string {
+	var all []byte
+	for _, path := range paths {
+		var answer json.RawMessage
+		if err := c.Ask(c.At(1), path, &answer); err != nil {
+			c.Broken("%s: %v", path, err)
+		}
+		all = append(all, answer...)
+	}
+	println(string(all)) //DEBUG
+	return string(all)
 }

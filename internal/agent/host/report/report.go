@@ -204,6 +204,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 		rep.Departed, _ = rp.d.Inventory.Departed()
 	}
 	rep.LostPaths = rp.d.Paths.Lost()
+	rep.Unmounted = rp.Unmounted()
 	rep.PreviousBoot = rp.previousBoot()
 	rep.DataDisk = rp.d.DataDisk.Problem()
 	switch {

@@ -38,7 +38,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 		for _, p := range a.Storage {
 			switch h := health[p.Host]; {
 			case h == nil:
-			case !p.Missing:
+			case !p.Missing, p.Unmounted:
 				h.OtherStorage = withVM(h.OtherStorage, p.NeedCheck, vm)
 			case a.State == client.FailoverReady: // Otherwise the disk may be a local one, and the VM is reported.
 				h.MissingDisks = append(h.MissingDisks, vm)

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
 	"github.com/haven-ha/haven/internal/sys/fileform"
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
 )
 
 // MachineTimeout bounds the reading of this host's files.
@@ -32,6 +33,7 @@ type Machine struct {
 
 	mounts  fs.FS // see MountsOnly
 	root    string
+	finder  *mountpoint.Finder
 	options []config.Option
 	// turn holds a token while no read is running, so a hung disk blocks only one goroutine however
 	// many requests arrive.
@@ -41,7 +43,7 @@ type Machine struct {
 // NewMachine returns a Machine that reads below root, normally "/". The options are those with
 // which the agent loads its configuration.
 func NewMachine(root string, options ...config.Option) *Machine {
-	m := &Machine{root: root, options: options, turn: make(chan struct{}, 1)}
+	m := &Machine{root: root, finder: mountpoint.NewFinder(root), options: options, turn: make(chan struct{}, 1)}
 	m.turn <- struct{}{}
 	return m
 }

@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"context"
 	"os"
 	"slices"
 	"strings"
@@ -8,6 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/explain/doctor"
+	"github.com/haven-ha/haven/internal/sys/mountpoint"
+	"github.com/haven-ha/haven/storagebeat"
 )
 
 // system reads the operating system's settings. None of them matters on a witness.
@@ -15,7 +18,25 @@ func (m *Machine) system(cfg *config.Config, host haven.HostID, mountinfo string
 	if self, _ := cfg.Host(host); self.Role == haven.RoleWitness {
 		return doctor.System{}
 	}
-	return doctor.System{SELinuxBlocks: m.selinuxBlocks(mountinfo), Kdump: m.kdump(cfg, host), NoCephConf: m.noCephConf(cfg)}
+	return doctor.System{
+		SELinuxBlocks: m.selinuxBlocks(mountinfo), Kdump: m.kdump(cfg, host), NoCephConf: m.noCephConf(cfg),
+		FragileMounts: mountpoint.FindFragile(os.DirFS(m.root)), UnmountedStores: m.unmountedStores(cfg),
+	}
+}
+
+func (m *Machine) unmountedStores(cfg *config.Config) (points map[string]string) {
+	for _, s := range cfg.Heartbeat.Stores {
+		if s.Type != storagebeat.TypeDir {
+			continue
+		}
+		if point := m.finder.Unmounted(context.Background(), s.Path); point != "" { // The finder has its own timeout.
+			if points == nil {
+				points = map[string]string{}
+			}
+			points[s.Name] = point
+		}
+	}
+	return points
 }
 
 // selinuxBlocks returns the NFS mount points that a confined QEMU may not use.

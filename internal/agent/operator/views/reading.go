@@ -46,6 +46,7 @@ func (vw *Views) read(f func(*reading)) {
 	r.facts = summary.Facts{
 		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, OtherStore: r.otherStore,
 	}
+	r.facts.Unmounted = vw.unmounted(r.facts.Now)
 	if r.facts.Stale {
 		r.facts.Own = vw.ownHost()
 	} else if self := vw.d.SelfCheck.Self.Load(); self != nil && self.Reached == 1 {

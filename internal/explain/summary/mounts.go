@@ -1,0 +1,65 @@
+package summary
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
+)
+
+// Unmounted is a mount point on which some hosts have nothing mounted.
+type Unmounted struct {
+	Point string
+	Hosts []haven.HostID
+	// Store is set if it should hold a heartbeat store, and Disks if a disk of a VM that waits to start.
+	Store, Disks bool
+}
+
+// ofUnmounted summarises each missing mount.
+func (f Facts) ofUnmounted() (all []client.Summary) {
+	for _, u := range f.Unmounted {
+		s := client.Summary{
+			Of: "cluster", Title: fmt.Sprintf("%s is not mounted on %s", u.Point, some(u.Hosts, len(u.Hosts))),
+			Affected: "VMs with disks on that storage cannot start there.",
+		}
+		s.Happened = s.Title + ". The storage server may have been down when " + plain.Pick(len(u.Hosts), "that host", "those hosts") + " booted."
+		if u.Disks {
+			s.Affected += " Haven keeps trying to start them."
+		}
+		if f.pausesFailover(u) {
+			s.Affected += " No heartbeat store works, so failover is paused."
+		}
+		if len(u.Hosts) == 1 {
+			s.Host = u.Hosts[0]
+		}
+		all = append(all, f.forUnmounted(u).into(s))
+	}
+	return all
+}
+
+func (f Facts) pausesFailover(u Unmounted) bool { return u.Store && f.holds(haven.HoldStorageOutage) }
+
+func (f Facts) forUnmounted(u Unmounted) advice {
+	severity := client.SeverityWarning
+	if u.Disks || f.pausesFailover(u) {
+		severity = client.SeverityCritical
+	}
+	return advice{
+		severity: severity, command: "mount " + plain.ShellWord(u.Point),
+		next: fmt.Sprintf("Check that the storage server is up. If the mount does not follow within a minute, run on %s:",
+			plain.Pick(len(u.Hosts), string(u.Hosts[0]), "each of those hosts")),
+	}
+}
+
+// unmountedStore returns the mount point of a store that a host has not mounted.
+func (f Facts) unmountedStore(host haven.HostID) (u Unmounted, found bool) {
+	for _, u := range f.Unmounted {
+		if u.Store && slices.Contains(u.Hosts, host) {
+			u.Hosts = []haven.HostID{host}
+			return u, true
+		}
+	}
+	return u, false
+}
