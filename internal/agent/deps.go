@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"reflect"
 	"strings"
 	"time"
@@ -103,6 +104,8 @@ type Deps struct {
 	Machine *diagnose.Machine `dep:"optional"`
 	// Echo pings addresses on this host's network.
 	Echo detect.Echo `dep:"optional"`
+	// NextHops returns the MAC addresses to which this host sends its packets for addresses.
+	NextHops func([]netip.Addr) (map[netip.Addr]string, error) `dep:"optional"`
 	// Watchdog is this host's watchdog.
 	Watchdog *selffence.Watchdog `dep:"optional"`
 	// Services runs the programs of a roll, and shuts this host down.

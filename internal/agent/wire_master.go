@@ -82,5 +82,6 @@ func (a *Agent) newPlanner() *predict.Planner {
 		Hosts: a.members, Master: a.master.Reconciler, Notices: a.notices, Platform: a.platform, Power: a.power,
 		Prober: a.detect.Prober, SelfCheck: a.detect.SelfCheck, Settings: a.settings, Survey: a.master.Surveyor,
 		DiskProbe: a.detect.DiskProbe, LockTests: a.lockcheck, Paths: a.paths, Helper: a.d.Helper,
+		Log: a.log, NextHops: a.d.NextHops, StoreServers: a.d.Machine.StoreServers,
 	})
 }

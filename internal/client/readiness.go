@@ -142,6 +142,7 @@ const (
 	CauseFencingOff      Cause = "fencing-off"
 	CauseNoFenceDevice   Cause = "no-fence-device"
 	CauseFenceDevice     Cause = "fence-device-fails"
+	CauseRouterVM        Cause = "next-hop-is-vm"
 	CauseFenceUntrusted  Cause = "fence-device-untrusted"
 	CauseFenceUntested   Cause = "fence-device-untested"
 	CausePowerDownLimit  Cause = "power-down-limit"

@@ -39,6 +39,7 @@ const (
 	FaultUnreliable            // a survivor's connection leaves the outcome open
 	FaultLoneReader            // a store works for one survivor, which would see no other heartbeat there
 	FaultWitnessMustLead       // the last hypervisor has no store, so only a witness as master would trust its view
+	FaultRouter                // the survivors would lose a next hop, which is a VM on the failed host
 )
 
 func obstacle(host haven.HostID, reason, detail string) Obstacle {
@@ -147,6 +148,8 @@ type Predictor struct {
 	dark   []ledger.DarkHost
 	// usualStores has, by name, the ID of the store that most hosts have.
 	usualStores map[string]string
+	// routers are the running VMs that are some voter's next hop, by MAC address.
+	routers map[string]router
 }
 
 // NewPredictor prepares predictions. The state must not change while they are made.
@@ -162,6 +165,7 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	}
 	p.unreported, p.unreliable = s.AwaitedHosts(), f.unreliableHosts()
 	p.countSurvivors()
+	p.findRouters()
 	p.askAboutAnyVM()
 	return p
 }

@@ -27,6 +27,8 @@ func Causes() []Cause { return []Cause{Hung, PowerLost, MainsLost} }
 type Facts struct {
 	Hosts  map[haven.HostID]HostFacts
 	Voters []haven.HostID
+	// NextHops has those of each voter that has reported any.
+	NextHops map[haven.HostID]NextHops
 	// VotingStore names the store that votes besides two Voters, if any.
 	VotingStore string
 	Detector    detector.Config

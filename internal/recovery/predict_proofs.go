@@ -53,8 +53,10 @@ func (f *failure) noProof(reason string) Obstacle {
 func (f *failure) faulty(devices ...Device) (all Obstacles) {
 	for _, d := range devices {
 		o := f.noProof(haven.HoldFenceBlocked)
-		switch {
+		switch lost := f.cutOffBy(Destination{Host: f.h.ID, Device: d.Name}); {
 		case f.unpowered(d):
+		case lost != "":
+			o = f.routerObstacle(lost, haven.HoldFenceBlocked)
 		case d.Failure != fencing.FailureNone || !d.Tested || !d.Trusted:
 			o.Fault, o.Device, o.Pending = FaultDevice, d, !d.Tested && d.Failure == fencing.FailureNone
 		default:
@@ -133,6 +135,8 @@ func (f *failure) byWatchdog() []Route {
 			o := obstacle(f.h.ID, haven.HoldFenceBlocked, store)
 			o.Fault, o.Pending = FaultWatchdogStore, left.untried[key] > 0
 			r.Obstacles = f.doubted(append(r.Obstacles, o))
+		} else if lost := f.cutOffBy(Destination{Store: store}); declared && lost != "" {
+			r.Obstacles = append(r.Obstacles, f.routerObstacle(lost, haven.HoldFenceBlocked))
 		}
 	}
 	return []Route{r}

@@ -3,6 +3,7 @@ package libvirt
 import (
 	"fmt"
 	"math"
+	"strings"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -40,7 +41,9 @@ type Parsed struct {
 	// Volumes are disks that a start needs, named by pool and volume. Only libvirt on the
 	// VM's host knows their paths.
 	Volumes []Volume
-	tpm     bool
+	// MACs are as in haven.VMInfo.
+	MACs string
+	tpm  bool
 }
 
 // Volume is a volume of one of libvirt's storage pools.
@@ -94,6 +97,13 @@ func (p *Parsed) devices(d *libvirtxml.DomainDeviceList) {
 	for i := range d.Disks {
 		p.disk(&d.Disks[i])
 	}
+	var macs []string
+	for i := range d.Interfaces {
+		if mac := d.Interfaces[i].MAC; mac != nil {
+			macs = append(macs, strings.ToLower(mac.Address))
+		}
+	}
+	p.MACs = strings.Join(macs, " ")
 	p.obstacles(d)
 }
 

@@ -30,6 +30,7 @@ type definition struct {
 	sha    string
 	memory uint64
 	vcpus  int
+	macs   string
 	policy bool // it has a haven element
 	// disks, source and persistent are as in haven.VMInfo.
 	disks      haven.DiskSum
@@ -277,7 +278,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 		c.mu.Unlock()
 	}
 	vm.DefinitionSHA, vm.MemoryMiB, vm.VCPUs, vm.HasPolicy = def.sha, def.memory, def.vcpus, def.policy
-	vm.DiskSum, vm.SourceSHA = def.disks, def.source
+	vm.DiskSum, vm.SourceSHA, vm.MACs = def.disks, def.source, def.macs
 	if def.manager != haven.ManagerCloudStack || !vm.Persistent {
 		vm.Manager = def.manager
 	}
@@ -294,7 +295,7 @@ func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) defin
 		return definition{sha: sha}
 	}
 	_, found, err := Policy(xml)
-	return definition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, policy: found || err != nil, manager: ManagerOf(xml, false)}
+	return definition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, macs: p.MACs, policy: found || err != nil, manager: ManagerOf(xml, false)}
 }
 
 // storedAt is when libvirt last wrote the definition to the host's own disk.

@@ -34,6 +34,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs/prom"
 	"github.com/haven-ha/haven/internal/pki"
 	"github.com/haven-ha/haven/internal/sys/diskspace"
+	"github.com/haven-ha/haven/internal/sys/nexthop"
 	"github.com/haven-ha/haven/internal/sys/systemd"
 	"github.com/haven-ha/haven/storagebeat"
 	"github.com/haven-ha/haven/vmrestart"
@@ -94,7 +95,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	d = agent.Deps{
 		Config: cfg, Live: config.NewLive(cfg), Host: r.Host, Version: r.Version, Net: netx.Real{}, Log: r.Log, Metrics: prom.NewMetrics(), Boottime: service.Boottime,
 		Echo: icmp.Pinger{}, UUID: service.SystemUUID(service.KernelUUID), Machine: diagnose.NewMachine("/", r.ConfigOptions...),
-		Services: services, ReadLog: services.Journal,
+		Services: services, ReadLog: services.Journal, NextHops: nexthop.MACs,
 	}
 	if len(r.LockChild) > 0 {
 		d.Machine.Locks = diagnose.NewLockProber(r.LockChild...)

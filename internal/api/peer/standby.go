@@ -29,4 +29,20 @@ type StandbyAnswer struct {
 	Unreachable []haven.HostID `json:"unreachable,omitempty"`
 	// StoreVoteError says why it could not lead with the store's vote.
 	StoreVoteError string `json:"store_vote_error,omitempty"`
+	// NextHops has those that its kernel knows.
+	NextHops []NextHop `json:"next_hops,omitempty"`
+}
+
+// Destination is a store, a host's fence device or, with only Host set, a voter.
+type Destination struct {
+	Store  string       `json:"store,omitempty"`
+	Host   haven.HostID `json:"host,omitempty"`
+	Device string       `json:"device,omitempty"`
+}
+
+// NextHop says where a voter sends its packets for a destination.
+type NextHop struct {
+	Destination
+	// MACs has one entry for each address of the destination; "" if the kernel knows none.
+	MACs []string `json:"macs"`
 }

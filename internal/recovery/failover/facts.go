@@ -71,6 +71,8 @@ type Host struct {
 	Health Health
 	// DifferentStores are the names under which it has another store than most hosts.
 	DifferentStores []string
+	// Routers names its VMs that are the next hop to a fence device, a store or a voter.
+	Routers string
 	// Impostor is why another machine that runs under its name is refused.
 	Impostor string
 	// OtherMaster is the master that it follows, if that is not this one.
@@ -94,6 +96,7 @@ type Host struct {
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	h.Overcommitted = p.Overcommitted(id)
+	h.Routers = p.Routers(id)
 	if alone := []haven.HostID{id}; h.InService {
 		h.Hang, h.Mains = p.Predict(id, recovery.Hung, alone), p.Predict(id, recovery.MainsLost, alone)
 	}

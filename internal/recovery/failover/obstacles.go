@@ -29,6 +29,8 @@ func describe(o recovery.Obstacle) finding {
 		x.detail = "the remaining hypervisor cannot use a heartbeat store, so the failure is confirmed only if a witness becomes the master"
 	case recovery.FaultDevice:
 		x = deviceFinding(o.Host, o.Device)
+	case recovery.FaultRouter:
+		x = routerFinding(o.Host, o.Hold.Detail)
 	case recovery.FaultLibvirt:
 		x = blocking(client.CauseLibvirtDown, o.Host, "libvirt cannot list the VMs, so restarts would wait: "+o.Hold.Detail, fixLibvirt)
 	case recovery.FaultAgentStopped:
@@ -67,6 +69,11 @@ func holdFinding(host haven.HostID, hold haven.Hold) finding {
 			strings.TrimSuffix(plain.HoldAdvice(hold.Reason, "", "").String(), "."))
 	}
 	return blocking(cause, host, strings.ReplaceAll(row.Problem, "{detail}", hold.Detail), row.Fix)
+}
+
+func routerFinding(host haven.HostID, routers string) finding {
+	return blocking(client.CauseRouterVM, host, routers+", and would go down with it",
+		"Give each host an address in that network, or move that VM's job to a machine outside the cluster")
 }
 
 func deviceFinding(host haven.HostID, d recovery.Device) finding {
@@ -112,8 +119,11 @@ func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 		}
 	}
 	hang, mains = append(hang, lockedAfterCut(h, &h.Hang)...), append(mains, lockedAfterCut(h, &h.Mains)...)
+	if h.Routers != "" {
+		warnings = append(warnings, routerFinding(h.ID, h.Routers).at(client.LevelWarning))
+	}
 	for _, o := range h.Hang.Spare {
-		if o.Pending || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
+		if o.Pending || o.Fault == recovery.FaultRouter || o.Hold.Reason == haven.HoldNoDevice && h.Hang.First.Proof == haven.ProofStorageCut {
 			continue
 		}
 		x := describe(o)

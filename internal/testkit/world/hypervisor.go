@@ -49,9 +49,13 @@ func parse(data []byte) (*vm, error) {
 	if err != nil {
 		return nil, err
 	}
+	parsed, err := libvirt.Parse(data)
+	if err != nil {
+		return nil, err
+	}
 	v := &vm{disks: d.paths(), info: haven.VMInfo{
 		ID: id, Name: d.Name, State: haven.VMShutOff, Persistent: true, MemoryMiB: d.Memory, VCPUs: max(1, d.VCPU),
-		HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true),
+		HasPolicy: facts.HasPolicy, Manager: libvirt.ManagerOf(data, true), MACs: parsed.MACs,
 	}}
 	v.setXML(slices.Clone(data))
 	return v, nil

@@ -38,6 +38,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	reached, living := pl.d.SelfCheck.Reach()
 	f.Detector, f.Living, f.FailuresLeft = detectorcfg.Of(cfg), living, j.Output.Allowed-j.Output.Bad
 	f.Election, f.DiskIdle, f.Probe = pl.electionTime(), cfg.Detection.DiskIdle, min(detect.ProbeAfterOff, cfg.Detection.ProbeTimeout)
+	f.NextHops = pl.votersHops(others)
 	pl.dropouts.expire(now)
 	unseen := pl.disksUnseen(m, others)
 	for _, id := range pl.d.Hosts.All() {

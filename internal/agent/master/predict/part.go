@@ -3,6 +3,8 @@
 package predict
 
 import (
+	"log/slog"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,7 +35,11 @@ type Deps struct {
 	Credentials *pki.Credentials
 	HasMounts   bool // false on most simulated hosts
 	Host        haven.HostID
+	Log         *slog.Logger
 	Version     string
+
+	NextHops     func([]netip.Addr) (map[netip.Addr]string, error) // optional
+	StoreServers func(config.Store) []netip.Addr                   // only with HasMounts
 
 	Clock    evidence.Clock
 	Evidence *evidence.Store
@@ -68,6 +74,7 @@ type Planner struct {
 	// dormant has the inventories of hosts whose libvirt is stopped.
 	dormant  sync.Map
 	diskTest atomic.Pointer[diskTest]
+	ownHops  atomic.Pointer[ownHops]
 
 	CapacityCache CapacityCache
 	placements    atomic.Pointer[placements]

@@ -95,6 +95,7 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 	var wg sync.WaitGroup
 	wg.Go(func() { pl.testDisks(ctx, q.Watched) })
 	wg.Go(func() { pl.askDormant(ctx, m) })
+	wg.Go(func() { pl.nextHops(fresh) })
 	for _, id := range pl.d.Consensus.KnownVoters() {
 		if id == pl.d.Host || !m.LastInput().Hosts[id].Connected {
 			continue
@@ -158,6 +159,7 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 		}
 	}
 	a.StoreVoteError = pl.d.Consensus.Election.Store().Error
+	a.NextHops = pl.nextHops(q.Fresh)
 	a.Devices = map[haven.HostID][]client.DeviceWord{}
 	for _, id := range q.Hosts {
 		a.Devices[id] = pl.d.Power.ViewDevices(id, pl.d.Power.LedgerTrust(id), time.Now())

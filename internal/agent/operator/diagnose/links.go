@@ -35,15 +35,25 @@ func readSubnets() subnets {
 // storeServers returns the addresses of the servers that stores are mounted from.
 func storeServers(cfg *config.Config, mounts string) (servers []netip.Addr) {
 	for _, s := range cfg.Heartbeat.Stores {
-		mount := MountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mounts)
-		if mount == nil {
-			continue
-		}
-		for _, option := range mount.Options {
-			text, isServer := strings.CutPrefix(option, "addr=")
-			if addr, err := netip.ParseAddr(text); isServer && err == nil {
-				servers = append(servers, addr)
-			}
+		servers = append(servers, serversOf(s, mounts)...)
+	}
+	return servers
+}
+
+// StoreServers returns the addresses from which a store is mounted, as far as the mount table has them.
+func (m *Machine) StoreServers(s config.Store) []netip.Addr {
+	return serversOf(s, m.text("proc/self/mountinfo"))
+}
+
+func serversOf(s config.Store, mounts string) (servers []netip.Addr) {
+	mount := MountOfStore(doctor.Store{Type: s.Type, Place: s.Place()}, mounts)
+	if mount == nil {
+		return nil
+	}
+	for _, option := range mount.Options {
+		text, isServer := strings.CutPrefix(option, "addr=")
+		if addr, err := netip.ParseAddr(text); isServer && err == nil {
+			servers = append(servers, addr)
 		}
 	}
 	return servers
