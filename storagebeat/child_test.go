@@ -678,3 +678,19 @@ func TestMonitorsOnARealStore(t *testing.T) {
 	sees("c", haven.Yes)
 	sees("b", haven.No)
 }
+
+func TestChildUsesAStoreThatAppearsLater(t *testing.T) {
+	store, id := makeStore(t, "prod")
+	path := filepath.Join(t.TempDir(), ".haven")
+	c, _ := startChild(t, path, time.Minute)
+	if _, err := c.ReadAll(t.Context()); !errors.Is(err, ErrNoIdentity) {
+		t.Fatalf("at an empty mount point: %v", err)
+	}
+	rename(t, store, path)
+	if err := c.Write(t.Context(), rawOf(t, beatOf(id.ID, "kvm-01", WriterAgent, 1))); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := c.ReadAll(t.Context()); err != nil || len(got.Beats) != 1 {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}

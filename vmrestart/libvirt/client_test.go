@@ -230,6 +230,16 @@ func TestDefinitionsAreReadOnHints(t *testing.T) {
 	}
 }
 
+func TestInventoryHasMACAddresses(t *testing.T) {
+	d := shutOff(1)
+	d.xml = strings.Replace(d.xml, "</domain>", `<devices><interface type='user'><mac address='52:54:00:AB:00:01'/></interface>
+		<interface type='user'/><interface type='user'><mac address='52:54:00:ab:00:02'/></interface></devices></domain>`, 1)
+	inv, err := newClient(t, newFake(t, d)).Inventory(t.Context())
+	if vm, _ := inv.Find(vmNumber(1)); err != nil || vm.MACs != "52:54:00:ab:00:01 52:54:00:ab:00:02" {
+		t.Errorf("got %+v, %v", vm, err)
+	}
+}
+
 // Events are coalesced and never block, and their connection is made anew.
 func TestHints(t *testing.T) {
 	d := running(1)

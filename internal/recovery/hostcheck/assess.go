@@ -149,7 +149,7 @@ func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host h
 			if fails(c, late); c.Met == haven.No && data {
 				unusable.NeedCheck, unusable.Missing = c, true
 			}
-			if c.Met == haven.No && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
+			if c.Met == haven.No && !c.Unmounted && (need.Kind == haven.NeedDisk || need.Kind == NeedReadable) {
 				absent = append(absent, need.Name)
 			}
 		}

@@ -53,6 +53,9 @@ func TestStatusNamesALateMountWithoutAStore(t *testing.T) {
 		}
 		c.Calm(time.Minute)
 		expectUnmounted(c, "/shared is not mounted on "+string(c.At(1).ID), "mount /shared")
+		c.At(1).PowerOff(false) // Now the planner gives the reason, and not a refusal by the VM's own host.
+		c.Sleep(time.Minute)
+		expectUnmounted(c, "/shared is not mounted on "+string(c.At(2).ID), "mount /shared")
 		c.DelayMounts(c.At(2), false) // Any host with the mount will do.
 		c.Recovered(time.Minute, 1)
 	}})
@@ -60,14 +63,14 @@ func TestStatusNamesALateMountWithoutAStore(t *testing.T) {
 
 // expectUnmounted checks that the status leads with a missing mount, and that nothing gives other advice.
 func expectUnmounted(c *sim.Cluster, title, command string) {
-	st, err := c.Status(c.At(1))
+	st, err := c.Status(c.At(3))
 	if err != nil || !strings.Contains(st.Sentence, title) || st.Summaries[0].Command != command {
 		c.Broken("want %q and %q, got %q, %+v, %v", title, command, st.Sentence, st.Summaries, err)
 	}
 	said := answersTo(c, "/v1/status", "/v1/vms")
-	for _, wrong := range []string{"accept-changed-disks", "resumes by itself", "store init"} {
+	for _, wrong := range []string{"accept-changed-disks", "resumes by itself", "store init", "no store identity", "local-disk"} {
 		if strings.Contains(said, wrong) {
-			c.Broken("%q is advised in %s", wrong, said)
+			c.Broken("%q misleads in %s", wrong, said)
 		}
 	}
 }
@@ -76,11 +79,10 @@ func answersTo(c *sim.Cluster, paths ...string) string {
 	var all []byte
 	for _, path := range paths {
 		var answer json.RawMessage
-		if err := c.Ask(c.At(1), path, &answer); err != nil {
+		if err := c.Ask(c.At(3), path, &answer); err != nil {
 			c.Broken("%s: %v", path, err)
 		}
 		all = append(all, answer...)
 	}
-	println(string(all)) //DEBUG
 	return string(all)
 }

@@ -157,6 +157,11 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
 		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = failover.StoreWorks(rep.Observer.Stores)
+	for _, u := range rep.Unmounted {
+		if u.Store && h.StoreWorks == haven.No {
+			h.StoreWhy = u.Point + " is not mounted"
+		}
+	}
 }
 
 func (pl *Planner) placementsOf(m *master.Term) *placements {

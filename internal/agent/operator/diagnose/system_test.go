@@ -42,6 +42,12 @@ func TestSystemSettings(t *testing.T) {
 		"context mount":  {files: files{useNFS: "0 0", mounts: nfs + ",context=system_u:object_r:svirt_image_t:s0"}},
 		"labelled NFS":   {files: files{useNFS: "0 0", mounts: nfs + ",seclabel"}},
 
+		"mount gives up":  {files: files{"etc/fstab": "nas:/vms /vms nfs hard,_netdev"}, want: "warn disks: /vms .*does not keep trying.*option bg"},
+		"mounted by hand": {files: files{"etc/fstab": ""}, want: "warn disks: /vms is not mounted at boot"},
+		"store not mounted": {files: files{mounts: "22 1 8:1 / / rw - xfs /dev/sda1 rw"}, want: "fail stores: store vms: /vms is not mounted .*'mount /vms'", change: func(c *config.Config) {
+			c.Heartbeat.Stores = []config.Store{{Name: "vms", Type: "dir", Path: "/vms/.haven"}}
+		}},
+
 		"local dump":     {files: files{kdump: localDump}, want: "fail fencing: .*no network.*'fence_kdump_nodes 10.0.0.2'"},
 		"empty nodes":    {files: files{kdump: `fence_kdump_nodes "" # later`}, want: "fail fencing: .*no fence_kdump_nodes"},
 		"no sender":      {files: files{sender: ""}, want: "fail fencing: .*not installed.*dnf install fence-agents-kdump"},
@@ -62,6 +68,7 @@ func TestSystemSettings(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			root := t.TempDir()
 			all := files{enforce: "1", useNFS: "1 1", mounts: nfs, kdump: localDump + "fence_kdump_nodes b", sender: "ELF", ceph: "[global]"}
+			all["etc/fstab"] = "nas:/vms /vms nfs bg"
 			maps.Copy(all, tt.files)
 			maps.DeleteFunc(all, func(_, text string) bool { return text == "" })
 			for file, text := range all {
@@ -84,13 +91,17 @@ func TestSystemSettings(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			var stores []doctor.Store
+			for _, s := range cfg.Heartbeat.Stores {
+				stores = append(stores, doctor.Store{Name: s.Name, Error: "no store identity"})
+			}
 			report := doctor.Examine(doctor.Seen{Facts: []doctor.Facts{
-				{Host: "a", System: read.System},
+				{Host: "a", System: read.System, Stores: stores},
 				{Host: "b", Disks: []doctor.DiskDir{{Mount: doctor.Mount{Point: "/vms", Type: "nfs4"}}}},
 			}})
 			var got []string
 			for _, f := range report.Findings {
-				if f.Weight != doctor.OK && (f.Check == "disks" || f.Check == "fencing") {
+				if f.Weight != doctor.OK && (f.Check == "disks" || f.Check == "stores" || f.Check == "fencing") {
 					got = append(got, fmt.Sprintf("%s %s: %s %s", f.Weight, f.Check, f.Found, f.Do))
 				}
 			}
