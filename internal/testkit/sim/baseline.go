@@ -202,7 +202,9 @@ func (b *baseline) sample(site siteState) {
 	defer b.mu.Unlock()
 	now := b.c.Now()
 	for i, h := range site.hosts {
-		b.hosts[i].outage.observe(now, !h.quorum || !h.heartbeats)
+		// One of two hosts has no quorum until the store votes for it, even if only the master has failed.
+		electable := len(site.hosts) == 2 && h.agent && !site.hosts[1-i].heartbeats
+		b.hosts[i].outage.observe(now, !h.quorum && !electable || !h.heartbeats)
 		b.hosts[i].silent.observe(now, !h.quorum && !h.heartbeats)
 		b.hosts[i].useless.observe(now, !site.canTakeOver(i))
 		b.hosts[i].noBMC.observe(now, !h.bmc)
