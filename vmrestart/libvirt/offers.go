@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -194,8 +195,12 @@ func cpuModels(text string) ([]string, error) {
 	return someNames(all), nil
 }
 
-// hostBridges lists the host's bridges. Those of Open vSwitch look like any other
-// virtual device without another end; where there is one, all of these are listed.
+// tunPersist is IFF_PERSIST in a device's tun_flags.
+const tunPersist = 0x0800
+
+// hostBridges lists the host's bridges. The kernel does not mark those of Open vSwitch, so every device
+// that could be one is listed: with the kernel datapath, virtual devices without another end, and with
+// the userspace datapath, persistent tap devices. The tap devices that libvirt creates are not persistent.
 func hostBridges(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -209,12 +214,16 @@ func hostBridges(dir string) ([]string, error) {
 		data, _ := os.ReadFile(filepath.Join(dir, device, file)) // A device may vanish at any time.
 		return strings.TrimSpace(string(data))
 	}
-	openVSwitch := there("ovs-system")
+	persistentTap := func(device string) bool {
+		flags, err := strconv.ParseUint(text(device, "tun_flags"), 0, 32)
+		return err == nil && flags&tunPersist != 0
+	}
+	kernelOVS, userspaceOVS := there("ovs-system"), there("ovs-netdev")
 	var all []string
 	for _, e := range entries {
 		device := e.Name()
-		internal := openVSwitch && !there(device, "device") && !there(device, "tun_flags") && text(device, "iflink") == text(device, "ifindex")
-		if there(device, "bridge") || internal {
+		internal := kernelOVS && !there(device, "device") && !there(device, "tun_flags") && text(device, "iflink") == text(device, "ifindex")
+		if there(device, "bridge") || internal || userspaceOVS && persistentTap(device) {
 			all = append(all, "bridge:"+device)
 		}
 	}

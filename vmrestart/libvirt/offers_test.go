@@ -94,6 +94,27 @@ func TestOffers(t *testing.T) {
 	}
 }
 
+// The flags of ovs0 and ovs-netdev are those of Open vSwitch 3.1 with datapath_type=netdev.
+func TestOffersListUserspaceOpenVSwitchBridges(t *testing.T) {
+	_, c := offering(t)
+	for _, step := range []struct {
+		device, flags string
+		listed        bool
+	}{{"vnet3", "0x5002", false}, {"ovs0", "0x1802", false}, {"ovs-netdev", "0x1802", true}} {
+		dir := filepath.Join(c.opts.SysRoot, "class/net", step.device)
+		if err := os.MkdirAll(dir, 0o755); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(filepath.Join(dir, "tun_flags"), []byte(step.flags+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		o, err := c.Offers(t.Context())
+		if err != nil || slices.Contains(o.Networks, "bridge:ovs0") != step.listed || slices.Contains(o.Networks, "bridge:vnet3") {
+			t.Errorf("after adding %s: %q, %v", step.device, o.Networks, err)
+		}
+	}
+}
+
 // P5: what a libvirtd does not tell is not told, and is never none. One that has
 // no networks says so.
 func TestOffersUntold(t *testing.T) {
