@@ -168,6 +168,11 @@ func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
 	return p
 }
 
+// Pinned reports whether a VM's own policy allows only its owner, whatever else ties it there.
+func (s *State) Pinned(vm *VM) bool {
+	return slices.Equal(s.policyOf(vm, false).AllowedHosts, []haven.HostID{vm.Owner})
+}
+
 func (s *State) wished(id haven.VMID) haven.Policy {
 	if w := s.Wishes[id]; w != nil {
 		return w.Policy

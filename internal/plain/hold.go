@@ -10,6 +10,9 @@ import (
 // HoldTitle returns the cause of a hold as a short clause.
 func HoldTitle(reason string) string { return cmp.Or(holds.Of(reason).Title, reason) }
 
+// VMHoldTitle is HoldTitle for the hold of a VM.
+func VMHoldTitle(reason string) string { return cmp.Or(holds.Of(reason).VMTitle, HoldTitle(reason)) }
+
 // Hold is HoldClause with a capital, and with the names of VMs. It returns "" for no hold.
 func Hold(h haven.Hold, names Names) string { return names.In(Capital(HoldClause(h))) }
 

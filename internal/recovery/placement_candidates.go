@@ -16,7 +16,11 @@ import (
 
 // Wanted describes a VM for the planner, but for where it failed lately.
 func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
-	return describe(vm, s.PolicyOf(vm), cfg, vm.Obstacles())
+	obstacles := vm.Obstacles()
+	if len(obstacles) > 0 && s.Pinned(vm) {
+		obstacles = nil // Its user has accepted that it does not fail over.
+	}
+	return describe(vm, s.PolicyOf(vm), cfg, obstacles)
 }
 
 // wantedLive describes a VM that is to move while it runs.

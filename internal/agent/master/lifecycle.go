@@ -180,7 +180,7 @@ func (op *vmOperation) start(ctx context.Context) error {
 	case inPlace:
 		return op.startInPlace(ctx)
 	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning:
-		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.HoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
+		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.VMHoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
 	}
 	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if !s.VMs[op.VM].IsStopped() {

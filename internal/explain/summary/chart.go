@@ -275,7 +275,7 @@ func (c *chart) vm(in client.Incident, v client.IncidentVM, verdict haven.Verdic
 	case k == fateSuperseded:
 		l.set(time.Time{}, unknown, "No longer recorded")
 	case k != fateOnHost && k != fateStarting && v.Hold.Reason != "":
-		l.set(v.Hold.Since, down, "Down: "+plain.HoldTitle(v.Hold.Reason))
+		l.set(v.Hold.Since, down, "Down: "+plain.VMHoldTitle(v.Hold.Reason))
 	}
 	return l.Lane
 }

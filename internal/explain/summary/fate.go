@@ -154,7 +154,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many s
 			longest, timed, atLeast = max(longest, downFor(in, v)), true, atLeast || v.AtLeast
 		}
 		if why == "" && v.Hold.Reason != "" {
-			why = ": " + plain.HoldTitle(v.Hold.Reason)
+			why = ": " + plain.VMHoldTitle(v.Hold.Reason)
 		}
 	}
 	slices.Sort(hosts)

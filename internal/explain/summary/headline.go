@@ -109,7 +109,7 @@ func (f Facts) outageHeadline(st client.Status, live []client.Summary) string {
 func (f Facts) whyNotRunning(vm ProtectedVM) string {
 	switch {
 	case vm.Hold != "":
-		return strings.Replace(plain.HoldTitle(vm.Hold), "the VM", vm.Name, 1)
+		return strings.Replace(plain.VMHoldTitle(vm.Hold), "the VM", vm.Name, 1)
 	case vm.Condition == Starting:
 		return vm.Name
 	case !f.host(vm.Host).Connected:

@@ -9,8 +9,8 @@ import (
 
 // Row describes one hold.
 type Row struct {
-	// Title is the cause, as a short clause.
-	Title string
+	// Title is the cause, as a short clause. VMTitle, if set, replaces it when a VM is held.
+	Title, VMTitle string
 	// Vague is set if the hold's details do not name the cause, so that the title goes before them.
 	Vague bool
 	// Ends is what ends the hold, as a noun phrase.

@@ -12,10 +12,10 @@ const (
 // table is never modified.
 var table = map[string]Row{
 	haven.HoldActionNone: {
-		Title:  "automatic recovery is turned off",
+		Title: "automatic recovery is turned off", VMTitle: "the VM has the priority off",
 		Ends:   "the host's return, or a fence device or 'haven fence confirm' confirming that it is off",
 		Advice: Advice{details, showHost},
-		ForVM:  Advice{Text: "Haven is configured not to restart {vm}. Start it yourself if it should run."},
+		ForVM:  Advice{Text: "Haven is configured not to restart {vm}. Start it yourself if it should run. To have it restart on one host only, set its allowed_hosts, and give it another priority."},
 		Before: Before{"fencing-off", "fencing.action is none or blink, so a hung host is not powered off", "Set fencing.action to off or reboot, with 'haven config set' or in every haven.yaml"},
 		Manual: Manual{"Host, VM", "`fencing.action` is `none` or `blink`, the host is a witness or in maintenance, or the VM's priority is `off`.", "If the host is off, confirm it."},
 	},
@@ -167,7 +167,7 @@ var table = map[string]Row{
 		Title: "no suitable host", Vague: true,
 		Ends:   "a host that may run it and takes VMs",
 		Advice: Advice{"Make a host suitable, or bring one back. To see what each host lacks, run", "haven vms"},
-		Before: Before{"no-suitable-host", "no other host can start {detail}", "For the reasons: haven plan --fail {host}. To accept that a VM stays down: haven vm set {vm} priority=off"},
+		Before: Before{"no-suitable-host", "no other host can start {detail}", "For the reasons: haven plan --fail {host}. To keep a VM on its host, and still start it there: haven vm set {vm} allowed_hosts={host}"},
 		Manual: Manual{"VM", "No host may run it.", "Read the reason for each host in `haven vms`."},
 	},
 	haven.HoldNoQuorum: {

@@ -84,7 +84,7 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 		a.OwnStorage = c
 	}
 	policy, own := s.PolicyOf(vm), ownProblems(vm)
-	if policy.Priority == haven.PriorityOff || len(vm.Obstacles()) == 0 && slices.Equal(policy.AllowedHosts, []haven.HostID{vm.Owner}) {
+	if policy.Priority == haven.PriorityOff || s.Pinned(vm) {
 		a.State = client.FailoverOff
 		return a
 	}
@@ -198,7 +198,7 @@ func (a *Assessment) note(vm *ledger.VM, host haven.HostID, c haven.NeedCheck, o
 // ownProblems lists what keeps a VM from every other host.
 func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	for _, o := range vm.Obstacles() {
-		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Remedy: obstacleRemedy(o, vm.Name)})
+		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Remedy: obstacleRemedy(o, vm)})
 	}
 	if vm.Hold.Reason == haven.HoldOutdated {
 		all = append(all, haven.NeedCheck{
@@ -212,8 +212,8 @@ func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	return all
 }
 
-func obstacleRemedy(o haven.Obstacle, vm string) string {
-	accept := fmt.Sprintf(", or accept that it stays down with its host: haven vm set %s priority=off", vm)
+func obstacleRemedy(o haven.Obstacle, vm *ledger.VM) string {
+	accept := fmt.Sprintf(", or accept that it runs only on its host: haven vm set %s allowed_hosts=%s", plain.ShellWord(vm.Name), vm.Owner)
 	switch {
 	case o.Travels():
 		return "upgrade Haven on every host, so that TPM state is replicated"

@@ -106,7 +106,7 @@ func TestProblemsThatNeedNoQuestion(t *testing.T) {
 		remedy string
 	}{
 		{"bridge", func(vm *ledger.VM) { vm.Facts.Needs.Networks = []string{"bridge:br7"} }, client.FailoverBlocked, "create the bridge br7"},
-		{"host device", func(vm *ledger.VM) { vm.Facts.Obstacles = []haven.Obstacle{{Why: "a GPU"}} }, client.FailoverBlocked, "haven vm set web priority=off"},
+		{"host device", func(vm *ledger.VM) { vm.Facts.Obstacles = []haven.Obstacle{{Why: "a GPU"}} }, client.FailoverBlocked, "haven vm set web allowed_hosts="},
 		{"no copy of its TPM", func(vm *ledger.VM) { vm.Facts.Needs.FirmwareState = true }, client.FailoverBlocked, "log of havend on a"},
 		{"outdated definition", func(vm *ledger.VM) { vm.Hold.Reason = haven.HoldOutdated }, client.FailoverBlocked, "newer disks"},
 		{"needs not listed", func(vm *ledger.VM) { vm.NeedsEpoch = 0 }, client.FailoverUnchecked, ""},

@@ -176,7 +176,7 @@ func readinessAdvice() []adviceCase {
 			fault: func(d *desk) {
 				d.expect("haven vm set {vm} allowed_hosts={host},"+string(d.at.ID), 0)
 				operate(d.Cluster, "/v1/hosts/"+string(d.at.ID)+"/maintenance")
-			}, run: "haven vm set {vm} priority=off",
+			}, run: "haven vm set {vm} allowed_hosts={host}",
 		},
 		{
 			name: "would stay locked", shows: []any{client.CauseDisksStayLocked}, setUp: func(s *sim.Scenario) {

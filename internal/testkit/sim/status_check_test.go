@@ -340,7 +340,7 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 	switch {
 	case !m.settled, shows && !k.isNew(fmt.Sprint(line, k.at.ID, k.Master() == nil)):
 		return
-	case strings.HasSuffix(line, "priority=off"): // It gives a VM up, which the other checks expect to run. TestAdviceWorks follows it.
+	case strings.Contains(line, " allowed_hosts="): // It gives up a failover that the other checks expect. TestAdviceWorks follows it.
 		return
 	case !shows && (!k.obeys || k.r.IntN(2) == 0), forHostThatIsOff.MatchString(line) && m.hosts[k.h.ID].Boot != "":
 		return

@@ -1,0 +1,59 @@
+package sim_test
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/haven-ha/haven/internal/cli"
+	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/testkit/world"
+)
+
+// replug pulls the plug of the desk's host, and puts it back.
+func (d *desk) replug() {
+	d.h.PowerOff(true)
+	d.Sleep(time.Second)
+	d.h.PowerOn()
+}
+
+func TestAdviceForTiedVMKeepsItStarting(t *testing.T) {
+	followAdvice := func(l lifecycle) {
+		const advice = "haven vm set {vm} allowed_hosts={host}"
+		l.h.Machine.Autostart(l.vm(), true)
+		l.await([]any{client.CauseNoSuitableHost}, true)
+		l.expect("haven status", cli.ExitOK, advice, "!priority=off")
+		l.expect("haven vms", cli.ExitOK, "!priority=off")
+		l.expect(advice, cli.ExitOK)
+		l.untilReady()
+		l.expect("haven status --check", cli.ExitOK)
+		l.replug()
+		l.untilOn(l.h, l.h.N())
+	}
+	playLifecycles(t, map[string]func(lifecycle){
+		"local disk": func(l lifecycle) {
+			disks, err := world.DiskPaths(l.Definition(l.h.N()))
+			if err != nil {
+				l.Broken("%v", err)
+			}
+			for _, h := range l.allBut(l.h) {
+				h.Machine.Lack(disks...)
+			}
+			l.haven("haven plan --fail {host}", false) // It checks the other hosts at once.
+			followAdvice(l)
+		},
+		"network card of the host": func(l lifecycle) {
+			const card = "<hostdev mode='subsystem' type='pci'><source><address domain='0' bus='3' slot='0' function='0'/></source></hostdev>"
+			l.shutDown()
+			l.h.Machine.UserDefine(bytes.Replace(l.Definition(l.h.N()), []byte("</devices>"), []byte(card+"</devices>"), 1))
+			l.start(l.h)
+			followAdvice(l)
+		},
+		"the headline names the priority off": func(l lifecycle) {
+			l.expect("haven vm set {vm} priority=off", cli.ExitOK)
+			l.replug()
+			l.Sleep(time.Minute)
+			l.expect("haven status", cli.ExitOK, "^[^.]*1 VM is down: {vm} has the priority off", "allowed_hosts", "!recovery is turned off")
+		},
+	})
+}
