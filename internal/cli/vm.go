@@ -170,6 +170,9 @@ func (a *app) sayOfVM(cmd *cobra.Command, f *actFlags, vm string, act client.VMA
 		return err
 	}
 	a.showTreatment(v)
+	if act.Protect == "no" && !v.Protected {
+		a.wrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
+	}
 	return nil
 }
 

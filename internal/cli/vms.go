@@ -65,6 +65,9 @@ func protectedBy(v client.VM) string {
 	if v.RecoveredBy != "" {
 		return "by " + string(v.RecoveredBy)
 	}
+	if v.Protected && v.NotProtected != "" {
+		return "ending"
+	}
 	return yesNo(v.Protected)
 }
 

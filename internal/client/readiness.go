@@ -149,6 +149,7 @@ const (
 	CauseNotCovered      Cause = "not-covered-by-storage-cut"
 	CauseStorageCutOff   Cause = "storage-cut-awaits-upgrade"
 	CauseNoCapacity      Cause = "no-capacity"
+	CauseAutostartLost   Cause = "autostart-lost"
 	CauseOvercommitted   Cause = "memory-overcommitted"
 	CauseNoSuitableHost  Cause = "no-suitable-host"
 	CauseDisksStayLocked Cause = "disks-stay-locked"

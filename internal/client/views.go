@@ -173,7 +173,7 @@ type VM struct {
 	// manager's name for it, and Domain libvirt's.
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	Domain      string        `json:"domain,omitempty"`
-	// NotProtected is why it is not protected, in one word.
+	// NotProtected is why it is not protected, in one word. With Protected, its protection is ending.
 	NotProtected string         `json:"not_protected,omitempty"`
 	Priority     haven.Priority `json:"priority,omitempty"`
 	// Obstacles are why it can run on its host only.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/api"
 	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
@@ -43,6 +44,30 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
 	cm.notifyActed(c, q.Act, auditOf(ctx).with)
+	if wish.Protect == ledger.ProtectNo {
+		cm.awaitUnprotected(ctx, vm.VM)
+	}
 	cm.d.Planner.Replan(ctx)
 	return cm.d.Views.VM(string(vm.VM))
+}
+
+// unprotectWait bounds the wait for the end of a VM's protection, which needs a report from its host.
+const unprotectWait = time.Second
+
+// awaitUnprotected waits until the ledger has dropped a VM, so that the answer shows the result.
+func (cm *Commands) awaitUnprotected(ctx context.Context, id haven.VMID) {
+	ctx, cancel := context.WithTimeout(ctx, unprotectWait)
+	defer cancel()
+	for {
+		changed, protected := cm.d.Ledger.Changed(), false
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { protected = s.VMs[id] != nil && !s.VMs[id].Passenger })
+		if !protected {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -34,7 +34,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	errs := []error{err}
 	for id, paths := range links {
 		was, taken := all[id]
-		if !taken {
+		if !taken || was.Lost {
 			continue
 		}
 		// Autostart was switched on again. Remember that too, to restore it later.
@@ -49,7 +49,7 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 		}
 		_, _ = fmt.Fprintf(out, "%s is protected: disabled its autostart again, because Haven starts it\n", was.Name)
 	}
-	off, err := files.TakeOffGuests(func(id haven.VMID) bool { _, taken := all[id]; return taken })
+	off, err := files.TakeOffGuests(func(id haven.VMID) bool { was, taken := all[id]; return taken && !was.Lost })
 	for _, id := range off {
 		_, _ = fmt.Fprintf(out, "%s is protected: Haven starts it instead of libvirt-guests\n", all[id].Name)
 	}
@@ -86,7 +86,7 @@ func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, s
 	for _, id := range slices.Sorted(maps.Keys(all)) {
 		was := all[id]
 		switch {
-		case !was.Here:
+		case !was.Here && !was.Lost:
 			_, _ = fmt.Fprintf(out, "%s belongs to another host: its autostart stays off here\n", was.Name)
 		case was.Autostart && !was.Ours(boot):
 			_, _ = fmt.Fprintf(out, "%s may have moved to another host since this one rebooted, so its autostart stays off here; if it has not, run: virsh autostart %s\n", was.Name, was.Name)

@@ -82,7 +82,7 @@ func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.
 	if err != nil {
 		return &doctor.VMManager{Error: "cannot read the list of VMs whose autostart Haven manages: " + err.Error()}, nil
 	}
-	protected := func(id haven.VMID) bool { _, is := taken[id]; return is }
+	protected := func(id haven.VMID) bool { was, is := taken[id]; return is && !was.Lost }
 	return diagnose.VMFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
 }
 

@@ -89,6 +89,8 @@ type Report struct {
 	ConfigSHA string `json:"config_sha,omitempty"`
 	// Settings is the version of the cluster's settings that the agent runs.
 	Settings SettingsState `json:"settings,omitzero"`
+	// LostAutostarts names unprotected VMs here whose autostart Haven has left off.
+	LostAutostarts []string `json:"lost_autostarts,omitempty"`
 	// LostPaths are the network paths from this host that have failed.
 	LostPaths []LostPath `json:"lost_paths,omitempty"`
 	// Unmounted are the mount points that the host needs now, and on which nothing is mounted.

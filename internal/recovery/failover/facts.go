@@ -84,6 +84,8 @@ type Host struct {
 	Hang, Mains recovery.Prediction
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
+	// LostAutostarts names its unprotected VMs whose autostart Haven has left off.
+	LostAutostarts []string
 	// Overcommitted means that its VMs have more memory than restart.memory_percent allows.
 	Overcommitted bool
 	// Unchecked counts its VMs whose needs were not checked on other hosts yet.

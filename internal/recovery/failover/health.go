@@ -70,6 +70,10 @@ func healthFindings(f Facts) (all []finding) {
 		if why := h.Health.Unguarded; why != "" {
 			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
 		}
+		for _, name := range h.LostAutostarts {
+			warn(client.CauseAutostartLost, name+" is not protected and no longer starts with its host, which went down before Haven had restored its autostart",
+				"If 'haven vms' shows it on no other host, run on {host}: virsh autostart "+plain.ShellWord(name))
+		}
 		if h.Health.HelperDown {
 			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",
 				"On {host}: systemctl restart haven-helper")

@@ -170,6 +170,7 @@ func readinessAdvice() []adviceCase {
 			fault: func(d *desk) { d.noHook.Store(true); restartAgent(d.Cluster, d.h) }, repair: func(d *desk) { d.noHook.Store(false); restartAgent(d.Cluster, d.h) },
 		},
 		{name: "agent stopped", shows: []any{client.CauseHostSilent}, fault: func(d *desk) { d.h.StopAgent() }, run: "systemctl start havend"},
+		{name: "autostart lost", shows: []any{client.CauseAutostartLost}, fault: unprotectAndReplug, run: "virsh autostart {vm}"},
 		{name: "would lack room", shows: []any{client.CauseNoCapacity}, fault: fillOthers, repair: func(d *desk) { d.at.Machine.Memory(16384) }},
 		{
 			name: "would lack a host", shows: []any{client.CauseNoSuitableHost},

@@ -251,6 +251,8 @@ func (d *desk) virsh(verb, name string) {
 	switch verb {
 	case "destroy":
 		m.UserStop(id, false)
+	case "autostart":
+		m.Autostart(id, true)
 	case "reset":
 		err = m.Hypervisor().Reset(context.Background(), id)
 	case "resume":

@@ -57,3 +57,36 @@ func TestAdviceForTiedVMKeepsItStarting(t *testing.T) {
 		},
 	})
 }
+
+// unprotectAndReplug pulls the plug just before the host would restore the VM's autostart.
+func unprotectAndReplug(d *desk) {
+	d.h.Machine.Autostart(d.vm(), true)
+	d.Sleep(5 * time.Second)
+	d.expect("haven vm unprotect {vm}", cli.ExitOK, "Protected no", "restores that in about 10 s")
+	d.Sleep(9 * time.Second)
+	d.replug()
+}
+
+func TestUnprotectRestoresAutostartOrWarns(t *testing.T) {
+	lost := []any{client.CauseAutostartLost}
+	playLifecycles(t, map[string]func(lifecycle){
+		"the plug is pulled afterwards": func(l lifecycle) {
+			unprotectAndReplug(l.desk)
+			l.await(lost, true)
+			l.replug()
+			l.Sleep(time.Minute)
+			l.expect("haven status", cli.ExitOK, "{vm} is not protected and no longer starts with its host", "virsh autostart {vm}")
+			l.h.Machine.Autostart(l.vm(), true)
+			l.await(lost, false)
+		},
+		"the plug was pulled before": func(l lifecycle) {
+			l.h.Machine.Autostart(l.vm(), true)
+			l.Sleep(5 * time.Second)
+			l.h.PowerOff(true)
+			l.Sleep(10 * time.Second)
+			l.expect("haven vm unprotect {vm}", cli.ExitOK, "Protected ending", "its autostart stays off until")
+			l.h.PowerOn()
+			l.poll("the autostart", 2*time.Minute, func() bool { return l.infoOn(l.h).Autostart })
+		},
+	})
+}

@@ -203,6 +203,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	if !rp.Registered() {
 		rep.Departed, _ = rp.d.Inventory.Departed()
 	}
+	rep.LostAutostarts = rp.d.Definitions.LostAutostarts()
 	rep.LostPaths = rp.d.Paths.Lost()
 	rep.Unmounted = rp.Unmounted()
 	rep.PreviousBoot = rp.previousBoot()

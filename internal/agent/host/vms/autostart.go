@@ -92,20 +92,7 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
-		err := df.takeovers.giveBack(ctx, id, func() error {
-			if !listed || !was.Here || !was.Autostart || info.Autostart {
-				return nil
-			}
-			if !was.Ours(df.d.Boot) {
-				df.d.Notices.Publish(recovery.Notice{
-					Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
-					Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
-				})
-				return nil
-			}
-			df.d.Log.Info("restoring autostart of a VM that is no longer protected", "vm", was.Name)
-			return df.d.Hypervisor.SetAutostart(ctx, id, true)
-		})
+		err := df.restoreAutostart(ctx, id, was, listed && was.Autostart && !info.Autostart)
 		cancel()
 		if err != nil {
 			df.d.Throttle.Warn(ctx, df.d.Log, "give-back/"+string(id),
@@ -113,3 +100,29 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 		}
 	}
 }
+
+// restoreAutostart ends the takeover of one VM. missing says that it is defined here without the
+// autostart that it had. After a reboot another host may have the VM, so an operator decides (P1).
+func (df *Definitions) restoreAutostart(ctx context.Context, id haven.VMID, was Taken, missing bool) error {
+	switch {
+	case missing && was.Lost:
+		return nil
+	case !missing || !was.Here:
+		return df.takeovers.giveBack(ctx, id, func() error { return nil })
+	case !was.Ours(df.d.Boot):
+		return df.takeovers.markLost(ctx, id, func() {
+			df.d.Notices.Publish(recovery.Notice{
+				Kind: notify.KindAutostartLost, Alarm: true, Host: df.d.Host, VM: id, About: string(df.d.Boot), Title: "The autostart of " + was.Name + " stays off",
+				Text: fmt.Sprintf("%s is not protected, and may have been started elsewhere while %s was down: its autostart stays off", was.Name, df.d.Host),
+			})
+		})
+	}
+	return df.takeovers.giveBack(ctx, id, func() error {
+		df.d.Log.Info("restoring autostart of a VM that is no longer protected", "vm", was.Name)
+		return df.d.Hypervisor.SetAutostart(ctx, id, true)
+	})
+}
+
+// LostAutostarts returns the names of unprotected VMs whose autostart Haven has left off. The caller
+// must not change the result.
+func (df *Definitions) LostAutostarts() []string { return *df.takeovers.lost.Load() }

@@ -41,7 +41,7 @@ func TestOnlyOwnVMsAreGivenBack(t *testing.T) {
 			df.restoreAutostarts(t.Context(), instructions{At: time.Now().Add(-ago)})
 		}
 		inv := d.Inventory.Refresh(t.Context())
-		if info, _ := inv.Find(vm1); info.Autostart != tt.want || len(m.all) != 0 {
+		if info, _ := inv.Find(vm1); info.Autostart != tt.want || (len(m.all) != 0) != tt.before || m.all[vm1].Lost != tt.before {
 			t.Errorf("%+v: autostart is %t, remembered %v", tt, info.Autostart, m.all)
 		}
 	}

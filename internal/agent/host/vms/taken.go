@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -22,6 +23,9 @@ type Taken struct {
 	// Boot is the boot in which those instructions arrived. Another host may have taken the VM
 	// while this one was down.
 	Boot haven.BootID `json:"boot,omitempty"`
+	// Lost is set if the VM is no longer protected, and this host rebooted before it restored the
+	// autostart. The record then serves only the warning, and keeps nothing from starting.
+	Lost bool `json:"lost,omitempty"`
 }
 
 // Ours reports whether this host is known to own the VM in the given boot.
@@ -69,6 +73,8 @@ type takeovers struct {
 	boot  haven.BootID
 	lock  chan struct{} // a lock with one token, so that callers can give up when the disk hangs
 	all   map[haven.VMID]Taken
+	// lost has the names in the records with Lost, for readers that must not wait for the lock.
+	lost atomic.Pointer[[]string]
 	// missingSince is when each VM was first missing from the instructions, and lastHeard when the
 	// latest instructions arrived.
 	missingSince map[haven.VMID]time.Time
@@ -84,6 +90,7 @@ func newTakeovers(store TakenStore, boot haven.BootID, log *slog.Logger) *takeov
 		log.Error("cannot read the saved autostart flags; the master will send them again", "error", err)
 	}
 	maps.Copy(t.all, all)
+	t.listLost()
 	t.lock <- struct{}{}
 	return t
 }
@@ -164,6 +171,36 @@ func (t *takeovers) giveBack(ctx context.Context, id haven.VMID, on func() error
 	})
 }
 
+// markLost records that a VM's autostart stays off and then calls report, unless the VM was taken over
+// again in the meantime.
+func (t *takeovers) markLost(ctx context.Context, id haven.VMID, report func()) error {
+	return t.locked(ctx, func() error {
+		if t.missingSince[id].IsZero() {
+			return nil
+		}
+		err := t.save(func(all map[haven.VMID]Taken) { all[id] = Taken{Name: all[id].Name, Autostart: true, Lost: true} })
+		if err == nil {
+			report()
+		}
+		return err
+	})
+}
+
+// maxLostNames bounds the names in each report.
+const maxLostNames = 16
+
+func (t *takeovers) listLost() {
+	var names []string
+	for _, was := range t.all {
+		if was.Lost {
+			names = append(names, was.Name)
+		}
+	}
+	slices.Sort(names)
+	names = names[:min(len(names), maxLostNames)]
+	t.lost.Store(&names)
+}
+
 // save applies a change on disk first, and then in memory.
 func (t *takeovers) save(change func(all map[haven.VMID]Taken)) error {
 	next := maps.Clone(t.all)
@@ -172,5 +209,6 @@ func (t *takeovers) save(change func(all map[haven.VMID]Taken)) error {
 		return err
 	}
 	t.all = next
+	t.listLost()
 	return nil
 }

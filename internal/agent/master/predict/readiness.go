@@ -151,6 +151,7 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	if now.Sub(rep.At) > pl.d.Hosts.ConnectedFor() {
 		return
 	}
+	h.LostAutostarts = rep.LostAutostarts
 	var managed bool
 	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
 	// Another version has other keys and defaults, so its fingerprint says nothing.

@@ -48,6 +48,10 @@ func (vw *Views) VMs() []client.VM {
 			if vm.Freed != nil && vm.Phase == ledger.PhaseFreed {
 				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
 			}
+			if s.OptedOut(id) {
+				v.NotProtected = string(recovery.UnprotectedOperator)
+				v.Why = s.Wishes[id].By + " turned its protection off, so Haven does not restart it; its autostart stays off until its host reports its definition"
+			}
 			out = append(out, v)
 		}
 		out = vw.d.Platform.DescribeVMs(s, append(out, vw.unprotected(s)...))
