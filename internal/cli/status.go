@@ -240,6 +240,8 @@ func (a *app) held(h client.Held, summarised bool) string {
 	}
 	switch reason := h.Hold.Reason; {
 	case reason == haven.HoldMaintenance && h.Of == "host": // An older master has no summary for it.
+	case summarised && h.Of == "vm":
+		return what + a.hold(h.Hold, plain.VMHoldTitle(reason))
 	case summarised && reason != haven.HoldFlapping:
 		return what + a.hold(h.Hold, plain.HoldTitle(reason))
 	case summarised || h.Host == "" && len(h.VMs) == 0:

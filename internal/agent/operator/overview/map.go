@@ -177,7 +177,7 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 		NetworkProblem: vm.NetworkProblem,
 	}
 	if t.Hold != "" {
-		t.Why = plain.Sentence(plain.HoldTitle(t.Hold))
+		t.Why = plain.Sentence(plain.VMHoldTitle(t.Hold))
 	}
 	if from := f.from[vm.VM]; from != on.Host {
 		t.From = from
