@@ -62,6 +62,13 @@ func TestBootGate(t *testing.T) {
 	if err := BootGate(dir, files, &out); err == nil {
 		t.Error("a damaged record passes")
 	}
+	// A record that only warns of a lost autostart holds nothing back.
+	if err := store.Save(map[haven.VMID]vms.Taken{gateVM1: {Name: "ours", Autostart: true, Lost: true}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := BootGate(dir, files, &out); err != nil {
+		t.Error(err)
+	}
 	if links, guests := stands(); len(links) != 2 || !strings.Contains(guests, string(gateVM1)) || out.Len() > 0 {
 		t.Errorf("touched: %v, %q, %s", links, guests, out.String())
 	}
