@@ -127,8 +127,15 @@ func TestFstabIsReadAsSystemdDoes(t *testing.T) {
 func TestFindsMountsThatGiveUp(t *testing.T) {
 	var table strings.Builder
 	for _, m := range [][2]string{
-		{"/", "ext4"}, {"/plain", "nfs4"}, {"/good", "nfs4"}, {"/good/child", "nfs4"}, {"/by-hand", "nfs"},
-		{"/ceph", "ceph"}, {"/pool", "nfs4"}, {"/net", "autofs"}, {"/net/nas", "nfs4"},
+		{"/", "ext4"},
+		{"/plain", "nfs4"},
+		{"/good", "nfs4"},
+		{"/good/child", "nfs4"},
+		{"/by-hand", "nfs"},
+		{"/ceph", "ceph"},
+		{"/pool", "nfs4"},
+		{"/net", "autofs"},
+		{"/net/nas", "nfs4"},
 	} {
 		table.WriteString("30 22 0:40 / " + m[0] + " rw - " + m[1] + " nas:/a rw\n")
 	}
