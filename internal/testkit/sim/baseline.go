@@ -57,7 +57,7 @@ type baselineVM struct {
 // baselineHost is the recent past of a host.
 type baselineHost struct {
 	outage  period // it lacked a quorum or the storage
-	silent  period // it lacked both
+	silent  period // it lacked both, or had no kernel
 	useless period // its reset could have helped nobody
 	noBMC   period // its BMC could not be reached
 	sentOff bool   // Haven has sent it a power-off since its agent last started
@@ -205,7 +205,7 @@ func (b *baseline) sample(site siteState) {
 		// One of two hosts has no quorum until the store votes for it, even if only the master has failed.
 		electable := len(site.hosts) == 2 && h.agent && !site.hosts[1-i].heartbeats
 		b.hosts[i].outage.observe(now, !h.quorum && !electable || !h.heartbeats)
-		b.hosts[i].silent.observe(now, !h.quorum && !h.heartbeats)
+		b.hosts[i].silent.observe(now, h.boot == "" || !h.quorum && !h.heartbeats)
 		b.hosts[i].useless.observe(now, !site.canTakeOver(i))
 		b.hosts[i].noBMC.observe(now, !h.bmc)
 	}

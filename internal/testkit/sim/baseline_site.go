@@ -69,7 +69,8 @@ func (c *Cluster) siteState() siteState {
 	return site
 }
 
-// hasQuorum reports whether a host reaches enough voters. All hosts vote; with two, so does the store.
+// hasQuorum reports whether a host reaches enough voters. With two hosts, the store votes too. With
+// more, the master may have taken the vote from hosts that are off.
 func (s siteState) hasQuorum(h *Host) bool {
 	votes, voters := 0, len(s.hosts)
 	for i, other := range h.c.hosts {
@@ -81,7 +82,7 @@ func (s siteState) hasQuorum(h *Host) bool {
 		master := h.c.Master()
 		return master == nil || master == h
 	}
-	return 2*votes > voters
+	return 2*votes > voters || voters > 3 && s.hosts[h.n].agent && h.sample().backed
 }
 
 // hasMaster reports whether some host could be the master, and evaluate the others.
