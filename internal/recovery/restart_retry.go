@@ -127,11 +127,13 @@ func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 }
 
 // failures returns the hosts on which a VM failed lately, ranked by the latest failure on each. A
-// lock on its disks does not count against a host at first.
+// lock on its disks does not count against a host at first. Nor does a refusal by the VM's last host
+// once that host is healthy again, as after a late mount.
 func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {
-		if rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.Locked || a.Counts()) {
+		outdated := a.Status == haven.OrderRefused && a.Host == vm.LastHost && a.At.Before(rs.healthySince[a.Host])
+		if !outdated && rs.now.Sub(a.At) < ledger.AttemptsWindow && (!a.Locked || a.Counts()) {
 			failed[a.Host] = i + 1
 		}
 	}

@@ -2,6 +2,7 @@ package sim_test
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +39,11 @@ func TestVMsStartWhenLateMountsArrive(t *testing.T) {
 			c.DelayMounts(h, false)
 		}
 		c.Recovered(time.Minute, 1, 2, 3)
+		for _, h := range c.Hosts() {
+			if on := c.World.RunsOn(sim.VMID(h.N())); !slices.Contains(on, h.ID) {
+				c.Broken("the VM of %s runs on %v", h.ID, on)
+			}
+		}
 		untilHealthy(c)
 		if said := answersTo(c, "/v1/status"); strings.Contains(said, "not mounted on") {
 			c.Broken("after the mounts arrived: %s", said)
