@@ -19,6 +19,9 @@ func keepsRoom(s *ledger.State, in *Input, vm *ledger.VM) bool {
 	if !waits || vm.Desired != ledger.DesiredRunning || vm.GaveUp != nil || s.ClaimOn(vm.ID).Host != "" {
 		return false
 	}
+	if vm.Hold.Reason == haven.HoldOutdated { // It may wait days for an operator.
+		return false
+	}
 	policy, view := s.PolicyOf(vm), in.Hosts[vm.LastHost]
 	allowed := len(policy.AllowedHosts) == 0 || slices.Contains(policy.AllowedHosts, vm.LastHost)
 	return allowed && policy.Priority != haven.PriorityOff && view.Connected && view.Inventory.Has(vm.ID) != haven.Yes
