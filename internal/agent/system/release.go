@@ -64,6 +64,10 @@ func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]
 			}
 			continue
 		}
+		if was.Lost { // It is no longer protected, so its autostart is the operator's.
+			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellWord(was.Name))
+			continue
+		}
 		own := which == handover.ReleaseAll && was.Here || which == handover.ReleaseCurrent && was.Ours(boot)
 		if own && !was.Autostart {
 			continue
