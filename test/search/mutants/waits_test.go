@@ -25,7 +25,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a survivor gives no host time to boot", promise: "P12", file: "internal/agent/watch/detect/outage.go",
-			old: " || lp.grace.bootWait(h.ID) > 0", new: "", tests: "internal/testkit/sim", only: "TestHostsThatFailedWithTheQuorumGetTimeToBoot",
+			old: " || lp.bootWait(h.ID, now) > 0", new: "", tests: "internal/testkit/sim", only: "TestHostsThatFailedWithTheQuorumGetTimeToBoot",
 		},
 		{
 			name: "a power-on races with the lock release", promise: "P11", file: "internal/recovery/fence_poweron_rules.go",

@@ -38,7 +38,7 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	lp.lateHosts.Step(at, step)
 	for i := range in.Hosts {
 		h := &in.Hosts[i]
-		h.Awaited = lp.lateHosts.Left(h.ID, step.Wait) > 0 || lp.grace.bootWait(h.ID) > 0
+		h.Awaited = lp.lateHosts.Left(h.ID, step.Wait) > 0 || lp.bootWait(h.ID, now) > 0
 	}
 }
 

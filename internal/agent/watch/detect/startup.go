@@ -51,8 +51,9 @@ const clockMargin = 10 * time.Second
 // powerWasLost reports whether a loss of power may have ended the quorum that returned at the given time:
 // a host has rebooted since, or a missing host's BMC fell silent too. Otherwise only the network failed.
 func powerWasLost(s *ledger.State, returned time.Time) bool {
+	since := returned.Add(-clockMargin)
 	for _, h := range s.Hosts {
-		if in := s.Incidents[h.Incident]; h.RebootedAt.After(returned.Add(-clockMargin)) || in != nil && in.BMCLost {
+		if in := s.Incidents[h.Incident]; h.RebootedAt.After(since) || in != nil && in.BMCLost && in.OpenedAt.After(since) {
 			return true
 		}
 	}
@@ -60,11 +61,17 @@ func powerWasLost(s *ledger.State, returned time.Time) bool {
 }
 
 // bootWait returns how much longer a host that fell silent with the quorum may be booting, or 0.
-func (g *grace) bootWait(host haven.HostID) time.Duration {
-	if g.seen[host] {
+// A storage cut is the only proof for a host whose power stays away, so that waits only if the host is on.
+func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
+	left := lp.grace.bootLeft
+	if left == 0 || lp.grace.seen[host] {
 		return 0
 	}
-	return g.bootLeft
+	returned := now.Add(left - evidence.BootTime)
+	if _, on := lp.d.Power.Readings.Outage(host, now, returned); !on && len(lp.d.Power.Storage(host)) > 0 {
+		return 0
+	}
+	return left
 }
 
 // allBooted notes the hosts that are up, and reports whether the grace protects no other from fencing.

@@ -58,8 +58,8 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 			add(recovery.TimerWatchdog, id, now+count.Left)
 		}
 		switch {
-		case result.Hold.Reason == haven.HoldAfterOutage && lp.grace.bootWait(id) > 0:
-			add(recovery.TimerBoot, id, now+lp.grace.bootWait(id))
+		case result.Hold.Reason == haven.HoldAfterOutage && lp.bootWait(id, j.At) > 0:
+			add(recovery.TimerBoot, id, now+lp.bootWait(id, j.At))
 		case result.Hold.Reason == haven.HoldAfterOutage:
 			add(recovery.TimerAfterOutage, id, now+lp.lateHosts.Left(id, cfg.StartUpGrace))
 		case result.Verdict == haven.VerdictUnreachable:
@@ -68,7 +68,7 @@ func (lp *Loop) addTimers(j *Result, in *detector.Input) {
 		case h.Storeless:
 			add(recovery.TimerDiskIdle, id, result.SuspectedSince+cfg.DiskIdle)
 		case bootWait > 0 && !slices.ContainsFunc(h.Beats, func(b detector.Beat) bool { return b.Changed }):
-			add(recovery.TimerBoot, id, now+max(bootWait, lp.grace.bootWait(id)))
+			add(recovery.TimerBoot, id, now+max(bootWait, lp.bootWait(id, j.At)))
 		}
 	}
 }
