@@ -187,6 +187,7 @@ func (c EndFence) apply(s *State, _ Position) error {
 		return nil
 	}
 	a.EndedAt, a.Proved, a.Detail, a.NothingSent = c.At, c.Proved, c.Detail, c.NothingSent
+	a.StillOn = c.StillOn
 	s.settleAttempt(c)
 	if in.Proof == nil {
 		s.finished(in.ID) // Another attempt would be something new.

@@ -230,6 +230,8 @@ type EndFence struct {
 	// NothingSent means that no power command can have left, so the attempt does not
 	// count against the cap.
 	NothingSent bool `json:"nothing_sent,omitempty" level:"3"`
+	// StillOn is as in FenceAttempt.
+	StillOn bool `json:"still_on,omitempty" level:"6"`
 }
 
 // ProveDead records a proof: the host's boot is over and its VMs are free.

@@ -56,7 +56,11 @@ func (s *State) SwitchedOff(in *Incident) bool {
 	if in.Proof == nil {
 		return false
 	}
-	sent, kind := slices.ContainsFunc(in.Attempts, FenceAttempt.Sent), in.Proof.Kind
+	// A host that goes off long after its BMC ignored the command was switched off by somebody else.
+	mayHaveWorked := func(a FenceAttempt) bool {
+		return a.Sent() && (!a.StillOn || in.Proof.At.Sub(a.EndedAt) < OffTakesEffect)
+	}
+	sent, kind := slices.ContainsFunc(in.Attempts, mayHaveWorked), in.Proof.Kind
 	if s.Level < PowerEventsLevel {
 		return sent && kind == haven.ProofPowerOff
 	}

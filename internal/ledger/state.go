@@ -408,6 +408,8 @@ type FenceAttempt struct {
 	// Unsent is set until a device is about to get the power-off. Unlike NothingSent, it is also
 	// known for an attempt whose master has failed.
 	Unsent bool `json:"unsent,omitempty" level:"6"`
+	// StillOn is set if a device reported "on" when the attempt ended without a proof.
+	StillOn bool `json:"still_on,omitempty" level:"6"`
 }
 
 // Fence is the latest power-down of one incident, in the history that the cap

@@ -199,7 +199,10 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 	// An earlier master may have sent a command in an attempt that this one only resumed.
 	attempt, pending := in.Pending()
 	nothingSent := d.NothingSent && pending && attempt.N == act.N && attempt.Term == fc.in.Term
-	fc.attemptEnds[in.ID] = ledger.EndFence{ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent}
+	fc.attemptEnds[in.ID] = ledger.EndFence{
+		ID: in.ID, N: act.N, Proved: proves(in, d), Detail: detail, At: fc.now, NothingSent: nothingSent,
+		StillOn: !proves(in, d) && fc.in.Hosts[in.Host].BMC.On,
+	}
 	if in.Proof != nil || fc.keepProof(s, act, d) {
 		return
 	}

@@ -192,7 +192,7 @@ func (k *checker) see(e Event) []string {
 		k.powerUp(e)
 	case Commit:
 		k.commit(e)
-	case ProgramRuns, ReadmitSent, Access, Refreshed, DogFired, PillObeyed, BMCBlinks, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // they break nothing by themselves
+	case ProgramRuns, ReadmitSent, Access, Refreshed, DogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // they break nothing by themselves
 	}
 	return slices.Clone(k.bad[before:])
 }

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/internal/cli"
 	"github.com/haven-ha/haven/internal/cli/setup"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/recovery"
 	"github.com/haven-ha/haven/internal/testkit/sim"
@@ -237,5 +239,32 @@ func TestPowerOnWaitsForTheLockRelease(t *testing.T) {
 		c.BreakLockRelease(c.Master(), false)
 		movesWithin(c, h, time.Minute)
 		c.Until("the power-on", 5*time.Second, h.HasPower)
+	})
+}
+
+func TestHostThatIsUnpluggedAfterAFailedFenceStaysOff(t *testing.T) {
+	onServers(t, 3, sim.Hardware{BMCBoot: 30 * time.Second, Restore: sim.AlwaysOff}, func(d *desk) {
+		d.SlowBoard(d.h, 60*time.Millisecond, 0, time.Second, 1000)
+		d.h.Freeze(true)
+		d.Until("a failed attempt", 2*time.Minute, func() bool {
+			return get[client.Host](d.Cluster, "/v1/hosts/"+string(d.h.ID)).Hold.Reason == haven.HoldFenceBlocked
+		})
+		d.h.PowerOff(true)
+		d.Sleep(10 * time.Second)
+		d.h.RestoreMains()
+		d.Recovered(time.Minute, d.h.N())
+		d.Sleep(20 * time.Second)
+		d.expectPowerCommands(0, 0)
+	})
+}
+
+func TestStorageCutDoesNotWaitForAHostWithoutPower(t *testing.T) {
+	withDefaults(t, sim.Scenario{Cuts: true, PoolApart: true}, func(c *sim.Cluster) {
+		c.Sleep(10 * time.Second)
+		c.At(1).PowerOff(true)
+		c.At(2).PowerOff(true)
+		c.Sleep(time.Minute)
+		c.At(2).PowerOn()
+		movesWithin(c, c.At(1), 3*time.Minute)
 	})
 }
