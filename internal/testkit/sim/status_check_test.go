@@ -342,7 +342,7 @@ func (k *statusCheck) try(line string, asked time.Duration) {
 		return
 	case strings.Contains(line, " allowed_hosts="): // It gives up a failover that the other checks expect. TestAdviceWorks follows it.
 		return
-	case !shows && (!k.obeys || k.r.IntN(2) == 0), forHostThatIsOff.MatchString(line) && m.hosts[k.h.ID].Boot != "":
+	case !shows && (!k.obeys || k.r.IntN(2) == 0), forHostThatIsOff.MatchString(line) && k.h.HasPower():
 		return
 	case strings.HasPrefix(line, "haven host trust-bmc") && !m.hosts[k.h.ID].BMC: // It is advised only for the right BMC, if that works.
 		return
