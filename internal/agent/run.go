@@ -103,6 +103,7 @@ func (a *Agent) fail(err error) {
 func (a *Agent) runFencingParts(part func(name string, run func(context.Context) error)) {
 	part("fence settings", infallible(a.power.RunFollow))
 	part("fence devices", infallible(a.power.RunTests))
+	part("fence device retests", infallible(a.planner.RunDeviceRetests))
 	part("BMC sessions", infallible(a.power.RunSessions))
 	part("poison pills", a.while(func(c *config.Config) bool {
 		return len(c.Heartbeat.Stores)+len(a.d.Stores) > 0 && c.Hosts[a.d.Host].Role != haven.RoleWitness

@@ -22,7 +22,6 @@ func (a *Agent) runMasterTasks(ctx context.Context) {
 		a.master.Reconciler.Boots.Run,
 		a.planner.RunCapacity,
 		a.planner.RunReadiness,
-		a.planner.RunDeviceRetests,
 		a.planner.RunStandby,
 		a.planner.RunHelperChecks,
 		a.rebalance.Run,

@@ -15,10 +15,11 @@ import (
 // work, and checks P12 beside the other rules.
 func TestSiteSeeds(t *testing.T) {
 	failedBefore := []uint64{
-		7,   // The source of a migration loses power, and the VM is down although its target has a copy.
-		72,  // The master of two hosts alone loses its cables, which is no outage of the other.
-		108, // A kernel starts half a second before its power-off.
-		158, // The master keeps its quorum with two of five hosts, because two others no longer vote.
+		7,      // The source of a migration loses power, and the VM is down although its target has a copy.
+		72,     // The master of two hosts alone loses its cables, which is no outage of the other.
+		108,    // A kernel starts half a second before its power-off.
+		158,    // The master keeps its quorum with two of five hosts, because two others no longer vote.
+		840074, // The status blamed the master's BMC for a minute after its switch had returned.
 	}
 	playSites(t, seedsAnd(3, failedBefore...), func(s site) {
 		s.drawServers()

@@ -67,11 +67,15 @@ func (pl *Planner) startingVMs() (starting bool) {
 	return starting
 }
 
-// RunDeviceRetests is the master's task that notices early when an unreachable fence device answers
-// again. Otherwise the status would blame it until its next regular test.
-func (pl *Planner) RunDeviceRetests(ctx context.Context, _ *master.Term) {
+// RunDeviceRetests notices early when an unreachable fence device answers again. Otherwise the status
+// would blame it until its next regular test. For the master's devices, the other voters' tests count.
+func (pl *Planner) RunDeviceRetests(ctx context.Context) {
 	master.Repeat(ctx, 10*time.Second, func() time.Duration {
-		pl.d.Power.RefreshUnreachable(ctx, pl.d.Hosts.All())
+		if leader, known := pl.d.Consensus.Master(); pl.d.Consensus.IsMaster() {
+			pl.d.Power.RefreshUnreachable(ctx, pl.d.Hosts.All())
+		} else if known && pl.d.Consensus.Election.Votes() {
+			pl.d.Power.RefreshUnreachable(ctx, []haven.HostID{leader})
+		}
 		return pl.d.Config.Current().Fencing.CheckInterval / 3
 	})
 }
