@@ -168,6 +168,9 @@ func opensFirmwareState(t *testing.T, source string) {
 	if err := errors.Join(os.WriteFile(path, []byte(content), 0o600), os.CopyFS(filepath.Join(source, "seal"), os.DirFS("testdata/seal"))); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := os.Stat(filepath.Join(source, "internal", "agent", "vms")); err == nil { // where older versions have the package
+		run(t, source, "sed", "-i", "s|agent/host/vms|agent/vms|", "seal/main.go")
+	}
 	sealed := run(t, source, "go", "run", "-trimpath", "-buildvcs=false", "./seal", string(vmID(1)), key, filepath.Dir(path))
 	state, err := firmware.Keys{[]byte(key)}.Open(vmID(1), sealed)
 	if err := errors.Join(err, os.Remove(path), new(firmware.Store).Restore(t.Context(), state, false)); err != nil {

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/haven-ha/haven"
-	"github.com/haven-ha/haven/internal/agent/vms/firmware"
+	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 )
 
 func main() {
