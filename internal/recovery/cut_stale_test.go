@@ -14,7 +14,7 @@ func TestAnswersFromBeforeTheStopAreDropped(t *testing.T) {
 	h := &ledger.Host{ID: "a", StaleCopies: []ledger.FencedVM{{VM: "vm", Epoch: 1}}}
 	s := &ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": h}}
 	answer := func(begun time.Time) bool {
-		m.inventories.queryDone(Ask{"a"}, Done{Begun: begun, Inventory: &haven.Inventory{Host: "a", Processes: []haven.VMID{"vm"}}})
+		m.inventories.queryDone(ListVMs{"a"}, Done{Begun: begun, Inventory: &haven.Inventory{Host: "a", Processes: []haven.VMID{"vm"}}})
 		_, known := m.inventories.query("a", time.Time{})
 		return known
 	}

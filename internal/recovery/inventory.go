@@ -119,14 +119,14 @@ func (ic *inventoryCache) query(host haven.HostID, since time.Time) (haven.Inven
 		ic.wake(queryEvery - ic.now.Sub(last))
 		return haven.Inventory{}, false
 	}
-	if ic.begin(Ask{host}) {
+	if ic.begin(ListVMs{host}) {
 		ic.queried[host] = ic.now
 	}
 	return haven.Inventory{}, false
 }
 
 // queryDone stores a host's inventory, unless a newer one is stored.
-func (ic *inventoryCache) queryDone(act Ask, d Done) {
+func (ic *inventoryCache) queryDone(act ListVMs, d Done) {
 	last := ic.replies[act.Host]
 	if d.Err == nil && d.Inventory != nil && d.Inventory.Host == act.Host && !d.Begun.Before(later(last.queriedAt, last.notBefore)) {
 		ic.replies[act.Host] = inventoryReply{inv: *d.Inventory, queriedAt: d.Begun}

@@ -82,7 +82,7 @@ func (l *large) step(m *Machine) (out Output) {
 // answer has every host tell at once what it was asked.
 func (l *large) answer(out Output) {
 	for _, a := range out.Acts {
-		if ask, ok := a.(Ask); ok {
+		if ask, ok := a.(ListVMs); ok {
 			inv := l.in.Hosts[ask.Host].Inventory
 			l.in.Done = append(l.in.Done, Done{Act: a, Begun: l.in.Now, Inventory: &inv})
 		}
@@ -182,10 +182,10 @@ func TestFetchesAreBounded(t *testing.T) {
 		}
 		l.in.Hosts[id] = view
 	}
-	m, asked := l.machine(), map[Fetch]bool{}
+	m, asked := l.machine(), map[FetchDefinition]bool{}
 	for round := 1; round <= 2; round++ {
 		for _, a := range append(l.step(m).Acts, l.step(m).Acts...) {
-			if f, ok := a.(Fetch); ok {
+			if f, ok := a.(FetchDefinition); ok {
 				asked[f] = true
 				l.in.Done = append(l.in.Done, Done{Act: a, Begun: l.in.Now, Err: haven.ErrUnavailable})
 			}

@@ -166,11 +166,11 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		m.inventories.handOverDone(d)
 	case Blink:
 		m.fencing.blinkDone(s, act, d)
-	case Ask:
+	case ListVMs:
 		m.inventories.queryDone(act, d)
-	case Send:
+	case SendOrder:
 		m.restarts.sendDone(s, act, d)
-	case Fetch:
+	case FetchDefinition:
 		m.protection.fetchDone(s, act, d)
 	case Revise:
 		if mine {
@@ -180,15 +180,15 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		m.protection.takeOverDone(act, d)
 	case Stop:
 		m.responses.stopDone(s, act, d)
-	case Treat:
+	case Remediate:
 		m.remedies.remedyDone(s, act, d)
-	case Examine:
+	case CheckDisks:
 		m.placement.diskCheckDone(act, d)
 	case CheckMigration:
 		m.migrations.checkDone(s, act)
 	case Move:
 		m.migrations.moveDone(s, act, d)
-	case Land:
+	case FinishMigration:
 		m.migrations.landDone(s, act, d)
 	case ShutDown:
 		m.shutdowns.shutDownDone(s, act, d)

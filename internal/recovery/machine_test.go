@@ -56,7 +56,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	present := absent
 	present.VMs = []haven.VMInfo{{ID: vm, State: haven.VMRunning}}
 	answer := func(inv haven.Inventory, after time.Duration) Done {
-		return Done{Act: Ask{"b"}, Begun: since.Add(after), Inventory: &inv}
+		return Done{Act: ListVMs{"b"}, Begun: since.Add(after), Inventory: &inv}
 	}
 	m.Step(w.state, w.input(answer(absent, -time.Millisecond)))
 	if inv, ok := m.inventories.query("b", since); ok {

@@ -47,7 +47,7 @@ func (w *world) move(a Move, end func(Done)) {
 }
 
 // landing is the target's agent. A VM that it lets run must be the whole one.
-func (w *world) landing(a Land) error {
+func (w *world) landing(a FinishMigration) error {
 	h := w.hosts[a.Host]
 	info := h.vms[a.VM]
 	if !h.on || !h.agent || !h.network || h.mute || h.boot != a.Boot {
@@ -132,7 +132,7 @@ func (w *world) transfer(id haven.VMID, from, to *host, at *moveAt) {
 				at.Arrived = true
 				over("")
 				if from.agent && from.onMove != "mute" {
-					_ = w.landing(Land{VM: id, Host: to.id, Boot: boot}) // its agent tells the target's at once
+					_ = w.landing(FinishMigration{VM: id, Host: to.id, Boot: boot}) // its agent tells the target's at once
 				}
 			})
 			return

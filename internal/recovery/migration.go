@@ -62,9 +62,9 @@ type Move struct {
 // Key of a migration: each VM has one at a time.
 func (a Move) Key() string { return "move/" + string(a.VM) }
 
-// Land has the target of a migration let the VM run that arrived there, paused; or
+// FinishMigration has the target of a migration let the VM run that arrived there, paused; or
 // end the copy that a migration left which failed.
-type Land struct {
+type FinishMigration struct {
 	VM      haven.VMID
 	N       int
 	Host    haven.HostID
@@ -73,7 +73,7 @@ type Land struct {
 }
 
 // Key of a landing: each VM has one at a time on each host.
-func (a Land) Key() string { return "land/" + string(a.VM) + "/" + string(a.Host) }
+func (a FinishMigration) Key() string { return "land/" + string(a.VM) + "/" + string(a.Host) }
 
 // Bounds of migrations.
 const (
@@ -138,7 +138,7 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 }
 
 // landDone handles the result of resuming or discarding a paused copy.
-func (mg *migrator) landDone(s *ledger.State, act Land, d Done) {
+func (mg *migrator) landDone(s *ledger.State, act FinishMigration, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N {
 		return

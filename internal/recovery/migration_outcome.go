@@ -106,12 +106,12 @@ func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, 
 // corrupt the disks (P1).
 func (mg *migrator) resolveCopy(vm *ledger.VM, seen *migrationProgress, discard bool) {
 	mig := vm.Moving()
-	mg.requestLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
+	mg.requestLand(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
 }
 
 // requestLand repeats a request to one end of a migration, and holds the VM when that does not
 // help.
-func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act Land) {
+func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act FinishMigration) {
 	if seen.landFirstAt.IsZero() {
 		seen.landFirstAt = mg.now
 	}
@@ -146,7 +146,7 @@ func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
 	if mg.now.Sub(seen.retriedAt) < moveEvery || mg.thirdHost(vm) != "" {
 		return
 	}
-	if mg.begin(Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot}) {
+	if mg.begin(FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot}) {
 		seen.retriedAt = mg.now
 	}
 }
@@ -197,7 +197,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
 			"it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s", mig.From, mg.thirdHost(vm), plain.ShellWord(vm.Name))})
 	case stays && to.has == haven.No && neverRanOnTarget:
-		mg.requestLand(vm, seen, Land{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
+		mg.requestLand(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter):
 		if mg.cancelReason(s, vm) != "" {
 			over.Result = ledger.MoveCancelled

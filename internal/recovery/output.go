@@ -18,18 +18,18 @@ type Fence struct {
 	Boot     haven.BootID
 }
 
-// Ask asks an agent for a fresh inventory.
-type Ask struct{ Host haven.HostID }
+// ListVMs asks an agent for a fresh inventory.
+type ListVMs struct{ Host haven.HostID }
 
-// Send gives an order to its target, or asks for its status.
-type Send struct {
+// SendOrder gives an order to its target, or asks for its status.
+type SendOrder struct {
 	Order haven.OrderID
 	VM    haven.VMID
 	Host  haven.HostID
 }
 
-// Fetch asks an agent for a VM's definition.
-type Fetch struct {
+// FetchDefinition asks an agent for a VM's definition.
+type FetchDefinition struct {
 	Host haven.HostID
 	VM   haven.VMID
 }
@@ -38,13 +38,13 @@ type Fetch struct {
 func (a Fence) Key() string { return "fence/" + string(a.Host) }
 
 // Key of an inventory request.
-func (a Ask) Key() string { return "ask/" + string(a.Host) }
+func (a ListVMs) Key() string { return "ask/" + string(a.Host) }
 
 // Key of an order.
-func (a Send) Key() string { return "send/" + string(a.Order) }
+func (a SendOrder) Key() string { return "send/" + string(a.Order) }
 
 // Key of a request for a definition.
-func (a Fetch) Key() string { return "fetch/" + string(a.Host) + "/" + string(a.VM) }
+func (a FetchDefinition) Key() string { return "fetch/" + string(a.Host) + "/" + string(a.VM) }
 
 // Done is the end of an action. Exactly one comes for each action, also when it
 // failed; Err is then set.
@@ -60,24 +60,24 @@ type Done struct {
 	NothingSent bool
 	// Unconfirmed is set by a Cut or Readmit whose command may still take effect.
 	Unconfirmed bool
-	// Inventory is set by an Ask.
+	// Inventory is set by a ListVMs.
 	Inventory *haven.Inventory
-	// Report is set by a Send.
+	// Report is set by a SendOrder.
 	Report *haven.OrderReport
 	// Migration is set by a Move.
 	Migration *haven.MigrationReport
-	// Gone is set by a Stop, a ShutDown, and a Treat that stops: whether the VM is confirmed stopped.
+	// Gone is set by a Stop, a ShutDown, and a Remediate that stops: whether the VM is confirmed stopped.
 	Gone haven.Tri
-	// Refused says that a Treat will not be carried out: Err is the host's own report.
+	// Refused says that a Remediate will not be carried out: Err is the host's own report.
 	Refused bool
-	// Definition, Info and Boot are set by a Fetch.
+	// Definition, Info and Boot are set by a FetchDefinition.
 	Definition ledger.Definition
 	Facts      haven.VMFacts
 	Info       haven.VMInfo
 	Boot       haven.BootID
 	// Later is set by a Revise that has found newer disks than it wanted.
 	Later bool
-	// Readable is set by an Examine: for each disk whether the host can read it.
+	// Readable is set by a CheckDisks: for each disk whether the host can read it.
 	Readable []haven.Tri
 	// Autostart is set by a TakeOver: libvirt was to start the VM.
 	Autostart bool

@@ -11,15 +11,15 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Examine asks a host which disks of VMs that it may be given it can read. It is
+// CheckDisks asks a host which disks of VMs that it may be given it can read. It is
 // asked while their host is only suspected, so that it takes no time later.
-type Examine struct {
+type CheckDisks struct {
 	Host  haven.HostID
 	Disks []string // at most MaxExamined
 }
 
 // Key of an examination: one host is asked one thing at a time.
-func (a Examine) Key() string { return examineKey + string(a.Host) }
+func (a CheckDisks) Key() string { return examineKey + string(a.Host) }
 
 const examineKey = "examine/"
 
@@ -94,7 +94,7 @@ func (pl *placer) checkDisks(s *ledger.State) {
 		if underWay >= examineAtOnce {
 			return // The end of each is a step.
 		}
-		if disks := pl.uncheckedDisks(id, sample); len(disks) > 0 && pl.begin(Examine{Host: id, Disks: disks}) {
+		if disks := pl.uncheckedDisks(id, sample); len(disks) > 0 && pl.begin(CheckDisks{Host: id, Disks: disks}) {
 			underWay++
 		}
 	}
@@ -179,7 +179,7 @@ func (pl *placer) uncheckedDisks(host haven.HostID, sample bool) (disks []string
 
 // diskCheckDone stores a host's answer. Disks that it left out are unknown, and are asked about
 // again later.
-func (pl *placer) diskCheckDone(act Examine, d Done) {
+func (pl *placer) diskCheckDone(act CheckDisks, d Done) {
 	if pl.disks.byHost[act.Host] == nil {
 		pl.disks.byHost[act.Host] = map[string]diskCheck{}
 	}

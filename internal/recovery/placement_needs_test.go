@@ -132,7 +132,7 @@ func TestCrashedVMRestartsWithItsLiveDefinition(t *testing.T) {
 	w, vm := needsWorld(t, haven.VMNeeds{})
 	live := vm.Definition.SHA
 	w.delay = func(a Act) time.Duration { // the definition comes before the host confirms the crash
-		if _, fetch := a.(Fetch); fetch {
+		if _, fetch := a.(FetchDefinition); fetch {
 			return time.Millisecond
 		}
 		return 100 * time.Millisecond

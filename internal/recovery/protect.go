@@ -203,7 +203,7 @@ const (
 
 // fetch requests a definition, and reports whether it did.
 func (pr *protector) fetch(s *ledger.State, host haven.HostID, info haven.VMInfo) bool {
-	act, again := Fetch{Host: host, VM: info.ID}, fetchAgain
+	act, again := FetchDefinition{Host: host, VM: info.ID}, fetchAgain
 	if vm := s.VMs[info.ID]; vm != nil && vm.Definition.SHA == info.DefinitionSHA && !s.Claimable(vm) && !pr.promoted(s, vm, info) {
 		again = readAgain
 	}
@@ -236,7 +236,7 @@ func (pr *protector) fetching() (count map[haven.HostID]int, total int) {
 }
 
 // fetchDone handles a fetched definition. A VM is protected only once the ledger has it.
-func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
+func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
@@ -259,7 +259,7 @@ func (pr *protector) fetchDone(s *ledger.State, act Fetch, d Done) {
 }
 
 // Record is what puts a VM into the ledger whose definition was fetched.
-func (a Fetch) Record(d Done, passenger bool) ledger.ProtectVM {
+func (a FetchDefinition) Record(d Done, passenger bool) ledger.ProtectVM {
 	return ledger.ProtectVM{
 		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: passenger,
 		MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,

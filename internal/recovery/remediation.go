@@ -29,8 +29,8 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 	}
 }
 
-// Treat asks a host's agent to remediate a VM that is paused or hung.
-type Treat struct {
+// Remediate asks a host's agent to remediate a VM that is paused or hung.
+type Remediate struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	VM    haven.VMID
@@ -40,7 +40,7 @@ type Treat struct {
 }
 
 // Key of a remediation: one VM has one at a time.
-func (a Treat) Key() string { return "treat/" + string(a.VM) }
+func (a Remediate) Key() string { return "treat/" + string(a.VM) }
 
 // Bounds of treatments.
 const (
@@ -220,7 +220,7 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	for _, disk := range disks {
 		sight, known := rm.placement.diskState(vm.Owner, disk)
 		if !known || rm.now.Sub(sight.at) > treatEvery || sight.at.Before(vm.Hold.Since) {
-			rm.begin(Examine{Host: vm.Owner, Disks: disks})
+			rm.begin(CheckDisks{Host: vm.Owner, Disks: disks})
 			rm.wake(treatEvery)
 			return false
 		}
@@ -238,7 +238,7 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 
 // continueRemedy advances a remedy that is in the ledger, whichever master began it.
 func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
-	act := Treat{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
+	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
 	try := rm.attempts[vm.ID]
 	if try.n != r.N {
 		try = remedyAttempts{n: r.N}
@@ -277,7 +277,7 @@ func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, det
 
 // remedyDone handles the result of a remedy. A stopped VM is freed only when its host has proved it
 // gone (P1).
-func (rm *remediator) remedyDone(s *ledger.State, act Treat, d Done) {
+func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil {
 		return

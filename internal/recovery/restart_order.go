@@ -65,7 +65,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 		rs.wake(sendEvery - rs.now.Sub(last))
 		return
 	}
-	if rs.begin(Send{Order: o.ID, VM: vm.ID, Host: o.Target}) {
+	if rs.begin(SendOrder{Order: o.ID, VM: vm.ID, Host: o.Target}) {
 		rs.lastSent[o.ID] = rs.now
 	}
 }
@@ -83,7 +83,7 @@ func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
 }
 
 // sendDone handles the target's answer to an order.
-func (rs *restarter) sendDone(s *ledger.State, act Send, d Done) {
+func (rs *restarter) sendDone(s *ledger.State, act SendOrder, d Done) {
 	vm := s.VMs[act.VM]
 	if d.Err != nil || d.Report == nil || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != act.Order {
 		return

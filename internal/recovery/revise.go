@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Revise asks a host for a newer definition of a waiting VM. Its result is like that of a Fetch, with
+// Revise asks a host for a newer definition of a waiting VM. Its result is like that of a FetchDefinition, with
 // the file in which the host saved an outdated definition as the detail.
 type Revise struct {
 	Host  haven.HostID

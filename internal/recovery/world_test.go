@@ -520,7 +520,7 @@ func (w *world) factsOf(id haven.VMID) haven.VMFacts {
 
 // treat is an agent that is asked to treat a VM. A guest that was reset, or got its
 // storage back, goes on.
-func (w *world) treat(a Treat, end func(Done)) {
+func (w *world) treat(a Remediate, end func(Done)) {
 	h := w.hosts[a.Host]
 	switch {
 	case a.Do == ledger.TreatStop:
@@ -596,7 +596,7 @@ func (w *world) act(a Act) {
 		}
 		w.log("act    power off %s, attempt %d", f.Host, f.N)
 	}
-	if o, ok := a.(Send); ok {
+	if o, ok := a.(SendOrder); ok {
 		if vm := w.state.VMs[o.VM]; vm == nil || vm.Order == nil || vm.Order.ID != o.Order {
 			w.violation("P7: order %s is sent and was never in the ledger", o.Order)
 		}
@@ -619,7 +619,7 @@ func (w *world) act(a Act) {
 	case Blink:
 		w.log("act    blink %s", a.Host)
 		w.in(w.delay(a), func() { end(Done{Detail: "bmc: blinks"}) })
-	case Ask:
+	case ListVMs:
 		h, half := w.hosts[a.Host], w.delay(a)/2
 		w.in(half, func() {
 			inv, answers := w.inventory(h), h.on && h.agent && h.network && !h.mute
@@ -631,11 +631,11 @@ func (w *world) act(a Act) {
 				end(Done{Inventory: &inv})
 			})
 		})
-	case Examine:
+	case CheckDisks:
 		w.examining++
 		w.mostExamining = max(w.mostExamining, w.examining)
 		w.in(w.delay(a), func() { w.examining--; w.examine(a, end) })
-	case Treat:
+	case Remediate:
 		w.log("act    %s %s on %s", a.Do, w.names[a.VM], a.Host)
 		if r, under := w.state.VMs[a.VM].Treated(); !under || r.N != a.N {
 			w.violation("P7: %s is treated and the ledger does not say so", w.names[a.VM])
@@ -644,17 +644,17 @@ func (w *world) act(a Act) {
 	case Stop:
 		w.log("act    stop %s on %s", w.names[a.VM], a.Host)
 		w.in(w.delay(a), func() { w.stop(a, end) })
-	case Send:
+	case SendOrder:
 		w.in(w.delay(a), func() { w.deliver(a, end) })
 	case Move:
 		w.in(w.delay(a), func() { w.move(a, end) })
 	case CheckMigration:
 		w.in(0, func() { end(Done{}) })
-	case Land:
+	case FinishMigration:
 		w.in(w.delay(a), func() { end(Done{Err: w.landing(a)}) })
 	case ShutDown:
 		w.in(w.delay(a), func() { w.shutDown(a, end) })
-	case Fetch:
+	case FetchDefinition:
 		w.in(w.delay(a), func() {
 			h := w.hosts[a.Host]
 			info, ok := h.vms[a.VM]
@@ -672,7 +672,7 @@ func (w *world) act(a Act) {
 }
 
 // examine is an agent that tries to read disks.
-func (w *world) examine(a Examine, end func(Done)) {
+func (w *world) examine(a CheckDisks, end func(Done)) {
 	h := w.hosts[a.Host]
 	if !h.on || !h.agent || !h.network || h.mute {
 		end(Done{Err: haven.ErrUnavailable})
@@ -776,7 +776,7 @@ func (w *world) stop(a Stop, end func(Done)) {
 }
 
 // deliver is an agent that takes an order.
-func (w *world) deliver(a Send, end func(Done)) {
+func (w *world) deliver(a SendOrder, end func(Done)) {
 	h := w.hosts[a.Host]
 	vm := w.state.VMs[a.VM]
 	if !h.on || !h.agent || !h.network || h.mute || vm == nil || vm.Phase != ledger.PhaseOrdered || vm.Order.ID != a.Order {

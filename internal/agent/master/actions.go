@@ -40,17 +40,17 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		if d.Err = ac.d.Consensus.Election.Transfer(ctx, act.To); d.Err == nil {
 			ac.d.Log.Info("this witness handed the master role to a hypervisor, because a host can be heard only through shared storage", "to", act.To)
 		}
-	case recovery.Ask:
+	case recovery.ListVMs:
 		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 		defer cancel()
 		inv, err := ac.Inventory(ctx, act.Host)
 		d.Inventory, d.Err = &inv, err
-	case recovery.Send:
+	case recovery.SendOrder:
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
 		report, err := ac.sendOrder(ctx, m, act)
 		d.Report, d.Err = &report, err
-	case recovery.Fetch:
+	case recovery.FetchDefinition:
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()
 		ac.FetchDefinition(ctx, act, &d)
@@ -68,7 +68,7 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 		defer cancel()
 		ac.performMove(ctx, m.Leadership, act, &d)
-	case recovery.Land:
+	case recovery.FinishMigration:
 		ctx, cancel := context.WithTimeout(ctx, vms.FinishTimeout+peer.Timeout)
 		defer cancel()
 		ac.finishMigration(ctx, m.Leadership, act, &d)
@@ -80,11 +80,11 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ctx, cancel := context.WithTimeout(ctx, vms.StopTimeout+peer.Timeout)
 		defer cancel()
 		ac.performStop(ctx, m.Leadership, act, &d)
-	case recovery.Treat:
+	case recovery.Remediate:
 		ctx, cancel := context.WithTimeout(ctx, vms.RemediateTimeout)
 		defer cancel()
 		ac.remediate(ctx, m.Leadership, act, &d)
-	case recovery.Examine:
+	case recovery.CheckDisks:
 		ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 		defer cancel()
 		ac.Examine(ctx, m.Leadership, act, &d)
@@ -101,7 +101,7 @@ func (ac *Actions) Inventory(ctx context.Context, host haven.HostID) (haven.Inve
 }
 
 // Examine asks a host which disks it can read.
-func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.Examine, d *recovery.Done) {
+func (ac *Actions) Examine(ctx context.Context, m *consensus.Leadership, act recovery.CheckDisks, d *recovery.Done) {
 	q := peer.ExamineRequest{Disks: act.Disks, Term: m.Term}
 	answer, err := ac.d.Peers.Examine.Call(ctx, act.Host, q)
 	d.Err = err

@@ -176,7 +176,7 @@ func (op *vmOperation) fetch(ctx context.Context) (d recovery.Done, err error) {
 	if !op.info.Persistent {
 		return d, op.refuse("it is not protected, and no host that responds has its definition")
 	}
-	op.sv.reconciler.actions.FetchDefinition(ctx, recovery.Fetch{Host: op.Host, VM: op.VM}, &d)
+	op.sv.reconciler.actions.FetchDefinition(ctx, recovery.FetchDefinition{Host: op.Host, VM: op.VM}, &d)
 	if d.Err != nil {
 		return d, op.refuse("%s cannot read its definition: %s", op.Host, plain.Error(d.Err))
 	}

@@ -19,7 +19,7 @@ const (
 )
 
 // orderedVM returns copies of a VM's record and of its pending order.
-func (ac *Actions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.OrderRecord, err error) {
+func (ac *Actions) orderedVM(act recovery.SendOrder) (vm ledger.VM, order ledger.OrderRecord, err error) {
 	err = fmt.Errorf("send order %s: %w", act.Order, haven.ErrNotFound)
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if v := s.VMs[act.VM]; v != nil && v.Phase == ledger.PhaseOrdered && v.Order.ID == act.Order {
@@ -31,7 +31,7 @@ func (ac *Actions) orderedVM(act recovery.Send) (vm ledger.VM, order ledger.Orde
 
 // sendOrder sends a committed order to its target. The target confirms it with the master right
 // before it starts the VM.
-func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.Send) (haven.OrderReport, error) {
+func (ac *Actions) sendOrder(ctx context.Context, m *Term, act recovery.SendOrder) (haven.OrderReport, error) {
 	vm, order, err := ac.orderedVM(act)
 	if err != nil {
 		return haven.OrderReport{}, err

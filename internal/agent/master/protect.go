@@ -12,7 +12,7 @@ import (
 )
 
 // FetchDefinition reads a VM's definition and facts from its host into d.
-func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.Fetch, d *recovery.Done) {
+func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.FetchDefinition, d *recovery.Done) {
 	answer, err := ac.d.Peers.Definition.Call(ctx, act.Host, act.VM)
 	if err != nil {
 		d.Err = err

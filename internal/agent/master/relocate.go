@@ -80,7 +80,7 @@ func (op *vmOperation) track(ctx context.Context) error {
 	if _, err := op.place(unlisted, nil); err != nil {
 		return err
 	}
-	record := recovery.Fetch{Host: op.Host, VM: op.VM}.Record(d, true)
+	record := recovery.FetchDefinition{Host: op.Host, VM: op.VM}.Record(d, true)
 	record.Stopped = true
 	record.Autostart, err = op.sv.reconciler.actions.TakeOver(ctx, op.term.Leadership, recovery.TakeOver{Host: op.Host, VM: op.VM})
 	if err != nil {

@@ -32,7 +32,7 @@ func TestActsOfAnEarlierMastery(t *testing.T) {
 	if got := rn.takeResults(second); len(got) != 0 {
 		t.Errorf("the second term was told of %v", got)
 	}
-	rn.failActions(t.Context(), second, []recovery.Act{fence, recovery.Ask{Host: "kvm-03"}}, errors.New("not committed"))
+	rn.failActions(t.Context(), second, []recovery.Act{fence, recovery.ListVMs{Host: "kvm-03"}}, errors.New("not committed"))
 	tasks.Wait()
 	got := rn.takeResults(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {

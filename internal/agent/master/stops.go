@@ -51,7 +51,7 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 }
 
 // remediate asks a host to resume, reset or stop a VM.
-func (ac *Actions) remediate(ctx context.Context, m *consensus.Leadership, act recovery.Treat, d *recovery.Done) {
+func (ac *Actions) remediate(ctx context.Context, m *consensus.Leadership, act recovery.Remediate, d *recovery.Done) {
 	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.Term}
 	ans, err := ac.d.Peers.Remediate.Call(ctx, act.Host, q)
 	d.Err = err

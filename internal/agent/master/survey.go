@@ -109,7 +109,7 @@ func (sv *Surveyor) askNeeds(ctx context.Context, m *Term, q hostcheck.Question)
 
 // askReadable checks disks with the Examine call, which older agents support too.
 func (sv *Surveyor) askReadable(ctx context.Context, m *Term, q hostcheck.Question) ([]haven.NeedCheck, error) {
-	act := recovery.Examine{Host: q.Host}
+	act := recovery.CheckDisks{Host: q.Host}
 	for _, need := range q.Needs {
 		act.Disks = append(act.Disks, need.Name)
 	}

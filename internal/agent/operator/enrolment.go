@@ -31,7 +31,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 	}
 	ctx, cancel := context.WithTimeout(ctx, master.FetchTimeout)
 	defer cancel()
-	fetch, d := recovery.Fetch{Host: vm.Owner, VM: vm.VM}, recovery.Done{}
+	fetch, d := recovery.FetchDefinition{Host: vm.Owner, VM: vm.VM}, recovery.Done{}
 	if cm.d.Actions.FetchDefinition(ctx, fetch, &d); d.Err != nil {
 		return nil, d.Err
 	}

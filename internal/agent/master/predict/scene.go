@@ -53,7 +53,7 @@ func (pl *Planner) examiner(m *master.Term, q *probeLog) func(context.Context, h
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 			defer cancel()
-			pl.d.Actions.Examine(ctx, m.Leadership, recovery.Examine{Host: at, Disks: disks}, &a.Done)
+			pl.d.Actions.Examine(ctx, m.Leadership, recovery.CheckDisks{Host: at, Disks: disks}, &a.Done)
 			a.took = time.Since(began)
 			answers[key] = a
 			readable := len(slices.DeleteFunc(slices.Clone(a.Readable), func(can haven.Tri) bool { return can != haven.Yes }))

@@ -340,16 +340,16 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 				d.Err, d.Detail, d.NothingSent, takes = nil, "no access, as the device would report", act.Again, 3*b.Took
 			}
 		}
-	case recovery.Ask:
+	case recovery.ListVMs:
 		if v, lives := p.hosts[act.Host]; lives && v.Connected {
 			inv := v.Inventory
 			d.Inventory = &inv
 		} else {
 			d.Err = haven.ErrUnavailable
 		}
-	case recovery.Examine:
+	case recovery.CheckDisks:
 		d.Readable, takes, d.Err = p.s.Examine(ctx, act.Host, act.Disks)
-	case recovery.Send:
+	case recovery.SendOrder:
 		if repeated := p.send(after, act, &d); repeated { // Its answer is no news, and waits for the next step.
 			d.Begun = p.s.Now.Add(after)
 			p.done = append(p.done, d)
@@ -363,7 +363,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 
 // send is an order that its host accepts, and carries out in the usual time. It fails
 // while the VM's disks are locked.
-func (p *play) send(after time.Duration, act recovery.Send, d *recovery.Done) (repeated bool) {
+func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Done) (repeated bool) {
 	var o haven.Order
 	var info haven.VMInfo
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
