@@ -21,7 +21,7 @@ type DarkHost struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
 	// Alive is set if the machine may be running without its agent. The ledger then also checks
-	// [State.MayPassSilent].
+	// [State.MayPassAgentless].
 	Alive bool `json:"alive,omitempty" level:"5"`
 }
 
@@ -45,10 +45,10 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 	return ""
 }
 
-// MayPassSilent reports whether a VM may start on target although h is alive and does not report.
+// MayPassAgentless reports whether a VM may start on target although h is alive and does not report.
 // The start guard keeps h from starting the VM, but lets a migration in (P1). For a migration whose
 // ends are known, [State.MustAnswer] makes those answer.
-func (s *State) MayPassSilent(vm *VM, target haven.HostID, h *Host) bool {
+func (s *State) MayPassAgentless(vm *VM, target haven.HostID, h *Host) bool {
 	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.MigratesByHand()
 }
 
@@ -70,7 +70,7 @@ func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark [
 		if why := s.MustAnswer(vm, s.Hosts[d.Host]); why != "" {
 			return nil, reject("host %s must confirm that it does not have the VM: %s", d.Host, why)
 		}
-		if d.Alive && !s.MayPassSilent(vm, target, s.Hosts[d.Host]) {
+		if d.Alive && !s.MayPassAgentless(vm, target, s.Hosts[d.Host]) {
 			return nil, reject("host %s is alive, and must confirm that it does not have the VM before it starts on %s", d.Host, target)
 		}
 		all = append(all, Absence{Host: d.Host, Boot: d.Boot})

@@ -25,9 +25,9 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // An older heartbeat has stopped.
 	said := ic.presenceOf(s, vm)
 	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
-		said = ic.passSilent(s, vm, said, claimant)
+		said = ic.passAgentless(s, vm, said, claimant)
 	}
-	for _, id := range slices.Concat(said.silent, said.pending) {
+	for _, id := range slices.Concat(said.unanswered, said.pending) {
 		if id != claimant {
 			return id
 		}

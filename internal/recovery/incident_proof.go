@@ -50,11 +50,11 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 // silentEverywhere reports whether a host shows no activity on any path. While the cluster starts,
 // the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
 func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
-	if view.Overdue && !isSilent(h.ID, view, ih.cfg.DarkAfter) {
+	if view.Overdue && !isInactive(h.ID, view, ih.cfg.DarkAfter) {
 		return false // Such a host counts as failed although its kernel answers.
 	}
 	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
-	return view.Verdict == haven.VerdictFailed || withheld && view.Stored.Stopped && isSilent(h.ID, view, ih.cfg.DarkAfter)
+	return view.Verdict == haven.VerdictFailed || withheld && view.Stored.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter)
 }
 
 // trackReboot notes since when a host has run in a new boot without its agent. That needs no

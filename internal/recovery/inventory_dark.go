@@ -38,7 +38,7 @@ type darkHost struct {
 	unlisted bool
 }
 
-// Reasons why every start waits for a host that is silent on the network.
+// Reasons why every start waits for a host that is inactive.
 const (
 	waitStrict     = "restart.wait_for_dark_hosts is set"
 	waitLevel      = "not all hosts are upgraded yet"
@@ -56,13 +56,13 @@ func IsDark(s *ledger.State, cfg Config, h *ledger.Host, view HostView) bool {
 // examineDark returns what is known of a dark host, or nil. If only something other than a sign of
 // life keeps the host from counting as dark, why names it.
 func examineDark(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (d *darkHost, why string) {
-	if !isSilent(h.ID, view, cfg.DarkAfter) {
+	if !isInactive(h.ID, view, cfg.DarkAfter) {
 		return nil, ""
 	}
 	return examineLists(s, cfg, h, view)
 }
 
-// examineLists checks the conditions for a dark host other than its silence. It returns what the
+// examineLists checks the conditions for a dark host other than its inactivity. It returns what the
 // host's last lists show, or nil and the reason.
 func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (d *darkHost, why string) {
 	switch {
@@ -127,10 +127,10 @@ func outdated(r StoredBeat, all []StoredBeat, margin time.Duration, byAgent bool
 	return slices.ContainsFunc(all, func(o StoredBeat) bool { return o.Dated && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin })
 }
 
-// isSilent reports whether a host has shown no activity for a while, and another host has just
+// isInactive reports whether a host has shown no activity for a while, and another host has just
 // probed its agent and its TCP port in vain. It does not need the verdict "failed", which the start-up
 // grace delays. A BMC that reports "on" is no activity. The master's probes count only in a pair.
-func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
+func isInactive(host haven.HostID, view *HostView, within time.Duration) bool {
 	if view.Connected || view.Outdated || len(view.Disowned) > 0 {
 		return false
 	}
@@ -176,7 +176,7 @@ func isSilent(host haven.HostID, view *HostView, within time.Duration) bool {
 type darkResult struct {
 	host *darkHost
 	why  string
-	// alive is set instead of host if only the agent is silent; see examineSilent.
+	// alive is set instead of host if the host is agentless; see examineAgentless.
 	alive *darkHost
 }
 
@@ -189,7 +189,7 @@ func (ic *inventoryCache) dark(s *ledger.State, id haven.HostID) darkResult {
 	view := ic.in.Hosts[id]
 	r.host, r.why = examineDark(s, &ic.cfg, s.Hosts[id], &view)
 	if r.host == nil {
-		r.alive = ic.examineSilent(s, s.Hosts[id], &view)
+		r.alive = ic.examineAgentless(s, s.Hosts[id], &view)
 	}
 	lists := cmp.Or(r.host, r.alive)
 	if a := ic.replies[id]; lists != nil && a.inv.Boot == view.Boot && !a.queriedAt.Before(view.Reported) {
@@ -213,7 +213,7 @@ func (d *darkHost) mayHave(s *ledger.State, vm *ledger.VM, h *ledger.Host) strin
 // darkPatience is how long a host may take to count as dark, in units of Config.DarkAfter.
 const darkPatience = 3
 
-// turningDark reports whether a host that has just gone silent may soon count as dark. A VM waits
+// turningDark reports whether a host that has just become inactive may soon count as dark. A VM waits
 // that long without a hold.
 func (ic *inventoryCache) turningDark(s *ledger.State, id haven.HostID) bool {
 	view := ic.in.Hosts[id]
@@ -235,8 +235,8 @@ func (ic *inventoryCache) needsStoreReader(s *ledger.State, id haven.HostID) boo
 }
 
 // whyAwaited explains why a VM waits for the first of the hosts that show no activity (P9).
-func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, silent []haven.HostID) string {
-	for _, id := range silent {
+func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, unanswered []haven.HostID) string {
+	for _, id := range unanswered {
 		r := ic.dark(s, id)
 		if r.host != nil {
 			if r.why = r.host.mayHave(s, vm, s.Hosts[id]); r.why == "" && vm.MigratesByHand() {
@@ -250,10 +250,10 @@ func (ic *inventoryCache) whyAwaited(s *ledger.State, vm *ledger.VM, silent []ha
 	return ""
 }
 
-// awaitingDark returns the same answers, with the dark hosts counted as silent.
+// awaitingDark returns the same answers, with the dark hosts counted as unanswered.
 func (w presence) awaitingDark() presence {
 	for _, d := range w.dark {
-		w.silent, w.vmSpecific = append(slices.Clip(w.silent), d.Host), true
+		w.unanswered, w.vmSpecific = append(slices.Clip(w.unanswered), d.Host), true
 	}
 	w.dark = nil
 	return w

@@ -103,16 +103,18 @@ type presence struct {
 	present []haven.HostID
 	// dark hosts show no activity, and nothing suggests that they have the VM.
 	dark []ledger.DarkHost
-	// pending hosts may still answer. silent hosts do not answer, or do not know.
-	pending, silent []haven.HostID
-	// passable are those of them that are alive, and otherwise like dark hosts; see passSilent.
+	// pending are the hosts that may still answer.
+	pending []haven.HostID
+	// unanswered are the hosts that do not answer, or do not know whether they have the VM.
+	unanswered []haven.HostID
+	// passable are the pending and unanswered hosts that are agentless; see passAgentless.
 	passable []haven.HostID
 	// vmSpecific is set if an answer is missing for this VM that may not be missing for others.
 	vmSpecific bool
 }
 
 // complete reports whether every host has answered, except the dark ones.
-func (w presence) complete() bool { return len(w.pending)+len(w.silent) == 0 }
+func (w presence) complete() bool { return len(w.pending)+len(w.unanswered) == 0 }
 
 // presenceOf collects what every host that may have a VM reports about it, queried after the VM
 // entered its current phase. A host that does not answer counts as not having it only by a complete
@@ -122,7 +124,7 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])
 	for _, host := range ic.hostIDs {
 		if vms, known := ic.unregisteredVMs(s, host); !known || slices.Contains(vms, vm.ID) {
-			said.silent, said.vmSpecific = append(said.silent, host), true
+			said.unanswered, said.vmSpecific = append(said.unanswered, host), true
 		}
 	}
 	for _, host := range ic.surveyHosts(s).hosts {
@@ -144,10 +146,10 @@ func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 		case answerPending:
 			said.pending = append(said.pending, host)
 		case answerNeedsOtherMaster:
-			said.silent = append(said.silent, host)
+			said.unanswered = append(said.unanswered, host)
 			ic.handOver(s)
 		case answerMissing:
-			said.silent = append(said.silent, host)
+			said.unanswered = append(said.unanswered, host)
 		}
 	}
 	return ic.settleDark(vm, said)
@@ -243,8 +245,8 @@ func (ic *inventoryCache) classifyAnswer(s *ledger.State, host haven.HostID, ans
 
 // whyUnknown explains why a host that is alive cannot confirm that it lacks a VM, and what ends
 // that (P9).
-func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []haven.HostID) string {
-	for _, host := range silent {
+func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, unanswered []haven.HostID) string {
+	for _, host := range unanswered {
 		if slices.Contains(ic.startedByHand(s, s.Hosts[host]), id) {
 			return fmt.Sprintf("; it was started by hand on %s, whose agent does not run: start havend there, or confirm that the host is off", host)
 		}
@@ -258,10 +260,10 @@ func (ic *inventoryCache) whyUnknown(s *ledger.State, id haven.VMID, silent []ha
 	return ""
 }
 
-// shutdownAdvice returns what an operator can do about the first silent host that shut down and
-// that no device proves off.
-func (ic *inventoryCache) shutdownAdvice(silent []haven.HostID) string {
-	for _, id := range silent {
+// shutdownAdvice returns what an operator can do about the first of the hosts that has shut down
+// and is not confirmed off.
+func (ic *inventoryCache) shutdownAdvice(unanswered []haven.HostID) string {
+	for _, id := range unanswered {
 		if ic.in.Hosts[id].Verdict == haven.VerdictShutdown {
 			return fmt.Sprintf("; %s shut down, but is not confirmed off; confirming that also restarts its own VMs elsewhere", id)
 		}
@@ -300,7 +302,7 @@ func shutDownCleanly(view HostView, boot haven.BootID) bool {
 }
 
 // startForgotten says whether a host may be about to start a VM by an order that was lost
-// with the ledger before this one: its agent, which is silent now, had the VM in its list.
+// with the ledger before this one: its agent, which no longer reports, had the VM in its list.
 func startForgotten(s *ledger.State, vm *ledger.VM, b BeatList) bool {
 	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
 }

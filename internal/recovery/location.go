@@ -97,8 +97,8 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		said = said.awaitingDark() // It may have migrated to a dark host.
 	}
 	if !said.complete() {
-		if len(said.silent) > 0 {
-			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(said.silent)})
+		if len(said.unanswered) > 0 {
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(said.unanswered)})
 		}
 		return
 	}
@@ -230,7 +230,7 @@ func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	said := vl.inventories.passSilent(s, vm, vl.inventories.presenceOf(s, vm), at[0])
+	said := vl.inventories.passAgentless(s, vm, vl.inventories.presenceOf(s, vm), at[0])
 	if said.complete() && slices.Equal(said.present, at) {
 		vl.adopt(s, vm, said, "already")
 	}

@@ -40,12 +40,12 @@ func (p *Predictor) awaitedBy(vm *ledger.VM) (all Obstacles, dark []ledger.DarkH
 	ic := p.m.inventories
 	ic.atOwner[vm.ID] = p.m.now.Add(-p.f.Detector.Silence - 2*p.m.cfg.AbsenceAge) // An older heartbeat has stopped.
 	said := ic.presenceOf(p.s, vm)
-	for i, id := range slices.Concat(said.silent, said.pending) {
+	for i, id := range slices.Concat(said.unanswered, said.pending) {
 		o := obstacle(id, haven.HoldMaybeElsewhere, "")
 		if view := p.m.in.Hosts[id]; view.Connected {
 			o.Fault, o.Hold.Detail = FaultLibvirt, view.Inventory.Why
 		}
-		o.Pending = i >= len(said.silent)
+		o.Pending = i >= len(said.unanswered)
 		all = append(all, o)
 	}
 	return all, said.dark

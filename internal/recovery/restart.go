@@ -249,7 +249,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	}
 	said := rs.inventories.presenceOfFreed(s, vm)
 	if len(said.passable) > 0 && (len(said.present) > 0 || rs.lastHostAccepts(s, vm)) {
-		said = rs.inventories.passSilent(s, vm, said, vm.LastHost)
+		said = rs.inventories.passAgentless(s, vm, said, vm.LastHost)
 	}
 	if rs.migrations.checkTarget(s, vm) {
 		return presence{}, false
@@ -258,10 +258,10 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case vm.Moving() != nil && s.NeverOrdered(vm):
 		rs.migrations.lostWithSource(s, vm)
 		return presence{}, false
-	case len(said.silent) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
+	case len(said.unanswered) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(said.silent) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, said.silent) +
-			rs.inventories.whyAwaited(s, vm, said.silent) + rs.inventories.shutdownAdvice(said.silent)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(said.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, said.unanswered) +
+			rs.inventories.whyAwaited(s, vm, said.unanswered) + rs.inventories.shutdownAdvice(said.unanswered)})
 		return presence{}, false
 	case !said.complete():
 		return presence{}, false

@@ -20,7 +20,7 @@ func silentMutants() []mutant {
 			old: `passable: lists.alive.mayHave(s, vm, h) == ""`, new: "passable: true", tests: "internal/recovery", only: "TestSilentHost",
 		},
 		{
-			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_silent.go",
+			name: "a VM passes a silent host during the start-up grace", promise: "P1", file: "internal/recovery/inventory_agentless.go",
 			old: `inGrace || `, new: "inGrace && false || ", tests: "internal/testkit/sim", only: "TestStartByHandBesideSilentHost",
 		},
 		{

@@ -61,7 +61,7 @@ func waitMutants() []mutant {
 		},
 		{
 			name: "a watchdog proves a live host dead while the cluster starts", promise: "P2", file: "internal/recovery/incident_proof.go",
-			old: " && isSilent(h.ID, view, ih.cfg.DarkAfter)", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
+			old: " && isInactive(h.ID, view, ih.cfg.DarkAfter)", new: "", tests: "internal/recovery", only: "TestWatchdogProofAtStart",
 		},
 	}
 }

@@ -9,23 +9,23 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// A host can be alive and silent, as after a boot with a broken haven.yaml. If it enforced the start
-// guard, other VMs may start on their own last hosts, as they would without Haven (P12). Every other
-// start waits for it (P1).
+// A host is agentless if its machine runs but its agent shows no activity, as after a boot with a
+// broken haven.yaml. If it enforced the start guard, other VMs may start on their own last hosts, as
+// they would without Haven (P12). Every other start waits for it (P1).
 
-// examineSilent returns the last lists of a host that would be dark if its machine showed no life,
+// examineAgentless returns the last lists of a host that would be dark if its machine showed no life,
 // or nil. During the start-up grace, its agent may be about to report.
-func (ic *inventoryCache) examineSilent(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
+func (ic *inventoryCache) examineAgentless(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
 	inGrace := slices.ContainsFunc(ic.in.Brakes, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
-	if inGrace || !agentIsSilent(h.ID, view, ic.cfg.DarkAfter) {
+	if inGrace || !agentIsInactive(h.ID, view, ic.cfg.DarkAfter) {
 		return nil
 	}
 	lists, _ := examineLists(s, &ic.cfg, h, view)
 	return lists
 }
 
-// agentIsSilent is isSilent without the signs of life that say nothing about which VMs a host has.
-func agentIsSilent(host haven.HostID, view *HostView, within time.Duration) bool {
+// agentIsInactive is isInactive without the signs of life that say nothing about which VMs a host has.
+func agentIsInactive(host haven.HostID, view *HostView, within time.Duration) bool {
 	agent := *view
 	if view.Verdict == haven.VerdictAgentDown || view.Verdict == haven.VerdictUnreachable {
 		agent.Verdict = haven.VerdictSuspect
@@ -36,21 +36,21 @@ func agentIsSilent(host haven.HostID, view *HostView, within time.Duration) bool
 			agent.Evidence[i].Value = haven.No
 		}
 	}
-	return isSilent(host, &agent, within)
+	return isInactive(host, &agent, within)
 }
 
-// passSilent returns the answers for a VM that starts or runs on target. The silent hosts that it need
+// passAgentless returns the answers for a VM that starts or runs on target. The agentless hosts that it need
 // not wait for there count as dark.
-func (ic *inventoryCache) passSilent(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
+func (ic *inventoryCache) passAgentless(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
 	if len(said.passable) == 0 || slices.ContainsFunc(said.present, func(id haven.HostID) bool { return id != target }) {
 		return said
 	}
 	for _, id := range said.passable {
-		if !s.MayPassSilent(vm, target, s.Hosts[id]) {
+		if !s.MayPassAgentless(vm, target, s.Hosts[id]) {
 			continue
 		}
 		passed := func(other haven.HostID) bool { return other == id }
-		said.silent = slices.DeleteFunc(slices.Clone(said.silent), passed)
+		said.unanswered = slices.DeleteFunc(slices.Clone(said.unanswered), passed)
 		said.pending = slices.DeleteFunc(slices.Clone(said.pending), passed)
 		said.dark = append(slices.Clip(said.dark), ledger.DarkHost{Host: id, Boot: s.Hosts[id].Boot, Alive: true})
 	}
