@@ -84,11 +84,7 @@ func askAll[T any](ctx context.Context, hosts []haven.HostID, limit time.Duratio
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answers := make([]T, len(hosts))
-	var asking sync.WaitGroup
-	for i, host := range hosts {
-		asking.Go(func() { answers[i] = ask(ctx, host) })
-	}
-	asking.Wait()
+	peer.AskAll(hosts, len(hosts), func(i int, host haven.HostID) { answers[i] = ask(ctx, host) })
 	return answers
 }
 

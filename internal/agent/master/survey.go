@@ -48,19 +48,12 @@ func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		due = m.survey.Due(time.Now(), s, at, func(id haven.HostID) bool { return in.Hosts[id].Connected }, urgent)
 	})
-	var asking sync.WaitGroup
+	var storage sync.WaitGroup
 	if len(urgent) > 0 {
-		asking.Go(func() { sv.testStorage(ctx, m, urgent) })
+		storage.Go(func() { sv.testStorage(ctx, m, urgent) })
 	}
-	slots := make(chan struct{}, surveyAtOnce)
-	for _, q := range due {
-		slots <- struct{}{} // askHost ends with ctx
-		asking.Go(func() {
-			sv.askHost(ctx, m, q)
-			<-slots
-		})
-	}
-	asking.Wait()
+	peer.AskAll(due, surveyAtOnce, func(_ int, q hostcheck.Question) { sv.askHost(ctx, m, q) })
+	storage.Wait()
 	sv.assess(m)
 }
 

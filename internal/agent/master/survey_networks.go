@@ -90,28 +90,22 @@ func (sv *Surveyor) askAboutNetworks(ctx context.Context, m *Term) guestnet.Stat
 	if time.Since(m.ReadyAt) < recovery.NetworksWait {
 		timeout = recovery.NetworksWait / 3 // A host that hangs must not hide the other answers from the first restarts.
 	}
-	var asking sync.WaitGroup
 	var mu sync.Mutex
-	slots := make(chan struct{}, networksAtOnce)
-	for _, host := range sv.d.Config.Current().Hypervisors() {
+	peer.AskAll(sv.d.Config.Current().Hypervisors(), networksAtOnce, func(_ int, host haven.HostID) {
 		if !m.LastInput().Hosts[host].Connected {
-			continue
+			return
 		}
-		slots <- struct{}{} // each call has a timeout
-		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-			answer, err := sv.d.Peers.GuestNetworks.Call(ctx, host, peer.NetworksRequest{Questions: last.Questions(r.Networks, host), Term: m.Term})
-			if <-slots; err != nil { // An older agent lacks the route. Its networks are unknown.
-				sv.d.Log.Debug("host did not report the guests' networks", "host", host, "error", err)
-				answer.Observations = nil
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			r.Answers[host] = answer.Observations
-		})
-	}
-	asking.Wait()
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		answer, err := sv.d.Peers.GuestNetworks.Call(ctx, host, peer.NetworksRequest{Questions: last.Questions(r.Networks, host), Term: m.Term})
+		if err != nil { // An older agent lacks the route. Its networks are unknown.
+			sv.d.Log.Debug("host did not report the guests' networks", "host", host, "error", err)
+			answer.Observations = nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		r.Answers[host] = answer.Observations
+	})
 	r.Now = time.Now()
 	return last.Next(r)
 }

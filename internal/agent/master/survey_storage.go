@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,33 +43,26 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		questions = m.survey.StorageQuestions(time.Now(), s, at, sv.d.Config.Current().Restart.SharedPaths, urgent)
 	})
-	var asking sync.WaitGroup
 	var changed atomic.Bool
-	slots := make(chan struct{}, storageAtOnce)
-	for _, q := range questions {
+	peer.AskAll(questions, storageAtOnce, func(_ int, q hostcheck.StorageQuestion) {
 		if !m.LastInput().Hosts[q.Host].Connected {
-			continue // It gets no VMs anyway.
+			return // It gets no VMs anyway.
 		}
-		slots <- struct{}{} // askStorage ends with ctx
-		asking.Go(func() {
-			for range urgentAsks {
-				q.At = time.Now()
-				answer, err := sv.askStorage(ctx, m, q)
-				// The caller's deadline says nothing about the host.
-				if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
-					changed.Store(true)
-				}
-				if len(urgent) == 0 || !slices.ContainsFunc(answer.Results, func(r storagewatch.Result) bool { return r.State == storagewatch.Pending }) {
-					break
-				}
+		for range urgentAsks {
+			q.At = time.Now()
+			answer, err := sv.askStorage(ctx, m, q)
+			// The caller's deadline says nothing about the host.
+			if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
+				changed.Store(true)
 			}
-			if len(urgent) > 0 {
-				m.survey.DoubtStorage(q.Host)
+			if len(urgent) == 0 || !slices.ContainsFunc(answer.Results, func(r storagewatch.Result) bool { return r.State == storagewatch.Pending }) {
+				break
 			}
-			<-slots
-		})
-	}
-	asking.Wait()
+		}
+		if len(urgent) > 0 {
+			m.survey.DoubtStorage(q.Host)
+		}
+	})
 	return changed.Load()
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -110,18 +109,11 @@ func (st *Store) await(ctx context.Context, limit time.Duration) []client.HostSe
 // askAll calls ask for each host, and groups the hosts by its answers. Empty answers are left out.
 func askAll(ctx context.Context, hosts []haven.HostID, ask func(context.Context, haven.HostID) string) findings {
 	answers := make([]string, len(hosts))
-	slots := make(chan struct{}, maxAsked)
-	var all sync.WaitGroup
-	for i, id := range hosts {
-		slots <- struct{}{}
-		all.Go(func() {
-			defer func() { <-slots }()
-			ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
-			defer cancel()
-			answers[i] = ask(ctx, id)
-		})
-	}
-	all.Wait()
+	peer.AskAll(hosts, maxAsked, func(i int, id haven.HostID) {
+		ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
+		defer cancel()
+		answers[i] = ask(ctx, id)
+	})
 	found := findings{}
 	for i, text := range answers {
 		if text != "" {

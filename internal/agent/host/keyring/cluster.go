@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -24,23 +23,14 @@ const keysTimeout = 4 * time.Second
 // newKeyBytes selects AES-256.
 const newKeyBytes = 32
 
-// eachHost calls f for every host at once, and waits for all.
-func eachHost[H any](ctx context.Context, hosts []H, f func(ctx context.Context, i int, host H)) {
-	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for i, host := range hosts {
-		all.Go(func() { f(ctx, i, host) })
-	}
-	all.Wait()
-}
-
 // All asks every host for its gossip keys. A host that does not answer is marked Out if it is proved
 // dead or never joined.
 func (kr *Ring) All(ctx context.Context) []client.HostKeys {
 	hosts := kr.d.Config.Current().HostIDs()
 	out := make([]client.HostKeys, len(hosts))
-	eachHost(ctx, hosts, func(ctx context.Context, i int, id haven.HostID) {
+	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
+	defer cancel()
+	peer.AskAll(hosts, len(hosts), func(i int, id haven.HostID) {
 		var err error
 		if out[i], err = kr.d.Peers.Keys.Call(ctx, id, peer.None{}); err != nil {
 			out[i] = client.HostKeys{Host: id, Trouble: "cannot list its keys: " + err.Error(), Out: kr.notWaitedFor(id)}
@@ -116,7 +106,9 @@ func (kr *Ring) changeAll(ctx context.Context, change peer.KeyChange, hosts []cl
 		return err
 	}
 	failed := make([]string, len(hosts))
-	eachHost(ctx, hosts, func(ctx context.Context, i int, h client.HostKeys) {
+	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
+	defer cancel()
+	peer.AskAll(hosts, len(hosts), func(i int, h client.HostKeys) {
 		if h.Out != "" {
 			return
 		}

@@ -69,16 +69,7 @@ func (dr *Doctor) probeHelper(ctx context.Context, id haven.HostID) (doctor.Answ
 func EachOther(hosts []haven.HostID, self haven.HostID, try func(haven.HostID) doctor.Reach) []doctor.Reach {
 	others := slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == self })
 	all := make([]doctor.Reach, len(others))
-	slots := make(chan struct{}, ReachedAtOnce)
-	var wg sync.WaitGroup
-	for i, id := range others {
-		slots <- struct{}{}
-		wg.Go(func() {
-			all[i] = try(id)
-			<-slots
-		})
-	}
-	wg.Wait()
+	peer.AskAll(others, ReachedAtOnce, func(i int, id haven.HostID) { all[i] = try(id) })
 	return all
 }
 

@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -30,13 +29,8 @@ const (
 
 // eachHost calls ask for each host. Its error names hosts with the same problem together.
 func eachHost(hosts []haven.HostID, ask func(i int, id haven.HostID) error) error {
-	errs, slots := make([]error, len(hosts)), make(chan struct{}, hostsAtOnce)
-	var wg sync.WaitGroup
-	for i, id := range hosts {
-		slots <- struct{}{}
-		wg.Go(func() { errs[i] = ask(i, id); <-slots })
-	}
-	wg.Wait()
+	errs := make([]error, len(hosts))
+	peer.AskAll(hosts, hostsAtOnce, func(i int, id haven.HostID) { errs[i] = ask(i, id) })
 	affected := map[string][]haven.HostID{}
 	for i, err := range errs {
 		if err != nil {
