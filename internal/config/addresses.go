@@ -19,7 +19,8 @@ func (h Host) HasAddress(addr netip.Addr) bool {
 	return addr == h.Address || slices.Contains(h.OtherAddresses, addr)
 }
 
-// otherAddresses refuses an other address that is in use. owner has the first addresses, and gains the others.
+// otherAddresses rejects entries of other_addresses that are already in use. owner maps each host's
+// first address to that host; the accepted addresses are added to it.
 func (k *checker) otherAddresses(owner map[netip.Addr]haven.HostID) {
 	for _, id := range k.c.HostIDs() {
 		h := k.c.Hosts[id]
@@ -27,11 +28,11 @@ func (k *checker) otherAddresses(owner map[netip.Addr]haven.HostID) {
 			key := fmt.Sprintf("hosts.%s.other_addresses.%d", id, i)
 			switch other, used := owner[a]; {
 			case other == id:
-				k.wrong(fmt.Sprintf("%s is the first address of this host", a), "list only its addresses on other networks", key)
+				k.reject(fmt.Sprintf("%s is the first address of this host", a), "list only its addresses on other networks", key)
 			case used:
-				k.wrong(fmt.Sprintf("%s is also an address of host %s", a, other), "give each host its own addresses", key)
+				k.reject(fmt.Sprintf("%s is also an address of host %s", a, other), "give each host its own addresses", key)
 			case a.IsLoopback() && !h.Address.IsLoopback():
-				k.wrong(fmt.Sprintf("%s is a loopback address: the other hosts cannot reach %s there", a, id), "write its address on a network that the hosts share", key)
+				k.reject(fmt.Sprintf("%s is a loopback address: the other hosts cannot reach %s there", a, id), "write its address on a network that the hosts share", key)
 			default:
 				owner[a] = id
 			}

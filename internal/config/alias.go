@@ -10,24 +10,25 @@ import (
 const (
 	// maxExpansion bounds what aliases add to a file, in bytes.
 	maxExpansion = 4 * maxFile
-	// nodeSize is what a key or value counts beside its text.
+	// nodeSize is the overhead that each key or value adds to the length of its text.
 	nodeSize = 8
 	// maxDepth is several times the depth of the deepest key.
 	maxDepth = 64
 )
 
-// expander replaces aliases and merge keys by what they stand for. It shares nodes instead
-// of copying them, and stops when the result would be too large or too deep to read.
+// expander resolves YAML aliases and merge keys. It shares nodes instead of copying them, and stops
+// when the result would be too large or too deeply nested.
 type expander struct {
 	src     *source
-	done    map[*yaml.Node]extent // of the anchored nodes that are expanded
+	done    map[*yaml.Node]extent // the anchored nodes that are already expanded
 	added   int
 	problem *Problem
 }
 
 type extent struct{ size, depth int }
 
-// expand also drops top-level keys that begin with "x-": they only hold anchors.
+// expand resolves the aliases and merge keys in root. It then drops top-level keys that begin with
+// "x-", which exist only to hold anchors.
 func expand(src *source, root *yaml.Node) *Problem {
 	e := expander{src: src, done: map[*yaml.Node]extent{}}
 	e.node(root, 0)

@@ -16,10 +16,11 @@ var ErrProgramNotAllowed = errors.New("not in allowed_programs")
 
 // Program is something that the settings make a host execute as root.
 type Program struct {
-	// Key is where it is named. For a fence device, that is the key of a host that uses it.
+	// Key is the setting that names the program. For a fence device, it is the key below a host that uses
+	// the device.
 	Key string
-	// Argv is the program and its arguments, with placeholders. For an option by which a fence
-	// agent runs or writes something else, it is the one text NAME=VALUE.
+	// Argv is the program and its arguments, with placeholders. For a fence agent's option that runs
+	// another program or writes a file, it has the single element NAME=VALUE.
 	Argv []string
 }
 
@@ -108,7 +109,8 @@ func (c *Config) AllowedByFileOnly() (names []string) {
 	return names
 }
 
-// BeforeTrimmingFile returns what the file needs before the settings are deleted from it, or "".
+// BeforeTrimmingFile returns advice on what to add to the host's file before the cluster's settings
+// are deleted from it, or "" if nothing is needed.
 func (c *Config) BeforeTrimmingFile() string {
 	var steps []string
 	if names := c.AllowedByFileOnly(); len(names) > 0 {
@@ -157,7 +159,7 @@ func (k *checker) allowedPrograms() {
 		switch option, _, isOption := strings.Cut(entry, "="); {
 		case entry == "" || isOption && executes(option):
 		case !filepath.IsAbs(entry):
-			k.wrong("does not begin with the absolute path of a program", "write the path as in the settings, such as /usr/sbin/fence_apc", key)
+			k.reject("does not begin with the absolute path of a program", "write the path as in the settings, such as /usr/sbin/fence_apc", key)
 		case slices.Contains([]string{"sh", "bash", "dash", "env", "ssh", "sudo", "perl", "python3"}, filepath.Base(entry)) && !strings.Contains(entry, " "):
 			k.warn("can run any other program, and is allowed with any arguments", "write the whole command line, so that only that is allowed", key)
 		}
@@ -171,9 +173,9 @@ func (k *checker) allowedPrograms() {
 	}
 }
 
-// NeedsAdmin reports whether a change of a canonical key can give control over a host or access
-// to a secret: by a program or its arguments, by a file that is read or written, by an address
-// that is sent a password, or by the host list. Only keys that are known to be harmless do not.
+// NeedsAdmin reports whether changing a canonical key could give control over a host or access to a
+// secret. Examples are programs and their arguments, file paths, addresses that receive a password,
+// and the host list. It returns true for every key that is not known to be harmless.
 func NeedsAdmin(key string) bool {
 	if _, rest, ok := SplitHostKey(key); ok {
 		key = rest

@@ -28,11 +28,11 @@ type Cache struct {
 	// Seed marks the settings that "haven init" wrote, before a master has committed them.
 	Seed     bool     `json:"seed,omitempty"`
 	Settings Settings `json:"settings"`
-	// Secrets are sealed, by name. This package does not open them.
+	// Secrets holds the encrypted secrets by name; see OpenSecrets.
 	Secrets map[string][]byte `json:"secrets,omitempty"`
 }
 
-// cacheFile is the file. The checksum covers the content without white space.
+// cacheFile is the on-disk form of a Cache. The checksum covers the content without white space.
 type cacheFile struct {
 	Format  int             `json:"format"`
 	SHA256  string          `json:"sha256"`
@@ -67,7 +67,7 @@ func ReadCache(dataDir string) (Cache, error) {
 
 func checksum(content []byte) string {
 	var compact bytes.Buffer
-	_ = json.Compact(&compact, content) // What is not JSON does not match, or does not decode.
+	_ = json.Compact(&compact, content) // Invalid JSON fails the checksum or the decoding later.
 	sum := sha256.Sum256(compact.Bytes())
 	return hex.EncodeToString(sum[:])
 }
@@ -79,7 +79,7 @@ func EncodeCache(c Cache) []byte {
 		content, err = json.MarshalIndent(cacheFile{cacheFormat, checksum(content), content}, "", "  ")
 	}
 	if err != nil {
-		panic(err) // numbers, texts and bytes
+		panic(err) // A Cache has only types that always marshal.
 	}
 	return append(content, '\n')
 }

@@ -42,13 +42,13 @@ func (k *checker) cephDevices() {
 	for _, n := range sorted(users) {
 		ids := users[n]
 		if i := slices.IndexFunc(ids, func(id haven.HostID) bool { return len(k.c.Hosts[id].Fencing.Devices[n].Covers.Paths) > 0 }); i >= 0 {
-			k.wrong("cannot be covered by driver ceph: a mapped RBD or a CephFS mount on the next host may not know of the cut yet",
+			k.reject("cannot be covered by driver ceph: a mapped RBD or a CephFS mount on the next host may not know of the cut yet",
 				"use rbd_pools, and disks of protocol rbd", k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[i]), "devices."+n+".covers.paths")...)
 		}
-		// A forgotten address would make the cut succeed without any effect.
+		// With a missing address, blocklisting would succeed without cutting the host off.
 		without := slices.DeleteFunc(slices.Clone(ids), func(id haven.HostID) bool { return len(k.c.Hosts[id].StorageAddresses) > 0 })
 		if len(without) > 0 && len(without) < len(ids) {
-			k.wrong(fmt.Sprintf("is missing (%s), but other hosts with device %s have it: the blocklist could miss this host's clients", joinWords(without), n),
+			k.reject(fmt.Sprintf("is missing (%s), but other hosts with device %s have it: the blocklist could miss this host's clients", joinWords(without), n),
 				"list the addresses from which the host reaches Ceph, even if that is its address", fmt.Sprintf("hosts.%s.storage_addresses", without[0]), fmt.Sprintf("hosts.%s", without[0]))
 		}
 	}

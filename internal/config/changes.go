@@ -8,11 +8,10 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Changes lists the keys whose values differ between the file that this
-// configuration was read from and that of another, in order. A section that was
-// added or taken away is told by its keys. Values are not told.
+// Changes returns the sorted keys whose values differ between the files that c and other were read
+// from. An added or removed section appears as its individual keys.
 func (c *Config) Changes(other *Config) []string {
-	a, b := c.written(), other.written()
+	a, b := c.fileValues(), other.fileValues()
 	var keys []string
 	for _, k := range slices.Sorted(maps.Keys(a)) {
 		if v, ok := b[k]; !ok || v != a[k] {
@@ -31,8 +30,8 @@ func (c *Config) Changes(other *Config) []string {
 	return keys
 }
 
-// written flattens the file to what stands at each key.
-func (c *Config) written() map[string]string {
+// fileValues returns the values that the file sets, by dotted key.
+func (c *Config) fileValues() map[string]string {
 	all := map[string]string{}
 	if c.src == nil {
 		return all

@@ -13,15 +13,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// checker holds a decoded configuration against the rules that join several
-// values.
+// checker validates the rules that involve several values of a decoded configuration.
 type checker struct {
 	c        *Config
 	src      *source
 	problems []Problem
 	warnings []Problem
 	failed   map[string]bool // keys whose value could not be used
-	// storeTypes are those that the program was built with; none for all.
+	// storeTypes are the store types that this build supports. If it is empty, all are accepted.
 	storeTypes []string
 }
 
@@ -33,9 +32,9 @@ func newChecker(c *Config, found []Problem) *checker {
 	return k
 }
 
-// wrong reports an error about the keys; it is shown at the first of them that
-// is in the file. Nothing follows from a value that was refused already.
-func (k *checker) wrong(message, advice string, keys ...string) {
+// reject records an error, located at the first of the keys that is in the file. It does nothing if
+// one of the keys already failed to decode, to avoid follow-on errors.
+func (k *checker) reject(message, advice string, keys ...string) {
 	if !k.anyFailed(keys) {
 		k.problems = append(k.problems, k.src.problem(k.src.where(keys...), keys[0], message, advice))
 	}
@@ -51,13 +50,13 @@ func (k *checker) anyFailed(keys []string) bool {
 	return slices.ContainsFunc(keys, func(key string) bool { return k.failed[key] })
 }
 
-// given says whether the key stands in the file, rightly or wrongly.
+// given reports whether the key is set, even to an invalid value.
 func (k *checker) given(key string) bool {
 	_, ok := k.src.at[key]
 	return ok
 }
 
-// noStore says whether the file has no store, not even one that is described wrongly.
+// noStore reports whether no store is configured. A store with errors counts as configured.
 func (k *checker) noStore() bool {
 	for key := range k.failed {
 		if strings.HasPrefix(key, "heartbeat.stores") {
@@ -80,7 +79,7 @@ func (k *checker) relations() {
 	k.migration()
 	if len(k.c.Hosts) == 0 {
 		if k.given("hosts") {
-			k.wrong("is empty", "name at least one host, as NAME: {address: IP}", "hosts")
+			k.reject("is empty", "name at least one host, as NAME: {address: IP}", "hosts")
 		}
 		return
 	}
@@ -103,14 +102,14 @@ func (k *checker) relations() {
 	k.ignoredKeys()
 }
 
-// atLeast checks one value against a sum of others.
+// atLeast rejects a value below least, a bound that is derived from the keys in others.
 func (k *checker) atLeast(key string, value time.Duration, why string, least time.Duration, others ...string) {
 	if value >= least {
 		return
 	}
-	k.wrong(
-		fmt.Sprintf("%s is too short: it must be at least %s (%s)", short(value), short(least), why),
-		fmt.Sprintf("raise %s to %s or more, or lower %s", key, short(least), strings.Join(others, " or ")),
+	k.reject(
+		fmt.Sprintf("%s is too short: it must be at least %s (%s)", formatDuration(value), formatDuration(least), why),
+		fmt.Sprintf("raise %s to %s or more, or lower %s", key, formatDuration(least), strings.Join(others, " or ")),
 		append([]string{key}, others...)...)
 }
 
@@ -118,9 +117,9 @@ func (k *checker) atMost(key string, value time.Duration, why string, most time.
 	if value <= most {
 		return
 	}
-	k.wrong(
-		fmt.Sprintf("%s is too long: it must be at most %s (%s)", short(value), short(most), why),
-		fmt.Sprintf("lower %s to %s or less, or raise %s", key, short(most), strings.Join(others, " or ")),
+	k.reject(
+		fmt.Sprintf("%s is too long: it must be at most %s (%s)", formatDuration(value), formatDuration(most), why),
+		fmt.Sprintf("lower %s to %s or less, or raise %s", key, formatDuration(most), strings.Join(others, " or ")),
 		append([]string{key}, others...)...)
 }
 
@@ -133,24 +132,24 @@ func (k *checker) ports() {
 	for i, a := range uses {
 		for _, b := range uses[:i] {
 			if a.port == b.port {
-				k.wrong(fmt.Sprintf("%d is also the port of %s", a.port, b.key), "use different ports", a.key, b.key)
+				k.reject(fmt.Sprintf("%d is also the port of %s", a.port, b.key), "use different ports", a.key, b.key)
 			}
 		}
 	}
 }
 
-// migrationSocket is what a migration's socket has behind the directory of api.socket:
-// "/migrate/", the VM's UUID and ".sock".
-const migrationSocket = 50
+// migrationSocketSuffix is the length that a migration socket's path adds to the directory of
+// api.socket: "/migrate/", the VM's UUID and ".sock".
+const migrationSocketSuffix = 50
 
 func (k *checker) sockets() {
 	api, virt := k.c.API.Socket, k.c.Libvirt.Socket
 	if api == virt {
-		k.wrong("is also libvirt's socket, which the agent would replace", "give the agent a socket of its own, such as /run/haven/havend.sock", "api.socket", "libvirt.socket")
+		k.reject("is also libvirt's socket, which the agent would replace", "give the agent a socket of its own, such as /run/haven/havend.sock", "api.socket", "libvirt.socket")
 	}
-	if dir := filepath.Dir(api); len(dir) > maxSocket-migrationSocket {
-		// The agent works, and so do VMs that stay.
-		k.warn(fmt.Sprintf("its directory is longer than %d bytes: the migration sockets do not fit in it, so this host cannot migrate VMs", maxSocket-migrationSocket),
+	if dir := filepath.Dir(api); len(dir) > maxSocket-migrationSocketSuffix {
+		// This is only a warning, because everything except migration still works.
+		k.warn(fmt.Sprintf("its directory is longer than %d bytes: the migration sockets do not fit in it, so this host cannot migrate VMs", maxSocket-migrationSocketSuffix),
 			"choose a shorter path, such as /run/haven/havend.sock", "api.socket")
 	}
 }
@@ -158,17 +157,17 @@ func (k *checker) sockets() {
 func (k *checker) gossip() {
 	g := k.c.Gossip
 	if g.ProbeTimeout >= g.ProbeInterval {
-		k.wrong(
-			fmt.Sprintf("%s must be less than gossip.probe_interval, which is %s: indirect probes need the remaining time", short(g.ProbeTimeout), short(g.ProbeInterval)),
+		k.reject(
+			fmt.Sprintf("%s must be less than gossip.probe_interval, which is %s: indirect probes need the remaining time", formatDuration(g.ProbeTimeout), formatDuration(g.ProbeInterval)),
 			"lower gossip.probe_timeout to half of gossip.probe_interval", "gossip.probe_timeout", "gossip.probe_interval")
 	}
 }
 
-// slowGossip warns when gossip decides alone how soon a host fails. With profile fast its
-// late word is not waited for.
+// slowGossip warns if gossip is so slow that it determines the detection time. The profile fast does
+// not wait for gossip.
 func (k *checker) slowGossip() {
 	if needs, silence := k.c.GossipDead(), k.c.Detection.Silence; needs > 2*silence && k.c.Detection.Profile != ProfileFast {
-		k.warn(fmt.Sprintf("gossip needs about %s to mark a silent host dead, so detection takes that long although detection.silence is %s", short(needs.Round(time.Second)), short(silence)),
+		k.warn(fmt.Sprintf("gossip needs about %s to mark a silent host dead, so detection takes that long although detection.silence is %s", formatDuration(needs.Round(time.Second)), formatDuration(silence)),
 			"lower gossip.probe_interval or gossip.suspicion_multiplier", "gossip.probe_interval", "gossip.suspicion_multiplier", "detection.silence")
 	}
 }
@@ -188,9 +187,9 @@ func (k *checker) heartbeat() {
 		2*b.Interval+b.IOTimeout, "heartbeat.interval", "heartbeat.io_timeout")
 	k.atLeast("heartbeat.stale_after", b.StaleAfter, "3 × heartbeat.interval: one missed heartbeat must be tolerated", 3*b.Interval, "heartbeat.interval")
 	if most := b.Interval * 5 / 2; b.IOTimeout > most {
-		// A store that is quick as a rule works with any patience.
-		k.warn(fmt.Sprintf("while a store takes longer than %s (2.5 × heartbeat.interval), Haven cannot tell that a heartbeat has stopped, and a dead host's verdict may stay unknown", short(most)),
-			fmt.Sprintf("if it often does, raise heartbeat.interval to %s or more", short(b.IOTimeout*2/5)), "heartbeat.io_timeout", "heartbeat.interval")
+		// This is only a warning, because a long timeout is harmless while the store is fast.
+		k.warn(fmt.Sprintf("while a store takes longer than %s (2.5 × heartbeat.interval), Haven cannot tell that a heartbeat has stopped, and a dead host's verdict may stay unknown", formatDuration(most)),
+			fmt.Sprintf("if it often does, raise heartbeat.interval to %s or more", formatDuration(b.IOTimeout*2/5)), "heartbeat.io_timeout", "heartbeat.interval")
 	}
 	k.atLeast("heartbeat.stale_after", b.StaleAfter,
 		"2 × detection.report_interval: a host's report on a store expires after this time", 2*k.c.Detection.ReportInterval, "detection.report_interval")
@@ -214,7 +213,7 @@ func (k *checker) detection() {
 		"detection.rounds × detection.round_interval: all rounds must fit into it",
 		time.Duration(d.Rounds)*d.RoundInterval, "detection.rounds", "detection.round_interval")
 	if d.Silence <= d.RoundInterval {
-		k.wrong(fmt.Sprintf("%s must be longer than detection.round_interval, which is %s: otherwise outdated probe results would count", short(d.Silence), short(d.RoundInterval)),
+		k.reject(fmt.Sprintf("%s must be longer than detection.round_interval, which is %s: otherwise outdated probe results would count", formatDuration(d.Silence), formatDuration(d.RoundInterval)),
 			"lower detection.round_interval, and raise detection.rounds", "detection.silence", "detection.round_interval")
 	}
 	k.atLeast("detection.mass_failure_calm", d.MassFailureCalm,
@@ -227,14 +226,14 @@ func (k *checker) detection() {
 	for i, addr := range d.IsolationAddresses {
 		for _, id := range k.c.HostIDs() {
 			if k.c.Hosts[id].HasAddress(addr) {
-				k.wrong(fmt.Sprintf("%s is the address of host %s, so pinging it adds no information", addr, id),
+				k.reject(fmt.Sprintf("%s is the address of host %s, so pinging it adds no information", addr, id),
 					"name a machine outside the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
 			}
 		}
 	}
 	for i, addr := range d.IsolationAddresses {
 		if addr.IsLoopback() {
-			k.wrong(addr.String()+" is a loopback address: it always answers, so no host would ever detect that it is isolated",
+			k.reject(addr.String()+" is a loopback address: it always answers, so no host would ever detect that it is isolated",
 				"name a machine outside the cluster, such as a gateway or a switch", fmt.Sprintf("detection.isolation_addresses.%d", i))
 		}
 	}
@@ -247,7 +246,7 @@ func (k *checker) helper() {
 	h := k.c.Helper
 	need := func(key, value, why string) {
 		if value == "" && !k.given("helper."+key) {
-			k.wrong("is missing", "add it, "+why, "helper."+key)
+			k.reject("is missing", "add it, "+why, "helper."+key)
 		}
 	}
 	if h.Plain {
@@ -262,7 +261,7 @@ func (k *checker) helper() {
 		need("password_file", h.PasswordFile, "since there is a user name")
 	}
 	if h.Username == "" && h.PasswordFile != "" {
-		k.wrong("is missing", "add it, or remove password_file", "helper.username", "helper.password_file")
+		k.reject("is missing", "add it, or remove password_file", "helper.username", "helper.password_file")
 	}
 }
 
@@ -273,14 +272,14 @@ func (k *checker) stores() {
 		k.storeParts(key, s, b.Stores[:i])
 		for _, other := range b.Stores[:i] {
 			if s.Name != "" && s.Name == other.Name {
-				k.wrong(fmt.Sprintf("%q is the name of another store", s.Name), "give each store a name of its own", key+".name")
+				k.reject(fmt.Sprintf("%q is the name of another store", s.Name), "give each store a name of its own", key+".name")
 			}
 			if s.Path != "" && s.Path == other.Path {
-				k.wrong("is the path of another store", "remove one of the two stores; they are not independent", key+".path")
+				k.reject("is the path of another store", "remove one of the two stores; they are not independent", key+".path")
 			}
 		}
 		if s.Path != "" && (s.Path == k.c.DataDir || strings.HasPrefix(s.Path, k.c.DataDir+"/")) {
-			k.wrong("is inside data_dir, on the host's own disk", "a store must be shared by all hosts: name a directory on shared storage", key+".path")
+			k.reject("is inside data_dir, on the host's own disk", "a store must be shared by all hosts: name a directory on shared storage", key+".path")
 		}
 		if s.Type == "block" && strings.HasPrefix(s.Path, "/dev/sd") {
 			k.warn("is a device name that may point to another disk after a reboot", "use its name in /dev/disk/by-id, or the store may be missing after a reboot", key+".path")
@@ -298,19 +297,19 @@ func (k *checker) stores() {
 	}
 }
 
-// members checks what depends on how many hosts there are.
+// members checks the rules that depend on the number of hosts.
 func (k *checker) members() {
 	n, majority := len(k.c.Hosts), k.c.Majority()
 	if n > maxHosts {
-		k.wrong(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "split them into two clusters", "hosts")
+		k.reject(fmt.Sprintf("there are %d hosts; at most %d are possible", n, maxHosts), "split them into two clusters", "hosts")
 	}
 	if b := k.c.BootstrapExpect; b < majority || b > n {
-		k.wrong(
+		k.reject(
 			fmt.Sprintf("%d does not fit %d configured hosts: it must be %d to %d, because with fewer, two halves could each create a cluster, and with more, none is ever created", b, n, majority, n),
 			fmt.Sprintf("remove it to get %d", majority), "bootstrap_expect", "hosts")
 	}
 	if len(k.c.Hypervisors()) == 0 {
-		k.wrong("there is no hypervisor", "give at least one host the role hypervisor", "hosts")
+		k.reject("there is no hypervisor", "give at least one host the role hypervisor", "hosts")
 	}
 	switch {
 	case n == 1:
@@ -333,7 +332,7 @@ func (k *checker) addresses() {
 	for _, id := range k.c.HostIDs() {
 		a := k.c.Hosts[id].Address
 		if other, twice := owner[a]; twice && a.IsValid() {
-			k.wrong(fmt.Sprintf("%s is also the address of host %s", a, other), "give each host its own address", fmt.Sprintf("hosts.%s.address", id))
+			k.reject(fmt.Sprintf("%s is also the address of host %s", a, other), "give each host its own address", fmt.Sprintf("hosts.%s.address", id))
 			continue
 		}
 		owner[a] = id
@@ -342,10 +341,10 @@ func (k *checker) addresses() {
 	hypervisors := k.c.Hypervisors()
 	for _, n := range sorted(k.c.Fencing.Devices) {
 		if v := k.c.Fencing.Devices[n]; v.Driver != "command" && v.Address.IsValid() && len(hypervisors) > 1 {
-			k.wrong("all hosts would share this BMC", "move the address to each host: hosts.NAME.fencing.devices."+n+".address", "fencing.devices."+n+".address")
+			k.reject("all hosts would share this BMC", "move the address to each host: hosts.NAME.fencing.devices."+n+".address", "fencing.devices."+n+".address")
 		}
 	}
-	bmc := map[netip.AddrPort][]seat{}
+	bmc := map[netip.AddrPort][]bmcSystem{}
 	for _, id := range hypervisors {
 		devices := k.c.Hosts[id].Fencing.Devices
 		for _, n := range sorted(devices) {
@@ -354,14 +353,14 @@ func (k *checker) addresses() {
 				continue
 			}
 			if host, ok := owner[v.Address]; ok {
-				k.wrong(fmt.Sprintf("%s is the address of host %s itself, not of a BMC", v.Address, host), "write the address of the BMC: it must answer when the host cannot", key)
+				k.reject(fmt.Sprintf("%s is the address of host %s itself, not of a BMC", v.Address, host), "write the address of the BMC: it must answer when the host cannot", key)
 			}
 			if v.Driver == "command" {
 				continue // One power strip has an outlet for each host.
 			}
-			at, s := netip.AddrPortFrom(v.Address, uint16(v.Port)), seat{id, v.system()}
+			at, s := netip.AddrPortFrom(v.Address, uint16(v.Port)), bmcSystem{id, v.system()}
 			if i := slices.IndexFunc(bmc[at], s.same); i >= 0 {
-				k.wrong(fmt.Sprintf("%s is also a device of host %s: the wrong host could be powered off", v.Address, bmc[at][i].host), "give each host the address of its own BMC", key)
+				k.reject(fmt.Sprintf("%s is also a device of host %s: the wrong host could be powered off", v.Address, bmc[at][i].host), "give each host the address of its own BMC", key)
 				continue
 			}
 			bmc[at] = append(bmc[at], s)
@@ -369,11 +368,11 @@ func (k *checker) addresses() {
 	}
 }
 
-// massFailure checks that the brake lets a single dead host through.
+// massFailure checks that the mass-failure limit allows a single failed host to be fenced.
 func (k *checker) massFailure() {
 	n := len(k.c.Hypervisors())
 	if share := k.c.Detection.MassFailureShare; n > 1 && share*float64(n) < 1 {
-		k.wrong(
+		k.reject(
 			fmt.Sprintf("%g of %d hypervisors is less than one: even a single failed host would not be fenced", share, n),
 			fmt.Sprintf("raise it to at least %g", math.Ceil(100/float64(n))/100), "detection.mass_failure_share", "hosts")
 	}

@@ -13,10 +13,10 @@ func deviceKey(id haven.HostID, n string) string {
 	return fmt.Sprintf("hosts.%s.fencing.devices.%s", id, n)
 }
 
-// fencing checks that every ladder can be climbed.
+// fencing checks that the fence devices that each host uses are completely configured.
 func (k *checker) fencing() {
 	used := map[string]bool{}
-	var bare []string
+	var unfenced []string
 	lacks := map[string][]haven.HostID{} // "device" or "device.key" → hosts that lack it
 	for _, id := range k.c.HostIDs() {
 		h, section := k.c.Hosts[id], fmt.Sprintf("hosts.%s.fencing", id)
@@ -25,28 +25,28 @@ func (k *checker) fencing() {
 			continue
 		case h.Role == haven.RoleWitness:
 			if k.given(section) {
-				k.wrong("a witness is never fenced", "remove it", section)
+				k.reject("a witness is never fenced", "remove it", section)
 			}
 			continue
 		case len(h.Fencing.InUse()) == 0:
-			bare = append(bare, string(id))
+			unfenced = append(unfenced, string(id))
 		}
 		for _, n := range h.Fencing.InUse() {
 			used[n] = true
-			for _, what := range k.lacking(id, n) {
+			for _, what := range k.missingKeys(id, n) {
 				lacks[what] = append(lacks[what], id)
 			}
 		}
 	}
 	for _, what := range sorted(lacks) {
-		k.lack(what, lacks[what])
+		k.reportMissing(what, lacks[what])
 	}
 	k.unused(used)
 	k.programs()
-	k.boardKeys(used)
-	if len(bare) > 0 {
+	k.ipmiKeys(used)
+	if len(unfenced) > 0 {
 		k.warn(
-			"no fence device for "+strings.Join(bare, ", ")+": if one of them fails, its VMs wait until an operator confirms that it is off",
+			"no fence device for "+strings.Join(unfenced, ", ")+": if one of them fails, its VMs wait until an operator confirms that it is off",
 			"add levels and devices", "fencing.levels", "fencing")
 	}
 	if a := k.c.Fencing.Action; a == haven.ActionNone || a == haven.ActionBlink {
@@ -54,8 +54,9 @@ func (k *checker) fencing() {
 	}
 }
 
-// lacking lists what host id lacks to use the device called n.
-func (k *checker) lacking(id haven.HostID, n string) []string {
+// missingKeys returns the required keys that device n of a host lacks, as "device.key". If the device
+// is not defined at all, it returns just n.
+func (k *checker) missingKeys(id haven.HostID, n string) []string {
 	v, ok := k.c.Hosts[id].Fencing.Devices[n]
 	if !ok {
 		return []string{n}
@@ -86,13 +87,13 @@ func (k *checker) lacking(id haven.HostID, n string) []string {
 // ipmiUsername is the longest user name in RAKP message 1 of IPMI 2.0.
 const ipmiUsername = 16
 
-// boardKeys refuses user names that a board cannot have, and warns of a board's key that
-// nobody would use.
-func (k *checker) boardKeys(used map[string]bool) {
+// ipmiKeys rejects user names that are too long for IPMI, and warns of IPMI-only keys on devices with
+// another driver.
+func (k *checker) ipmiKeys(used map[string]bool) {
 	for _, id := range k.c.HostIDs() {
 		for _, n := range slices.Sorted(maps.Keys(k.c.Hosts[id].Fencing.Devices)) {
 			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.Driver == "ipmi" && len(v.Username) > ipmiUsername {
-				k.wrong(fmt.Sprintf("is longer than the %d characters that IPMI allows (device %s of host %s)", ipmiUsername, n, id), "use another BMC account",
+				k.reject(fmt.Sprintf("is longer than the %d characters that IPMI allows (device %s of host %s)", ipmiUsername, n, id), "use another BMC account",
 					deviceKey(id, n)+".username", "fencing.devices."+n+".username")
 			}
 			if v := k.c.Hosts[id].Fencing.Devices[n]; used[n] && v.KGFile != "" && v.Driver != "" && v.Driver != "ipmi" {
@@ -110,11 +111,11 @@ func (k *checker) boardKeys(used map[string]bool) {
 	}
 }
 
-// lack reports once what one or more hosts lack.
-func (k *checker) lack(what string, ids []haven.HostID) {
-	n, name, some := strings.Cut(what, ".")
+// reportMissing reports one result of missingKeys for all the hosts that it applies to.
+func (k *checker) reportMissing(what string, ids []haven.HostID) {
+	n, name, hasKey := strings.Cut(what, ".")
 	common, hosts := "fencing.devices."+n, joinWords(ids)
-	if !some {
+	if !hasKey {
 		levels := []string{"fencing.levels"}
 		if own := fmt.Sprintf("hosts.%s.fencing.levels", ids[0]); k.given(own) {
 			levels[0] = own
@@ -122,30 +123,30 @@ func (k *checker) lack(what string, ids []haven.HostID) {
 		if slices.Contains(k.c.Hosts[ids[0]].Fencing.Storage, n) {
 			levels = k.nearest(fmt.Sprintf("hosts.%s.fencing.", ids[0]), "storage")
 		}
-		k.wrong(fmt.Sprintf("there is no device %q (%s)", n, hosts), "describe it in "+common+" and in hosts.NAME.fencing.devices", levels...)
+		k.reject(fmt.Sprintf("there is no device %q (%s)", n, hosts), "describe it in "+common+" and in hosts.NAME.fencing.devices", levels...)
 		return
 	}
 	if name == "address" {
 		for _, id := range ids {
-			k.wrong("is missing", "add the address of this host's BMC", deviceKey(id, n)+".address")
+			k.reject("is missing", "add the address of this host's BMC", deviceKey(id, n)+".address")
 		}
 		return
 	}
 	if name == "redfish.pin" {
-		k.wrong("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/recipes/bmcs.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
+		k.reject("is missing ("+hosts+"), and so is ca_file: the BMC's identity cannot be verified", "add the pin of each BMC, or ca_file for all; docs/recipes/bmcs.md shows how to get a pin", common+"."+name, deviceKey(ids[0], n)+"."+name)
 		return
 	}
 	if k.given(common) {
-		k.wrong("is missing ("+hosts+")", "add it here, or to the hosts' devices", common+"."+name)
+		k.reject("is missing ("+hosts+")", "add it here, or to the hosts' devices", common+"."+name)
 		return
 	}
-	k.wrong("is missing ("+hosts+")", "add it here, or to "+common+" for all hosts", deviceKey(ids[0], n)+"."+name)
+	k.reject("is missing ("+hosts+")", "add it here, or to "+common+" for all hosts", deviceKey(ids[0], n)+"."+name)
 }
 
-// unused warns of devices that stand in no ladder.
+// unused warns of devices that no host uses.
 func (k *checker) unused(used map[string]bool) {
 	reported := map[string]bool{}
-	see := func(key, n string) {
+	warnIfUnused := func(key, n string) {
 		if used[n] || reported[n] {
 			return
 		}
@@ -153,11 +154,11 @@ func (k *checker) unused(used map[string]bool) {
 		k.warn("the device is not in any level, so it is never used", fmt.Sprintf("add it to fencing.levels, as in [[%s]], or remove it", n), key, "fencing.levels")
 	}
 	for _, n := range sorted(k.c.Fencing.Devices) {
-		see("fencing.devices."+n, n)
+		warnIfUnused("fencing.devices."+n, n)
 	}
 	for _, id := range k.c.Hypervisors() {
 		for _, n := range sorted(k.c.Hosts[id].Fencing.Devices) {
-			see(deviceKey(id, n), n)
+			warnIfUnused(deviceKey(id, n), n)
 		}
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Config is a whole configuration file, checked, with every default filled in.
-// It is not changed after Load returned it. docs/reference/configuration.md tells what
-// each value means; here only what a caller in Go must know beyond that.
+// Config is a complete, validated configuration with all defaults filled in. It must not be modified
+// after loading. docs/reference/configuration.md describes each value; the comments here add only what
+// Go callers need.
 type Config struct {
 	Cluster         string
 	DataDir         string
@@ -26,8 +26,8 @@ type Config struct {
 	Heartbeat       Heartbeat
 	Detection       Detection
 	Fencing         Fencing
-	// FenceWithoutStore lets the verdict failed stand on the network and the
-	// helper alone when no store is configured.
+	// FenceWithoutStore allows the verdict "failed" on evidence from the network and the helper alone, if
+	// no store is configured.
 	FenceWithoutStore bool
 	Restart           Restart
 	LockRelease       []LockRelease
@@ -38,12 +38,12 @@ type Config struct {
 	Recorder          Recorder
 	Notify            Notify
 	Hosts             map[haven.HostID]Host
-	// AllowedPrograms are what the cluster's settings may make this host run; see AllowsDevice.
+	// AllowedPrograms lists the programs that the cluster's settings may make this host run; see AllowsDevice.
 	AllowedPrograms []string
 	// Peers are agents from which a host without a cache fetches the settings.
 	Peers []netip.Addr
 
-	// Warnings are what is allowed and yet worth a second thought.
+	// Warnings lists the settings that are valid but questionable.
 	Warnings []Problem
 
 	src *source // for problems that are found later, by CheckFiles
@@ -54,7 +54,7 @@ type Config struct {
 	waiting    []string
 }
 
-// Log says how the agent writes its log.
+// Log configures the agent's log.
 type Log struct {
 	Level  string // debug, info, warn or error
 	Format string // text or json
@@ -72,7 +72,7 @@ type Gossip struct {
 	RejoinInterval      time.Duration
 }
 
-// API is the one port for HTTPS and Raft, and the local socket.
+// API configures the port that HTTPS and Raft share, and the local socket.
 type API struct {
 	Port     int
 	CAFile   string
@@ -81,7 +81,7 @@ type API struct {
 	Socket   string
 }
 
-// Raft holds the times of the consensus layer.
+// Raft holds the Raft timeouts.
 type Raft struct {
 	Heartbeat time.Duration
 	Election  time.Duration
@@ -89,12 +89,12 @@ type Raft struct {
 	Commit    time.Duration
 }
 
-// Libvirt says where the VM manager is.
+// Libvirt configures the connection to libvirt.
 type Libvirt struct {
 	Socket string
 }
 
-// Helper is the host helper's web server.
+// Helper configures the HTTP server of haven-helper.
 type Helper struct {
 	Port         int
 	CertFile     string
@@ -105,7 +105,7 @@ type Helper struct {
 	Plain bool
 }
 
-// Heartbeat is about beats on shared storage.
+// Heartbeat configures the heartbeats on shared storage.
 type Heartbeat struct {
 	Interval   time.Duration
 	StaleAfter time.Duration
@@ -115,7 +115,7 @@ type Heartbeat struct {
 	DurableStores []string `json:",omitempty"`
 }
 
-// Detection holds the times and counts by which a host is judged.
+// Detection holds the timeouts and thresholds of failure detection.
 type Detection struct {
 	Profile          Profile
 	ReportInterval   time.Duration
@@ -133,8 +133,8 @@ type Detection struct {
 	FlapCount        int
 	FlapWindow       time.Duration
 	FlapCalm         time.Duration
-	// IsolationAddresses are what an agent pings that sees nobody; none means the
-	// gateways of its default routes.
+	// IsolationAddresses are pinged by an agent that reaches no other host. If the list is empty, it pings
+	// the gateways of its default routes.
 	IsolationAddresses []netip.Addr
 	DiskIdle           time.Duration
 	DiskRepeats        int
@@ -149,73 +149,74 @@ type Fencing struct {
 	CheckInterval time.Duration
 	VerifyTimeout time.Duration
 	PoisonPill    bool
-	Devices       map[string]Device // the defaults that hosts build upon
-	Watchdog      Watchdog          // of each host that has none of its own
+	Devices       map[string]Device // defaults, which each host can override
+	Watchdog      Watchdog          // default, which each host can override
 	Kdump         Kdump             `json:",omitzero"`
 	// Storage names the devices that cut a failed host off from its storage. While it is empty,
 	// the section's fingerprint is the one that older agents compute.
 	Storage []string `json:",omitempty"`
 }
 
-// Release says what must come before a host that was fenced is given VMs again,
-// beside its return: nothing, or an operator's word.
+// Release selects whether a fenced host that has returned gets VMs again automatically, or only after
+// an operator releases it.
 type Release string
 
-// The ways of a release.
+// The values of fencing.release.
 const (
 	ReleaseAuto   Release = "auto"
 	ReleaseManual Release = "manual"
 )
 
-// Limit caps power-downs in the whole cluster, and those of one host.
+// Limit caps the power-offs in the whole cluster and of each host.
 type Limit struct {
 	Count   int
 	Window  time.Duration
 	PerHost HostLimit
 }
 
-// HostLimit caps the power-downs of one host. A count of 0 is no limit of its own.
+// HostLimit caps the power-offs of one host. A Count of 0 means no per-host limit.
 type HostLimit struct {
 	Count  int
 	Window time.Duration
 }
 
-// Device is one fence device. Of a host it is complete; among the cluster's
-// defaults, parts may be missing.
+// Device is a fence device. A host's device is complete, while the cluster's defaults for it may lack
+// required fields.
 type Device struct {
-	Driver       string // ipmi, redfish or command
+	Driver       string // ipmi, redfish, command, ceph or nfs
 	Address      netip.Addr
 	Port         int
 	Username     string
 	PasswordFile string
-	KGFile       string // of driver ipmi; empty for boards without a key
+	KGFile       string // for driver ipmi; empty if the BMC has no key
 	Timeout      time.Duration
 	CipherSuite  CipherSuite
-	Redfish      Redfish // of driver redfish
-	Command      Command // of driver command
-	NFS          NFS     `json:",omitzero"` // of driver nfs
-	Ceph         Ceph    `json:",omitzero"` // of driver ceph
+	Redfish      Redfish // for driver redfish
+	Command      Command // for driver command
+	NFS          NFS     `json:",omitzero"` // for driver nfs
+	Ceph         Ceph    `json:",omitzero"` // for driver ceph
 	// Hostname is a DNS name in place of Address, with driver command only. While it is
 	// empty, the section's fingerprint is the one that older agents compute.
 	Hostname string `json:",omitempty"`
 	// Covers is the storage that a device in fencing.storage cuts off.
 	Covers haven.Coverage `json:",omitzero"`
-	// Privilege and Workaround are for driver ipmi. They are empty unless set, which keeps the fingerprint too.
+	// Privilege and Workaround are for driver ipmi. They are empty by default, so that the fingerprint
+	// matches that of older agents.
 	Privilege, Workaround string `json:",omitempty"`
 
 	form addressForm
 }
 
-// Redfish is what only a device that speaks Redfish has.
+// Redfish holds the settings of a device with driver redfish.
 type Redfish struct {
-	System          string // path of the computer system; empty for the only one
+	System          string // path of the system resource; may be empty if the BMC has only one
 	CAFile          string // one of CAFile and Pin is set, or both
 	CertificateName string
 	Pin             string // 64 hexadecimal digits
 	Session         string // session or basic
 }
 
-// Command is a fence device that comes with a program.
+// Command holds the settings of a device with driver command, which runs an external program.
 type Command struct {
 	Style      string // arguments or fence-agents
 	Program    string
@@ -226,25 +227,25 @@ type Command struct {
 	ExitOff    int
 	RunTimeout time.Duration
 	Proves     string // ProvesPower or ProvesStorage
-	// These are what the file says. The methods in program.go add the well-known fence agents.
+	// These hold the configured values. Use OffLimit, Unfences and Chassis, which also account for
+	// well-known fence agents.
 	OffMustComplete, OnAtBoot, ReadsChassis bool          `json:",omitempty"`
 	OffTimeout                              time.Duration `json:",omitempty"`
 }
 
-// What the off of a program proves.
+// The values of Command.Proves: what a successful off action proves.
 const (
 	ProvesPower   = "power"
-	ProvesStorage = "storage" // the host runs on, cut off its disks
+	ProvesStorage = "storage" // the host is cut off from its disks, and may still run
 )
 
-// Words are what a program calls each action; empty for what it cannot do.
+// Words holds a program's name for each action. An empty name marks an unsupported action.
 type Words struct{ Off, On, Blink, BlinkOff, Status, Test string }
 
-// CipherSuite is how an IPMI session is protected: auto, 17 or 3.
+// CipherSuite selects the cipher suite of IPMI sessions: auto, 17 or 3.
 type CipherSuite string
 
-// Suites lists the RMCP+ cipher suites to try, in this order. Suite 0, which
-// asks for no password, is not to be had.
+// Suites returns the RMCP+ cipher suites to try, in order. Suite 0, which needs no password, is never offered.
 func (c CipherSuite) Suites() []uint8 {
 	switch c {
 	case "17":
@@ -255,7 +256,7 @@ func (c CipherSuite) Suites() []uint8 {
 	return []uint8{17, 3}
 }
 
-// Restart is about starting VMs again.
+// Restart configures how VMs are restarted.
 type Restart struct {
 	Protect           string // all or opt-in
 	MaxStartsInFlight int    // per host
@@ -264,8 +265,7 @@ type Restart struct {
 	MemoryOverheadMiB int    // per VM
 	MemoryPercent     int    // of a host's memory, for all its VMs together
 	VCPURatio         int    // vCPUs for each hardware thread; 0: no limit
-	// HostFailures is how many hosts may fail at once so that all VMs still find room;
-	// 0: that is not watched.
+	// HostFailures is the number of simultaneous host failures to keep spare capacity for. 0 turns the check off.
 	HostFailures int
 	// SharedPaths are files and directories that the operator declares to be the same on all
 	// hosts. While it is empty, the section's fingerprint is the one that older agents compute.
@@ -274,7 +274,7 @@ type Restart struct {
 	WaitForDarkHosts bool `json:",omitempty"`
 	// ReleaseNFSLocks turns the built-in release of NFSv4 locks on. See fingerprinted for the tag.
 	ReleaseNFSLocks bool `json:"-"`
-	// StartGuard and Admission govern starts by hand.
+	// StartGuard and Admission control the checks on manual VM starts.
 	StartGuard, Admission GuardMode `json:"-"`
 }
 
@@ -284,15 +284,14 @@ type Recorder struct {
 	MaxMiB int // all files together
 }
 
-// Host is one host's effective view: the cluster's defaults, overridden by what
-// its own section says.
+// Host is a host's effective configuration: the cluster's defaults with the host's overrides applied.
 type Host struct {
 	ID      haven.HostID
 	Address netip.Addr
 	Zone    string
 	Role    haven.Role
 	Fencing HostFencing
-	// Response is all-off for a witness.
+	// Response has only the passive actions for a witness.
 	Response HostResponse
 	// StorageAddresses is empty unless configured; use StorageAddrs. While it is empty, the
 	// section's fingerprint is the one that older agents compute.
@@ -303,30 +302,30 @@ type Host struct {
 	PlatformName string `json:",omitempty"`
 }
 
-// HostFencing says how one host is fenced.
+// HostFencing is the effective fencing configuration of one host.
 type HostFencing struct {
 	Action  haven.FenceAction // none for a witness
 	Release Release
 	Limit   HostLimit
 	Levels  [][]string // none for a witness
 	Devices map[string]Device
-	// PoisonPill says that the host resets itself when it finds a pill for it on a
-	// store. It is never set for a witness, which has no mailbox.
+	// PoisonPill makes the host reset itself when it finds a reset request from the master on a store. It
+	// is never set for a witness, which cannot receive such requests.
 	PoisonPill bool
-	// Watchdog is the host's own; none for a witness.
+	// Watchdog is zero for a witness.
 	Watchdog Watchdog
 	// Storage is as in Fencing; none for a witness.
 	Storage []string `json:",omitempty"`
 }
 
-// Host returns the effective view of one host, and whether it is configured.
+// Host returns a host's effective configuration, and whether the host is configured.
 func (c *Config) Host(id haven.HostID) (Host, bool) {
 	h, ok := c.Hosts[id]
 	return h, ok
 }
 
-// GossipDead is about how long gossip takes to call a silent host dead: until it is probed,
-// and then as long as it is suspected.
+// GossipDead estimates how long gossip takes to mark a silent host dead: the time until the host is
+// probed, plus the suspicion timeout.
 func (c *Config) GossipDead() time.Duration {
 	g := c.Gossip
 	suspected := float64(g.SuspicionMultiplier) * math.Max(1, math.Log10(float64(len(c.Hosts)))) * float64(g.ProbeInterval)
@@ -345,6 +344,5 @@ func (c *Config) Hypervisors() []haven.HostID {
 	})
 }
 
-// Majority is the least number of hosts that is more than half of the
-// configured ones, witnesses counted.
+// Majority returns the smallest majority of the configured hosts, including witnesses.
 func (c *Config) Majority() int { return len(c.Hosts)/2 + 1 }

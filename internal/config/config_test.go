@@ -45,7 +45,7 @@ hosts:
   h2: {address: 10.0.0.2, fencing: {devices: {bmc: {address: 10.1.0.2}}}}
 `
 
-func TestSample(t *testing.T) {
+func TestPackagedSampleLoadsWithoutWarnings(t *testing.T) {
 	c, err := Load(sample)
 	if err != nil {
 		t.Fatalf("the sample does not load:\n%v", err)
@@ -110,7 +110,7 @@ func TestProfilesAreConsistent(t *testing.T) {
 			if !reflect.DeepEqual(c.Detection, want.Detection) || c.Raft != want.Raft || c.Heartbeat.StaleAfter != want.Heartbeat.StaleAfter || c.Gossip.ProbeInterval != want.Gossip.ProbeInterval {
 				t.Errorf("the profile's times were not taken over")
 			}
-			// Values of the design that no profile may undercut.
+			// No profile may weaken these safety settings.
 			if c.Detection.OffReadings < 2 || c.Detection.OffReadingGap < 300*time.Millisecond {
 				t.Errorf("P2: %d readings, %s apart", c.Detection.OffReadings, c.Detection.OffReadingGap)
 			}
@@ -125,7 +125,7 @@ func TestProfilesAreConsistent(t *testing.T) {
 }
 
 func TestExplicitKeysOverrideProfile(t *testing.T) {
-	// The profile stands behind the keys in the file and still comes first.
+	// The profile is applied first, even if it comes last in the file.
 	c := load(t, small+"raft: {heartbeat_timeout: 3s, election_timeout: 3s, lease_timeout: 3s}\ndetection: {silence: 30s, profile: fast}\n")
 	if c.Detection.Silence != 30*time.Second || c.Raft.Heartbeat != 3*time.Second {
 		t.Errorf("silence %s, heartbeat %s", c.Detection.Silence, c.Raft.Heartbeat)
@@ -135,16 +135,14 @@ func TestExplicitKeysOverrideProfile(t *testing.T) {
 	}
 }
 
-// TestPatienceWithStores: what works with a quick store is accepted, with a word about slow
-// ones.
-func TestPatienceWithStores(t *testing.T) {
+func TestLongIOTimeoutOnlyWarns(t *testing.T) {
 	for ioTimeout, warned := range map[string]bool{"2500ms": false, "3s": true} {
 		text := strings.Replace(small, "heartbeat: {", "heartbeat: {stale_after: 10s, io_timeout: "+ioTimeout+", ", 1) + "detection: {silence: 15s}\n"
 		path := filepath.Join(t.TempDir(), "haven.yaml")
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, problems, warnings, err := Examine(path) // It also misses the files of keys, which are not here.
+		_, problems, warnings, err := Examine(path) // This also reports the missing key files, which are ignored here.
 		if err != nil || slices.ContainsFunc(problems, func(p Problem) bool { return strings.HasPrefix(p.Key, "heartbeat.") }) {
 			t.Errorf("%s: %v, %v", ioTimeout, problems, err)
 		}
@@ -154,7 +152,7 @@ func TestPatienceWithStores(t *testing.T) {
 	}
 }
 
-// TestNameTooLongForIPMI: the driver would refuse it when the agent starts.
+// The IPMI driver would otherwise reject the name only when the agent starts.
 func TestNameTooLongForIPMI(t *testing.T) {
 	for name, good := range map[string]bool{"sixteen-of-them-": true, "seventeen-of-them": false} {
 		_, err := Parse("test.yaml", []byte(strings.Replace(small, "driver: ipmi, username: haven", "driver: ipmi, username: "+name, 1)))
@@ -164,8 +162,8 @@ func TestNameTooLongForIPMI(t *testing.T) {
 	}
 }
 
-// TestCommandDevice: what is common stands with the cluster's device, the outlet
-// with the host's, and one power strip serves several hosts.
+// Several hosts share one power strip: the cluster's device has the common settings, and each host
+// sets its outlet.
 func TestCommandDevice(t *testing.T) {
 	c := load(t, strings.NewReplacer(
 		"devices: {bmc: {driver: ipmi, username: haven, password_file: /k/bmc}}",
@@ -191,7 +189,7 @@ func TestCommandDevice(t *testing.T) {
 	}
 }
 
-func TestHostViews(t *testing.T) {
+func TestHostOverridesAffectOnlyThatHost(t *testing.T) {
 	c := load(t, strings.Replace(small, "h2: {address: 10.0.0.2, fencing: {devices: {bmc: {address: 10.1.0.2}}}}",
 		"h2: {zone: b, address: '::ffff:10.0.0.2', fencing: {action: none, levels: [[pdu, bmc]], devices: {bmc: {address: 'fd00::2', username: root, port: 624, timeout: 5s, cipher_suite: 3}, pdu: {driver: ipmi, address: 10.1.0.9, username: u, password_file: /k/pdu}}}}", 1))
 	h2, _ := c.Host("h2")
@@ -288,8 +286,8 @@ func TestWarnings(t *testing.T) {
 	}
 }
 
-// TestGossipIsSoonEnough: the largest cluster has no warning of what it did not write.
-func TestGossipIsSoonEnough(t *testing.T) {
+// The defaults must not cause the warning about slow gossip, even in the largest cluster.
+func TestDefaultGossipTimingFitsLargestCluster(t *testing.T) {
 	for _, p := range []Profile{ProfileNormal, ProfileCalm} {
 		c := Default(p)
 		for i := range maxHosts {
@@ -313,9 +311,8 @@ func TestPlainHelperPort(t *testing.T) {
 	}
 }
 
-// TestPrograms: what the driver of programs would refuse is refused here, before
-// the agent is started with it.
-func TestPrograms(t *testing.T) {
+// Settings that the command driver would reject must fail validation before the agent starts.
+func TestInvalidFenceProgramsAreRejected(t *testing.T) {
 	for more, want := range map[string]string{
 		`arguments: ["{action}"], exit_on: 11, exit_off: 11`:          "exit code 11 of device bmc means both on and off",
 		`arguments: ["{action}"]`:                                     "exit code 2 of device bmc means off, but programs also return it on errors",
@@ -337,8 +334,7 @@ func TestPrograms(t *testing.T) {
 	}
 }
 
-// TestProgramOfOneHost: what a host has of its own is checked as well, and shown there.
-func TestProgramOfOneHost(t *testing.T) {
+func TestProgramErrorIsReportedAtHostOverride(t *testing.T) {
 	text := strings.NewReplacer("{driver: ipmi, username: haven, password_file: /k/bmc}", "{driver: command, command: {program: /usr/local/sbin/strip, arguments: [\"{action}\", \"{host}\"], exit_off: 11}}",
 		"{address: 10.1.0.2}", "{command: {exit_off: 2}}").Replace(small)
 	if _, err := Parse("t.yaml", []byte(text)); err == nil || !strings.Contains(err.Error(), "hosts.h2.fencing.devices.bmc.command.exit_off: exit code 2") {
@@ -346,11 +342,9 @@ func TestProgramOfOneHost(t *testing.T) {
 	}
 }
 
-// TestRelations draws times around the bounds that the relations set, and
-// compares what Parse says with the plain list of inequalities, written a
-// second time.
-func TestRelations(t *testing.T) {
-	var byBroken [20]int // how many draws broke so many rules
+// Random timings near the bounds are checked against an independent list of the inequalities.
+func TestTimingRelationsAreEnforced(t *testing.T) {
+	var byBroken [20]int // number of draws by the number of rules that they broke
 	draw := func(t *rapid.T) {
 		sections, v := map[string][]string{}, map[string]int{}
 		put := func(section, key string, ms int) int {
@@ -361,7 +355,7 @@ func TestRelations(t *testing.T) {
 		draw := func(section, key string, least, most int) int {
 			return put(section, key, rapid.IntRange(least, most).Draw(t, key))
 		}
-		// near gives a value on the bound, beyond it or, one time in six, short of it.
+		// near returns a value at or safely within the bound or, one time in six, just outside it.
 		near := func(section, key string, bound, sign int) int {
 			slack := rapid.SampledFrom([]int{0, 1, 7, 150, 900, -1}).Draw(t, key)
 			return put(section, key, bound+sign*min(slack, bound/2))
@@ -427,7 +421,7 @@ func TestRelations(t *testing.T) {
 		}
 		byBroken[broken]++
 	}
-	// One check of a short run has too few to see both ends.
+	// One round of a short run may not draw both valid and invalid cases.
 	property.CheckRounds(t, 20, draw, func(lacks property.Lacks) {
 		if byBroken[0] == 0 || byBroken[1] == 0 {
 			lacks("the draws test nothing: %v", byBroken)
@@ -435,8 +429,8 @@ func TestRelations(t *testing.T) {
 	})
 }
 
-// TestBootstrapMajority: no two disjoint groups of configured hosts can both
-// found a cluster (P3), for every size and every value that is accepted.
+// P3: for every cluster size and every accepted bootstrap_expect, two disjoint groups of hosts cannot
+// both bootstrap a cluster.
 func TestBootstrapMajority(t *testing.T) {
 	head, _, _ := strings.Cut(small, "fencing:")
 	for n := 1; n <= 12; n++ {
@@ -522,7 +516,7 @@ func TestCheck(t *testing.T) {
 	write("bmc", "hunter2\n", 0o644)
 	check(1, "1 error, 1 warning", "key 1 in "+dir+"/gossip is not 16, 24 or 32 bytes in base64")
 	key := strings.Repeat("hunter2h", 2)
-	write("gossip", key+key[:8]+"\n", 0o600) // base64 of 18 octets
+	write("gossip", key+key[:8]+"\n", 0o600) // base64 of 18 bytes
 	check(1, "1 error, 1 warning", "not 16, 24 or 32 bytes in base64")
 	write("gossip", key+key+"\n", 0o600)
 	check(0, "0 errors, 1 warning", "mode 0644", "chmod 600")
@@ -532,8 +526,7 @@ func TestCheck(t *testing.T) {
 	check(1, "2 errors, 1 warning", "more than one line", "mode 0640")
 }
 
-// TestFilesOfDevices: what a device in a level cannot use is told.
-func TestFilesOfDevices(t *testing.T) {
+func TestUnusableDeviceFilesAreReported(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"long": strings.Repeat("x", 21), "longer": strings.Repeat("x", 257), "empty.pem": "no certificate"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {

@@ -6,16 +6,15 @@ import (
 	"strings"
 )
 
-// credentialPrefix begins the name of a systemd credential where else the path of
-// a file stands. A bare name would do too, but a path that lost its first slash
-// would pass for one.
+// credentialPrefix marks the name of a systemd credential in place of a file path. Without a prefix, a
+// path that lacks its leading slash would be mistaken for a credential.
 const credentialPrefix = "credential:"
 
-// credentialName is what systemd allows, but for "." and "..".
+// credentialName matches the names that systemd allows. "." and ".." must be rejected separately.
 var credentialName = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
-// IsCredential says whether a value is the name of a credential whose directory is
-// not known.
+// IsCredential reports whether path names a systemd credential that was not resolved to a file,
+// because the credentials directory is unknown.
 func IsCredential(path string) bool { return strings.HasPrefix(path, credentialPrefix) }
 
 // NeedsCredentials returns an error when the configuration names credentials and

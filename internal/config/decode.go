@@ -13,21 +13,22 @@ import (
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
-// decoder walks a parsed file along the fields and collects what is wrong.
+// decoder reads parsed YAML into the fields of the schema, and collects the problems that it finds.
 type decoder struct {
 	src      *source
-	root     []field // of the whole file, to find keys that stand in the wrong section
+	root     []field // the whole schema, to recognise keys in the wrong section
 	problems []Problem
-	// credentials is the directory that credentials are in; empty when it is unknown.
+	// credentials is systemd's credentials directory, or empty if that is unknown.
 	credentials string
 	// ports are the values of the keys named "port", by path.
 	ports map[string]*yaml.Node
-	// skip, if set, tells the keys and sections that are not read.
+	// skip, if set, selects the keys and sections to ignore.
 	skip func(key string) bool
 	// namedSecrets allows secret:NAME in place of a file.
 	namedSecrets bool
 }
 
+// bad records an error at the position of node n.
 func (d *decoder) bad(n *yaml.Node, key, message, advice string) {
 	if c := pastedCharacter(n.Value); c != "" {
 		advice = "it contains " + c + ": type it again in plain ASCII"
@@ -35,8 +36,8 @@ func (d *decoder) bad(n *yaml.Node, key, message, advice string) {
 	d.problems = append(d.problems, d.src.problem(pos{n.Line, n.Column}, key, message, advice))
 }
 
-// section reads a mapping whose keys are the given fields. They are read in
-// the order of the fields, so that a default is complete before what builds upon it.
+// section decodes a mapping into the given fields. It follows the order of the fields, not of the
+// file, so that defaults are complete before other fields inherit them.
 func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 	values := map[string]*yaml.Node{}
 	ok := d.mapping(path, n, foldKey, func(k, v *yaml.Node) {
@@ -61,7 +62,7 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 			d.bad(v, key, "has no value", "give it one, or remove the key to get the default")
 		case there:
 			f.set(d, key, v)
-		case f.kind == "section": // its defaults stand, and what it must have is missing
+		case f.kind == "section": // An absent section keeps its defaults, but may have required keys.
 			d.section(key, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}, f.inner())
 		case f.required:
 			d.problems = append(d.problems, d.src.problem(d.src.where(key), key, "is missing", "add it. "+firstSentence(f.doc)))
@@ -69,8 +70,8 @@ func (d *decoder) section(path string, n *yaml.Node, fields []field) {
 	}
 }
 
-// mapping calls visit for each key of a mapping that is text and unique once
-// it is folded. It returns false when the node is not a mapping.
+// mapping calls visit for each entry of a mapping, with the key normalised by fold. It reports
+// duplicate and non-scalar keys instead of visiting them. It returns false if n is not a mapping.
 func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, visit func(k, v *yaml.Node)) bool {
 	if empty(n) {
 		return true
@@ -92,7 +93,7 @@ func (d *decoder) mapping(path string, n *yaml.Node, fold func(string) string, v
 			d.bad(k, join(path, k.Value), fmt.Sprintf("is already set in line %d", line), "keep one of the two")
 		default:
 			first[k.Value] = k.Line
-			// A key without a value is where the value is missing.
+			// Problems with a missing value or a whole section are shown at the key.
 			at := v
 			if empty(v) && v.Value == "" || v.Kind == yaml.MappingNode {
 				at = k
@@ -182,7 +183,7 @@ func firstSentence(doc string) string {
 
 // unknown reports a key that does not exist, with the best guess at what was meant.
 func (d *decoder) unknown(path string, k *yaml.Node, fields []field) {
-	if len(d.problems) >= maxProblems { // A guess is costly, and would hardly be shown.
+	if len(d.problems) >= maxProblems { // A suggestion is expensive, and this problem is unlikely to be shown.
 		d.bad(k, join(path, k.Value), "is not a known key", "remove it, or correct its spelling")
 		return
 	}
@@ -232,8 +233,8 @@ func findKey(fields []field, path, key string) []string {
 	return found
 }
 
-// nearest returns the candidate that is at most a third of its letters away
-// from what was written, or nothing.
+// nearest returns the candidate with the smallest edit distance from written, or "" if every candidate
+// differs in more than a third of its letters.
 func nearest(written string, candidates []string) string {
 	if len(written) > 64 { // No key is that long; the work stays bounded.
 		return ""
@@ -248,8 +249,8 @@ func nearest(written string, candidates []string) string {
 	return best
 }
 
-// parseYAML returns the file's one mapping with its aliases expanded, or what is wrong
-// with its syntax. Empty documents, as a closing "---" makes one, are ignored.
+// parseYAML returns the file's top-level mapping with aliases expanded, or a syntax problem. It
+// ignores empty documents, such as the one after a trailing "---".
 func parseYAML(src *source) (*yaml.Node, *Problem) {
 	fail := func(p Problem) (*yaml.Node, *Problem) { return nil, &p }
 	text := strings.Join(src.lines, "\n")

@@ -14,7 +14,7 @@ const (
 	docsEnd   = "<!-- end generated -->\n"
 )
 
-// The documentation of the keys is what the code says.
+// The generated part of the reference matches the schema.
 func TestDocumentation(t *testing.T) {
 	data, err := os.ReadFile(docsPath)
 	if err != nil {
@@ -28,7 +28,7 @@ func TestDocumentation(t *testing.T) {
 	golden(t, docsPath, head+docsBegin+reference()+docsEnd+tail)
 }
 
-// Every key has a meaning and, unless it is required, a default or a word on it.
+// Every key has a description and a type, and every value has a documented range.
 func TestEveryKeyIsExplained(t *testing.T) {
 	walk(Default(ProfileNormal).keys(), "", func(path string, f field) {
 		if f.doc == "" || !strings.HasSuffix(f.doc, ".") || f.kind == "" {
@@ -139,16 +139,16 @@ func profileTable(b *strings.Builder) {
 	b.WriteString("\n")
 }
 
-func TestShort(t *testing.T) {
+func TestFormatDurationOmitsZeroUnits(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", time.Hour: "1h", 90 * time.Minute: "1h30m", time.Minute: "1m", 10 * time.Second: "10s",
 		90 * time.Second: "1m30s", 300 * time.Millisecond: "300ms", 168 * time.Hour: "168h", time.Hour + time.Second: "1h0m1s",
 	} {
-		if got := short(d); got != want {
+		if got := formatDuration(d); got != want {
 			t.Errorf("%d: %q, want %q", d, got, want)
 		}
-		if back, err := time.ParseDuration(short(d)); err != nil || back != d {
-			t.Errorf("%s does not read back", short(d))
+		if back, err := time.ParseDuration(formatDuration(d)); err != nil || back != d {
+			t.Errorf("%s does not read back", formatDuration(d))
 		}
 	}
 }

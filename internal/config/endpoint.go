@@ -29,8 +29,8 @@ func withValue(n *yaml.Node, text string) *yaml.Node {
 	return &other
 }
 
-// cutPort reads the port of HOST:PORT into dst, as if it were in the key "port" beside
-// the one at path. It returns the host, and false after it reported a problem.
+// cutPort splits HOST:PORT and stores the port in dst, as if the sibling key "port" had set it. It
+// returns the host, or false after reporting a conflict with that key.
 func (d *decoder) cutPort(path string, n *yaml.Node, text string, dst *int) (string, bool) {
 	host, digits, err := net.SplitHostPort(text)
 	number, bad := strconv.ParseUint(digits, 10, 16)
@@ -52,27 +52,27 @@ func (d *decoder) cutPort(path string, n *yaml.Node, text string, dst *int) (str
 	return host, true
 }
 
-// server is a name or an address, optionally with a port.
+// server declares a key for a DNS name or an IP address, with an optional port.
 func server(key string, dst *string, port *int, doc string) field {
-	f := machine(key, dst, doc)
-	plain := f.set
+	f := nameOrAddress(key, dst, doc)
+	setBase := f.set
 	f.limits = "with or without :PORT"
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if host, ok := d.cutPort(path, n, n.Value, port); ok {
-			plain(d, path, withValue(n, host))
+			setBase(d, path, withValue(n, host))
 		}
 	}
 	return f
 }
 
-// addressForm is how a device's address was written, which not every driver allows.
+// addressForm records how a device's address was written, because not every driver allows every form.
 type addressForm struct{ url, port bool }
 
-// deviceAddress is an IP address, ADDRESS:PORT, an https URL or a DNS name. The driver may
-// be set in another section, so deviceAddresses checks later that the form suits it.
+// deviceAddress declares a key for an IP address, ADDRESS:PORT, an https URL or a DNS name. The driver
+// may be set in another section, so deviceAddresses checks later that it supports the form.
 func deviceAddress(v *Device, doc string) field {
 	f := address("address", &v.Address, doc)
-	plain := f.set
+	setBase := f.set
 	f.limits = "IPv4 or IPv6, with or without :PORT; https://ADDRESS with driver redfish; a DNS name with driver command"
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		text, ok := d.scalar(path, n)
@@ -96,15 +96,15 @@ func deviceAddress(v *Device, doc string) field {
 			v.Address, v.Hostname = Device{}.Address, strings.ToLower(host)
 			return
 		}
-		plain(d, path, withValue(n, host))
+		setBase(d, path, withValue(n, host))
 	}
 	return f
 }
 
-// isDNSName refuses a numeric last label: that is a mistyped IP address.
+// isDNSName reports whether text is a DNS name. A numeric last label indicates a mistyped IP address.
 func isDNSName(text string) bool {
 	last := text[strings.LastIndexByte(text, '.')+1:]
-	return len(text) <= 253 && machinePattern.MatchString(text) && strings.Trim(last, "0123456789") != ""
+	return len(text) <= 253 && dnsNamePattern.MatchString(text) && strings.Trim(last, "0123456789") != ""
 }
 
 // deviceAddresses checks that each address is written in a form that its driver can use.
@@ -119,7 +119,7 @@ func (k *checker) deviceAddresses() {
 			}
 			if message, advice := v.addressFault(); message != "" && !reported[k.src.where(key)] {
 				reported[k.src.where(key)] = true
-				k.wrong(message, advice, key)
+				k.reject(message, advice, key)
 			}
 		}
 	}

@@ -13,41 +13,41 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// CheckFiles looks at the files that the configuration names, as they are on
-// this machine. The problems are what would keep the agent from starting.
+// CheckFiles checks the files that the configuration names, on this machine. Any of the problems would
+// prevent the agent from starting.
 func (c *Config) CheckFiles() (problems, warnings []Problem) {
 	k := newChecker(c, nil)
-	told := map[string]bool{} // A file that has to fit in two ways is missing once.
+	reported := map[string]bool{} // A file with two uses is reported once.
 	for _, f := range c.files() {
 		if _, named := SecretName(f.path); named {
 			continue
 		}
-		wrong := k.wrong
+		report := k.reject
 		if c.Managed() && !IsLocal(f.keys[0]) {
-			wrong = k.warn // Only a running agent receives corrected settings.
+			report = k.warn // Only a running agent receives corrected settings.
 		}
 		if IsCredential(f.path) {
 			k.warn("is a systemd credential of the service, so it cannot be checked from here", "check the service's log after starting it; it does not start with an unusable credential", f.keys...)
 			continue
 		}
-		doubts, err := f.check()
-		if what := fmt.Sprint(f.path, doubts, err); told[what] {
+		found, err := f.check()
+		if what := fmt.Sprint(f.path, found, err); reported[what] {
 			continue
-		} else if len(doubts) > 0 || err != nil {
-			told[what] = true
+		} else if len(found) > 0 || err != nil {
+			reported[what] = true
 		}
 		switch {
 		case f.kind == executable && err != nil:
-			// It may come later, with a package; the other devices are there.
+			// The program may be installed later, and other fence devices still work.
 			k.warn("cannot be run on this machine: "+err.Error(), "install it before this host has to fence", f.keys...)
 		case f.kind == programFile && err != nil:
 			k.warn("cannot be used on this machine: "+err.Error(), "provide it before this host has to fence; a witness without the program does not need it", f.keys...)
 		case errors.Is(err, fs.ErrNotExist):
-			wrong("there is no such file on this machine: "+f.path, "create the file, or correct its name", f.keys...)
+			report("there is no such file on this machine: "+f.path, "create the file, or correct its name", f.keys...)
 		case err != nil:
-			wrong("cannot be used on this machine: "+err.Error(), "fix the file (secrets and keys need mode 0600), or name another", f.keys...)
+			report("cannot be used on this machine: "+err.Error(), "fix the file (secrets and keys need mode 0600), or name another", f.keys...)
 		}
-		for _, d := range doubts {
+		for _, d := range found {
 			k.warn(d.message, d.advice, f.keys...)
 		}
 	}
@@ -56,41 +56,41 @@ func (c *Config) CheckFiles() (problems, warnings []Problem) {
 	return k.problems, k.warnings
 }
 
-// fileKind says what is expected of a file.
+// fileKind is the expected content of a file.
 type fileKind int
 
 const (
 	public          fileKind = iota // a certificate
-	authorities                     // certificates, PEM, of which one at least can be used
-	privateKey                      // PEM; refused when others can use it
+	authorities                     // PEM certificates, at least one of them usable
+	privateKey                      // rejected if other users can access it
 	secretLine                      // a password on one line
-	ipmiPassword                    // one that IPMI allows
-	redfishPassword                 // one that the driver takes
+	ipmiPassword                    // a password within IPMI's length limit
+	redfishPassword                 // a password within the Redfish driver's length limit
 	gossipKeys                      // one on each line
 	mailBody                        // a template
 	executable                      // a program
 	programFile                     // read by a fence program, not by the agent
 )
 
-// room returns how many bytes a password of this kind may have.
-func (k fileKind) room() int {
+// maxLength returns the maximum length in bytes of a password of this kind.
+func (k fileKind) maxLength() int {
 	return cmp.Or(map[fileKind]int{ipmiPassword: 20, redfishPassword: 256}[k], maxSecret)
 }
 
-// fileUse is one named file.
+// fileUse is one use of a file by the configuration.
 type fileUse struct {
 	path string
 	kind fileKind
-	keys []string // where it is named, the most telling first
+	keys []string // the keys that may name it, most specific first
 }
 
-func (f fileUse) check() ([]doubt, error) {
+func (f fileUse) check() ([]fileWarning, error) {
 	switch f.kind {
 	case secretLine, ipmiPassword, redfishPassword:
-		return checkPassword(f.path, f.kind.room())
+		return checkPassword(f.path, f.kind.maxLength())
 	case gossipKeys:
 		_, loose, err := LoadGossipKeys(f.path)
-		return modeDoubt(f.path, loose), err
+		return modeWarning(f.path, loose), err
 	case authorities:
 		return nil, checkAuthorities(f.path)
 	case executable:
@@ -116,12 +116,12 @@ func (f fileUse) check() ([]doubt, error) {
 	return nil, nil
 }
 
-func checkPassword(path string, most int) ([]doubt, error) {
-	s, doubts, err := loadSecret(path)
+func checkPassword(path string, most int) ([]fileWarning, error) {
+	s, found, err := loadSecret(path)
 	if err == nil && len(s.Reveal()) > most {
-		return doubts, fmt.Errorf("%w: %s is longer than the %d bytes that the device accepts", ErrSecret, path, most)
+		return found, fmt.Errorf("%w: %s is longer than the %d bytes that the device accepts", ErrSecret, path, most)
 	}
-	return doubts, err
+	return found, err
 }
 
 func checkAuthorities(path string) error {
@@ -148,16 +148,16 @@ func checkExecutable(path string) error {
 	return err
 }
 
-// files lists each named file once for each way in which it has to fit.
+// files returns each distinct pair of path and kind that the configuration names.
 func (c *Config) files() []fileUse {
 	var uses []fileUse
-	type way struct {
+	type pathAndKind struct {
 		path string
 		kind fileKind
 	}
-	seen := map[way]bool{}
+	seen := map[pathAndKind]bool{}
 	add := func(path string, kind fileKind, keys ...string) {
-		if w := (way{path, kind}); path != "" && !seen[w] {
+		if w := (pathAndKind{path, kind}); path != "" && !seen[w] {
 			seen[w] = true
 			uses = append(uses, fileUse{path, kind, keys})
 		}
@@ -190,8 +190,8 @@ func (c *Config) files() []fileUse {
 	return uses
 }
 
-// files lists the files of a fence device. Of one that is in no level less is asked: what
-// it cannot use hurts nobody.
+// files calls add for each file of a fence device. Driver-specific checks are skipped for an unused
+// device, where a fault does no harm.
 func (v Device) files(used bool, add func(path string, kind fileKind, key string)) {
 	password := secretLine
 	switch {

@@ -14,15 +14,15 @@ import (
 // baseVersionKey is the key by which a settings document names the version that it was made from.
 const baseVersionKey = "base_version"
 
-// Document is settings as an operator edits them in a file.
+// Document is the form in which an operator edits Settings in a file.
 type Document struct {
 	Settings Settings
 	// Base is the version that the document was made from; 0 if it names none.
 	Base uint64
 }
 
-// ParseSettings reads the settings of a haven.yaml, whose local keys it drops, or of the output of
-// Settings.YAML. It checks each value, but not the whole. The error is an *Error.
+// ParseSettings reads the settings from a haven.yaml or from the output of Settings.YAML, and drops
+// local keys. It validates each value, but not the relations between them. The error is an *Error.
 func ParseSettings(name string, data []byte) (Settings, error) {
 	doc, err := ParseDocument(name, data)
 	return doc.Settings, err
@@ -33,7 +33,7 @@ func ParseDocument(name string, data []byte) (Document, error) {
 	return parseDocument(name, data, nil)
 }
 
-// parseDocument reads whole settings or, if into is not nil, a fragment for those.
+// parseDocument reads complete settings or, if into is not nil, a fragment to be merged into it.
 func parseDocument(name string, data []byte, into Settings) (Document, error) {
 	src, root, err := readYAML(name, data)
 	if err != nil {
@@ -75,8 +75,8 @@ func (d *decoder) err() error {
 type flattener struct {
 	*decoder
 	out    Settings
-	inline map[string]Secret // if not nil, takes the secrets that options have in clear
-	refuse bool              // local keys, which are otherwise dropped
+	inline map[string]Secret // if not nil, receives the clear-text secrets in fence agent options
+	refuse bool              // report local keys as errors instead of dropping them
 	into   Settings          // if not nil, the settings that out will be merged into
 }
 
@@ -143,12 +143,12 @@ func (f flattener) value(n *keyNode, key string, v *yaml.Node) {
 	}
 }
 
-// normalScalar returns the one spelling of a value that was checked.
+// normalScalar returns the canonical spelling of a validated value.
 func normalScalar(kind, limits, text string) string {
 	switch kind {
 	case "duration":
 		if v, ok := parseDuration(text); ok {
-			return short(v)
+			return formatDuration(v)
 		}
 	case "integer":
 		if v, ok := parseInt(text); ok {
@@ -186,7 +186,7 @@ func normalScalar(kind, limits, text string) string {
 	return text
 }
 
-// normalList returns a list that was checked in flow style.
+// normalList formats a validated list in YAML's flow style.
 func normalList(kind string, v *yaml.Node) string {
 	var items []string
 	for _, item := range listItems(kind, v) {
@@ -199,7 +199,7 @@ func normalList(kind string, v *yaml.Node) string {
 	return "[" + strings.Join(items, ", ") + "]"
 }
 
-// listItems also takes apart the lists that may be written as one text.
+// listItems returns the items of a list. It splits address lists that are written as one string.
 func listItems(kind string, v *yaml.Node) []*yaml.Node {
 	if all := strings.Fields(strings.ReplaceAll(v.Value, ",", " ")); kind == "list of IP addresses" && len(all) > 1 {
 		v = asList(v, len(all), func(i int) string { return all[i] })
@@ -214,7 +214,7 @@ func listItems(kind string, v *yaml.Node) []*yaml.Node {
 
 var plainScalar = regexp.MustCompile(`^[A-Za-z0-9/_]([A-Za-z0-9/_.@=+:-]*[A-Za-z0-9/_])?$`)
 
-// yamlScalar quotes a text unless YAML, also of version 1.1, reads it back as it is.
+// yamlScalar quotes text unless both YAML 1.1 and 1.2 would read it back unchanged.
 func yamlScalar(text string) string {
 	_, isBool := parseBool(text)
 	if !plainScalar.MatchString(text) || strings.EqualFold(text, "null") || isBool && text != "0" && text != "1" {

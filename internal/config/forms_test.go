@@ -62,7 +62,7 @@ func parsedForm(t *testing.T, text string) *Config {
 	return c
 }
 
-func TestFormsWithOneMeaning(t *testing.T) {
+func TestEquivalentSpellingsParseAlike(t *testing.T) {
 	want := parsedForm(t, plainForm)
 	for name, text := range map[string]string{
 		"BOM and CRLF":        "\ufeff" + form(t, "\n", "\r\n"),

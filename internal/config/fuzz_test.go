@@ -11,9 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzParse: whatever the file holds, Parse answers with a configuration that
-// keeps the rules, or with problems that have a place and an advice. It never
-// panics, and says the same thing twice.
+// For any input, Parse deterministically returns either a configuration that meets the safety rules,
+// or problems that each have a position and advice.
 func FuzzParse(f *testing.F) {
 	paths, err := filepath.Glob("testdata/bad/*.yaml")
 	if err != nil || len(paths) == 0 {
@@ -55,11 +54,11 @@ func FuzzParse(f *testing.F) {
 			}
 			for _, name := range slices.Concat(h.Fencing.Levels...) {
 				v := h.Fencing.Devices[name]
-				seat := [2]any{v.Address, v.Port}
-				if v.Driver == "" || v.Username == "" || v.PasswordFile == "" || !v.Address.IsValid() || bmcs[seat] {
+				endpoint := [2]any{v.Address, v.Port}
+				if v.Driver == "" || v.Username == "" || v.PasswordFile == "" || !v.Address.IsValid() || bmcs[endpoint] {
 					t.Errorf("P2: device of %s is not whole or not its own: %+v", id, v)
 				}
-				bmcs[seat] = true
+				bmcs[endpoint] = true
 			}
 		}
 	})

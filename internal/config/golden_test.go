@@ -30,7 +30,7 @@ func golden(t *testing.T, path, got string) {
 	}
 }
 
-// goWords are what an operator must never read: the names of our types and libraries.
+// goWords are names of Go types and libraries, which must not appear in messages.
 var goWords = []string{"go-yaml", "yaml:", "config.", "yaml.", "time.", "netip", "strconv", "struct", "haven.Fence", "unmarshal", "!!"}
 
 func TestBadFiles(t *testing.T) {

@@ -2,7 +2,7 @@ package config
 
 import "time"
 
-// Kdump says how hosts that write a crash dump are treated.
+// Kdump configures how long fencing waits for a host that writes a crash dump.
 type Kdump struct {
 	Enabled bool
 	Port    int
@@ -39,7 +39,7 @@ func (k *checker) kdump() {
 	}
 	k.atLeast(section+"max", d.Max, "the wait for a first message", d.Wait, section+"wait")
 	if d.Port == k.c.Gossip.Port {
-		k.wrong("is the same as gossip.port", "use different ports", section+"port", "gossip.port")
+		k.reject("is the same as gossip.port", "use different ports", section+"port", "gossip.port")
 	}
 	for _, id := range k.c.Hypervisors() {
 		if k.c.Hosts[id].Fencing.Watchdog.Device != "" {

@@ -10,7 +10,7 @@ type KeyInfo struct {
 	Default string   // with profile normal; empty if there is none
 	Allowed []string // the possible values of a word or a boolean
 	Range   string
-	// Secret and Admin are as NamesSecretFile and NeedsAdmin tell.
+	// Secret and Admin are the results of NamesSecretFile and NeedsAdmin.
 	Secret, Admin bool
 }
 

@@ -3,7 +3,7 @@ package config
 const (
 	maxHosts  = 1000 // the largest gossip cluster that was simulated
 	maxStores = 8    // each is a child process on every host
-	// maxIsolationAddresses are pinged all at once, each second, while nobody is seen.
+	// maxIsolationAddresses is small because an agent that reaches no other host pings them all every second.
 	maxIsolationAddresses = 8
 )
 
@@ -40,8 +40,8 @@ func (c *Config) keys() []field {
 
 func (l *Log) keys() []field {
 	return []field{
-		word("level", &l.Level, []string{"debug", "info", "warn", "error"}, nil, "Lowest severity that is logged."),
-		word("format", &l.Format, []string{"text", "json"}, nil, "Format of log lines."),
+		enum("level", &l.Level, []string{"debug", "info", "warn", "error"}, nil, "Lowest severity that is logged."),
+		enum("format", &l.Format, []string{"text", "json"}, nil, "Format of log lines."),
 	}
 }
 

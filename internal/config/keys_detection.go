@@ -18,7 +18,7 @@ func (h *Heartbeat) keys() []field {
 func (s *Store) keys() []field {
 	return []field{
 		must(name("name", &s.Name, "Name of the store, used in commands and messages.")),
-		must(word("type", &s.Type, []string{typeDir, typeBlock, typeRados}, nil, "dir: a directory on a shared file system such as NFS, CephFS, GFS2 or Gluster. block: a shared block device that nothing else uses, such as a LUN or a mapped RBD; its 64 to 1024 slots need 2 to 13 MiB. rados: a Ceph pool or namespace, without a mount; it needs programs built with -tags ceph.")),
+		must(enum("type", &s.Type, []string{typeDir, typeBlock, typeRados}, nil, "dir: a directory on a shared file system such as NFS, CephFS, GFS2 or Gluster. block: a shared block device that nothing else uses, such as a LUN or a mapped RBD; its 64 to 1024 slots need 2 to 13 MiB. rados: a Ceph pool or namespace, without a mount; it needs programs built with -tags ceph.")),
 		file("path", &s.Path, "Required for dir and block. For dir, use a directory below the mount point, so that Haven notices when the file system is not mounted. For block, use a stable name, such as one in /dev/disk/by-id or /dev/mapper."),
 		cephName("pool", &s.Pool, "The Ceph pool. Required for rados. It must be replicated, because erasure-coded pools have no omap."),
 		cephName("namespace", &s.Namespace, "For rados: a namespace in the pool, which lets the store share a pool with other data. By default the pool's default namespace is used."),
@@ -29,7 +29,7 @@ func (s *Store) keys() []field {
 
 func (d *Detection) keys() []field {
 	return []field{
-		word("profile", &d.Profile, []Profile{ProfileFast, ProfileNormal, ProfileCalm}, nil, "Sets the defaults of the gossip, raft, heartbeat and detection timings together; see the table at the end. Keys that you set override the profile."),
+		enum("profile", &d.Profile, []Profile{ProfileFast, ProfileNormal, ProfileCalm}, nil, "Sets the defaults of the gossip, raft, heartbeat and detection timings together; see the table at the end. Keys that you set override the profile."),
 		duration("report_interval", &d.ReportInterval, 100*time.Millisecond, 10*time.Second, "How often each agent reports to the master."),
 		duration("suspect_after", &d.SuspectAfter, 200*time.Millisecond, time.Minute, "How long the master waits for a report before it probes the host and reads its power state. Suspicion alone causes no action. At least 2 × report_interval."),
 		duration("silence", &d.Silence, time.Second, 10*time.Minute, "How long a host must be silent on every path before its verdict is failed. At least heartbeat.stale_after + heartbeat.interval, at least suspect_after + probe_timeout, at least rounds × round_interval, and more than one round_interval."),
@@ -51,5 +51,5 @@ func (d *Detection) keys() []field {
 	}
 }
 
-// MaxIOTimeout is the most that heartbeat.io_timeout may be.
+// MaxIOTimeout is the upper limit of heartbeat.io_timeout.
 const MaxIOTimeout = 30 * time.Second

@@ -32,16 +32,16 @@ func (f *Fencing) keys() []field {
 func poisonPill(dst *bool, doc string) field { return boolean("poison_pill", dst, doc) }
 
 func actionKey(dst *haven.FenceAction, doc string) field {
-	return word("action", dst, []haven.FenceAction{haven.ActionNone, haven.ActionOff, haven.ActionReboot, haven.ActionBlink}, nil, doc)
+	return enum("action", dst, []haven.FenceAction{haven.ActionNone, haven.ActionOff, haven.ActionReboot, haven.ActionBlink}, nil, doc)
 }
 
 func releaseKey(dst *Release, doc string) field {
-	return word("release", dst, []Release{ReleaseAuto, ReleaseManual}, nil, doc)
+	return enum("release", dst, []Release{ReleaseAuto, ReleaseManual}, nil, doc)
 }
 
 func (v *Device) keys() []field {
 	return []field{
-		word("driver", &v.Driver, []string{"ipmi", "redfish", "command", "ceph", "nfs"}, map[string]string{
+		enum("driver", &v.Driver, []string{"ipmi", "redfish", "command", "ceph", "nfs"}, map[string]string{
 			"watchdog": "is no device of a ladder: fencing.watchdog.device arms the host's own, and its proof by time needs no level",
 			"manual":   "is no device of a ladder: an operator's word, haven fence confirm, counts at any time",
 		}, "ipmi: IPMI over the network (RMCP+). redfish: Redfish over HTTPS. command: an external program, such as a fence agent. ceph: the Ceph blocklist. nfs: a Linux NFS server denies the host write access. Required, in the cluster's device or the host's."),
@@ -51,9 +51,9 @@ func (v *Device) keys() []field {
 		secretFile("password_file", &v.PasswordFile, "File with that user's password. Required for ipmi and redfish."),
 		secretFile("kg_file", &v.KGFile, "For ipmi: file with the BMC key (K_g), if the BMC has one. It holds at most 20 characters, or 0x followed by their hexadecimal digits."),
 		duration("timeout", &v.Timeout, 200*time.Millisecond, 30*time.Second, "Timeout of one reading or command, including the login. With ipmi, it applies until the BMC first answers, and the call may then take 25 s. A BMC that timed out gets longer on the next calls, until it is fast again. The default for redfish is 15s, because slow BMCs need 3 s for each of four or five requests."),
-		word("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
-		word("privilege", &v.Privilege, []string{"operator", "administrator"}, nil, "For ipmi: privilege level of the session. Unset means operator. Use administrator only if the BMC accepts no lower level."),
-		word("workaround", &v.Workaround, []string{"none", "intel20"}, nil, "For ipmi: intel20 logs in as early Intel BMCs expect, like FreeIPMI's workaround of that name. Other BMCs then refuse the login. See docs/reference/fencing.md for the workarounds that need no setting."),
+		enum("cipher_suite", &v.CipherSuite, []CipherSuite{"auto", "17", "3"}, nil, "IPMI cipher suite. auto tries 17, then 3. If failed logins lock the account, set the one that works."),
+		enum("privilege", &v.Privilege, []string{"operator", "administrator"}, nil, "For ipmi: privilege level of the session. Unset means operator. Use administrator only if the BMC accepts no lower level."),
+		enum("workaround", &v.Workaround, []string{"none", "intel20"}, nil, "For ipmi: intel20 logs in as early Intel BMCs expect, like FreeIPMI's workaround of that name. Other BMCs then refuse the login. See docs/reference/fencing.md for the workarounds that need no setting."),
 		coversKey(&v.Covers),
 		v.Ceph.section(),
 		section("redfish", "Settings for driver redfish. The BMC's certificate is always verified, by ca_file or pin, so that no other machine at its address can report \"off\".", v.Redfish.keys()),
@@ -68,7 +68,7 @@ func (r *Redfish) keys() []field {
 		file("ca_file", &r.CAFile, "CA certificates that the BMC's certificate is verified against. The file is read for each session."),
 		line("certificate_name", &r.CertificateName, "With ca_file: the name in the BMC's certificate, if it is not the BMC's address."),
 		fingerprint("pin", &r.Pin, "SHA-256 of the public key in the BMC's certificate. Without ca_file, the certificate may be self-signed, expired or issued for another name. With ca_file, both checks must pass."),
-		word("session", &r.Session, []string{"session", "basic"}, nil, "session: log in, and delete the session afterwards; a slow BMC's session is reused for 3 s. basic: send the user name and password with each request, for BMCs whose sessions do not work."),
+		enum("session", &r.Session, []string{"session", "basic"}, nil, "session: log in, and delete the session afterwards; a slow BMC's session is reused for 3 s. basic: send the user name and password with each request, for BMCs whose sessions do not work."),
 	}
 }
 
@@ -76,7 +76,7 @@ func (c *Command) keys() []field {
 	w := &c.Words
 	return []field{
 		file("program", &c.Program, "Path of the program. Required. Keep it on a local disk: if its storage hangs, the device is unusable until the storage is back."),
-		word("style", &c.Style, []string{"arguments", "fence-agents"}, nil, "arguments: pass the arguments below. fence-agents: write name=value lines to standard input, as /usr/sbin/fence_* expect, with the address as ipaddr, the user as login and the password as passwd."),
+		enum("style", &c.Style, []string{"arguments", "fence-agents"}, nil, "arguments: pass the arguments below. fence-agents: write name=value lines to standard input, as /usr/sbin/fence_* expect, with the address as ipaddr, the user as login and the password as passwd."),
 		texts("arguments", &c.Arguments, 64, "Arguments for style arguments; one must contain {action}. Haven fills in {action}, {address}, {host}, {username} and {password_file}. Write a literal brace twice. Never put a password here: every user can read the arguments of a process."),
 		textTable("options", &c.Options, "Extra options for style fence-agents, such as plug: \"3\"."),
 		section("words", "The program's name for each action. Set \"\" for an action that it does not support. A device without a status action proves nothing. If the program has none, set status to \"\", or its usage error may be read as a power state.", []field{
@@ -89,7 +89,7 @@ func (c *Command) keys() []field {
 		}),
 		integer("exit_on", &c.ExitOn, 0, 125, "Exit code of status that means on."),
 		integer("exit_off", &c.ExitOff, 0, 125, "Exit code of status that means off. Any other code means unknown. Fence agents use 0 and 2. In your own program avoid 0, 1 and 2, and use for example 10 and 11: shells and interpreters exit with 2 when they cannot read a script, which would be read as off."),
-		word("proves", &c.Proves, []string{ProvesPower, ProvesStorage}, nil, "What the device's \"off\" proves. power: the host is off. storage: the host is cut off from its disks and may still run, as with fence_scsi or a switch port. Its VMs then restart elsewhere, and it counts as dead until it boots again; action reboot does not restore its access. Haven rejects power for a fence agent whose metadata says that it cuts storage."),
+		enum("proves", &c.Proves, []string{ProvesPower, ProvesStorage}, nil, "What the device's \"off\" proves. power: the host is off. storage: the host is cut off from its disks and may still run, as with fence_scsi or a switch port. Its VMs then restart elsewhere, and it counts as dead until it boots again; action reboot does not restore its access. Haven rejects power for a fence agent whose metadata says that it cuts storage."),
 		duration("run_timeout", &c.RunTimeout, time.Second, 2*time.Minute, "How long one run may take. A fence agent's off waits for the result itself, by default for up to 20 s."),
 		boolean("off_must_complete", &c.OffMustComplete, "Only an off command that finishes with exit code 0 is a proof; the status proves nothing. For programs that wait until the host must be down. Always true for fence_sbd."),
 		duration("off_timeout", &c.OffTimeout, 0, time.Hour, "How long an off command that must complete may take. 0s means 10m. For fence_sbd it must be longer than msgwait."),
@@ -98,8 +98,8 @@ func (c *Command) keys() []field {
 	}
 }
 
-// deviceTable reads devices into a map. Each starts as the one of that name in
-// base, if there is one, so that only what differs must be written.
+// deviceTable declares a table of fence devices that is decoded into dst. Each device inherits from
+// the device of the same name in base, if there is one.
 func deviceTable(dst, base map[string]Device, doc string) field {
 	return table("devices", "section of devices", doc, checkName, func(n string) ([]field, func()) {
 		v, ok := base[n]

@@ -30,7 +30,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 		addresses("storage_addresses", &h.StorageAddresses, maxStorageAddresses, "The addresses from which this host reaches its storage, as the storage server sees them. The lock_release steps get them as {addresses}. No other machine may use them. The default is the host's address."),
 		platformNameKey(&h),
 		name("zone", &h.Zone, "Failure domain, such as a rack. Voters and VMs are spread over zones."),
-		word("role", &h.Role, []haven.Role{haven.RoleHypervisor, haven.RoleWitness}, nil, "hypervisor: runs VMs. witness: votes and observes only, and is never fenced."),
+		enum("role", &h.Role, []haven.Role{haven.RoleHypervisor, haven.RoleWitness}, nil, "hypervisor: runs VMs. witness: votes and observes only, and is never fenced."),
 		section("fencing", "Overrides for this host. Keys that are not set come from the cluster's fencing section, not from the defaults shown here.", []field{
 			actionKey(&h.Fencing.Action, "Overrides fencing.action."),
 			releaseKey(&h.Fencing.Release, "Overrides fencing.release."),

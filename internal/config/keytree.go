@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// shape says what is below a key.
+// shape is the structure of a key's value.
 type shape int
 
 const (
@@ -20,7 +20,7 @@ const (
 	shapeTexts                // texts with names that the operator chooses
 )
 
-// maxListIndex bounds the number of a list's entry in a key. No list may be that long.
+// maxListIndex bounds a list index in a key. It is above the length limit of every list.
 const maxListIndex = 99
 
 // keyNode is a field of the schema together with everything below it.
@@ -29,10 +29,10 @@ type keyNode struct {
 	shape  shape
 	fields []field    // of a section
 	below  []*keyNode // of a section, in the order of fields
-	entry  *keyNode   // of the other shapes but shapeValue
+	entry  *keyNode   // the schema of each entry, for shapeTable, shapeList and shapeTexts
 }
 
-// keyTree returns the schema. Its fields write to a Config that nobody reads.
+// keyTree returns the schema as a tree. Its fields decode into a throwaway Config.
 func keyTree() *keyNode { return newKeyNode(section("", "", Default(ProfileNormal).keys())) }
 
 func newKeyNode(f field) *keyNode {
@@ -125,26 +125,26 @@ func Within(key, section string) bool {
 	return ok && (rest == "" || section == "" || rest[0] == '.')
 }
 
-// resolved is a key as an operator wrote it, found in the schema.
+// resolved is the canonical key and the schema node for a key that an operator typed.
 type resolved struct {
 	key  string
 	node *keyNode
-	// entryKey and entryName are the name key of a list entry that does not exist yet, and its value.
+	// If the key refers to a new list entry, entryKey is that entry's "name" key and entryName its value.
 	entryKey, entryName string
 }
 
-// resolve finds a key in any spelling that the file accepts. What is wrong goes to the decoder.
+// resolve looks up a key in any spelling that the file accepts. It reports problems to d.
 func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved, ok bool) {
 	r.node = root
 	for parts := splitKey(strings.TrimSpace(written)); len(parts) > 0; {
 		n, part, used := r.node, parts[0], 1
 		switch n.shape {
 		case shapeValue:
-			d.bad(unplaced(""), r.key, fmt.Sprintf("is one value, and has no key %q", part), "use "+r.key+" itself")
+			d.bad(syntheticNode(""), r.key, fmt.Sprintf("is one value, and has no key %q", part), "use "+r.key+" itself")
 			return r, false
 		case shapeSection:
 			if part = foldKey(part); n.child(part) == nil {
-				d.unknown(r.key, unplaced(part), n.fields)
+				d.unknown(r.key, syntheticNode(part), n.fields)
 				return r, false
 			}
 		case shapeTexts:
@@ -152,7 +152,7 @@ func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved
 		case shapeTable:
 			part, used = n.cutName(parts, func(name string) bool { return s.has(subKey(r.key, name)) })
 			if err := n.checkName(part); err != nil {
-				d.bad(unplaced(part), r.key, err.Error(), "choose another name")
+				d.bad(syntheticNode(part), r.key, err.Error(), "choose another name")
 				return r, false
 			}
 		case shapeList:
@@ -165,8 +165,9 @@ func (s Settings) resolve(d *decoder, root *keyNode, written string) (r resolved
 	return r, true
 }
 
-// cutName finds how many of the parts are the name of an entry, which may contain dots. A name that
-// exists comes first. A new name ends before the first part that looks like a key of the entry.
+// cutName returns the entry name at the start of parts, and the number of parts that it spans, since a
+// name may contain dots. It prefers an existing name. A new name ends before the first part that looks
+// like a key of the entry.
 func (n *keyNode) cutName(parts []string, exists func(name string) bool) (name string, used int) {
 	first := func(i int) string { return strings.ToLower(strings.Join(parts[:i], ".")) }
 	isKey := func(i int) bool { return i < len(parts) && n.entry.child(foldKey(parts[i])) != nil }
@@ -204,7 +205,7 @@ func (s Settings) listEntry(d *decoder, r *resolved, parts []string) (index stri
 		}
 	}
 	if i < 0 || i > min(len(names), maxListIndex) {
-		d.bad(unplaced(""), r.key, fmt.Sprintf("has no entry %d", i), fmt.Sprintf("entries count from 0, and the next new one is %d; an entry's name works too", len(names)))
+		d.bad(syntheticNode(""), r.key, fmt.Sprintf("has no entry %d", i), fmt.Sprintf("entries count from 0, and the next new one is %d; an entry's name works too", len(names)))
 		return "", 0, false
 	}
 	return strconv.Itoa(i), used, true
@@ -228,8 +229,8 @@ func (s Settings) has(section string) bool {
 	return false
 }
 
-// unplaced returns a text that is in no file.
-func unplaced(text string) *yaml.Node {
+// syntheticNode returns a YAML string node that has no position in a file.
+func syntheticNode(text string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text, Line: settingsLine}
 	if text == "" {
 		n.Style = yaml.DoubleQuotedStyle

@@ -18,7 +18,7 @@ func KnownPeersPath(configFile string) string {
 	return filepath.Join(filepath.Dir(configFile), "known-peers")
 }
 
-// SaveKnownPeers brings that file up to date with the settings.
+// SaveKnownPeers writes the addresses of the first hosts in s to the file at KnownPeersPath.
 func SaveKnownPeers(configFile string, s Settings) error {
 	var text strings.Builder
 	hosts := s.Hosts()
@@ -38,7 +38,7 @@ func SaveKnownPeers(configFile string, s Settings) error {
 // AllPeers returns the addresses in peers, followed by the others that SaveKnownPeers has saved.
 func (c *Config) AllPeers() []netip.Addr {
 	all := slices.Clone(c.Peers)
-	data, _ := os.ReadFile(KnownPeersPath(c.File())) // Without it, peers alone counts.
+	data, _ := os.ReadFile(KnownPeersPath(c.File())) // The file is optional.
 	for line := range strings.FieldsSeq(string(data)) {
 		if addr, err := netip.ParseAddr(line); err == nil && !slices.Contains(all, addr) {
 			all = append(all, addr)

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// LastDataDirPath returns the file, beside a configuration file, that names the data directory with
-// which the agent last started. It leads the start guard there while the configuration is broken.
+// LastDataDirPath returns the file, next to the configuration file, that names the data directory with
+// which the agent last started. The start guard (Haven's libvirt hook) uses it while the configuration
+// is invalid.
 func LastDataDirPath(configFile string) string {
 	return filepath.Join(filepath.Dir(configFile), "last-data-dir")
 }

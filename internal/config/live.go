@@ -69,7 +69,7 @@ func (l *Live) Join(other Transition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c := l.Current()
-	if t := joined(c, other); !reflect.DeepEqual(t, c.transition) {
+	if t := mergeTransition(c, other); !reflect.DeepEqual(t, c.transition) {
 		l.publish(c.Configured(), t)
 	}
 }
@@ -88,7 +88,7 @@ func (l *Live) publish(configured *Config, t *Transition) {
 	close(l.now.Swap(next).replaced)
 }
 
-// Configured returns the configuration as it was set, without what [Live] holds back.
+// Configured returns the configuration as it was set, including the changes that [Live] has not applied yet.
 func (c *Config) Configured() *Config {
 	if c.configured != nil {
 		return c.configured

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// class says what a change of a key does to a running cluster.
+// class describes how a change of a key takes effect in a running cluster.
 type class int
 
 const (
-	live    class = iota + 1 // running agents follow it
+	live    class = iota + 1 // running agents apply it
 	restart                  // each agent applies it at its next start
 	fixed                    // it cannot change
-	local                    // it is in each host's own file, and no setting
+	local                    // it is set in each host's own file
 )
 
 // keyClass is one row of the table of classes.
@@ -22,10 +22,10 @@ type keyClass struct {
 	class class
 	// keys are separated by spaces. A key covers everything below it, and * stands for any name.
 	keys string
-	// value reads a restart or fixed key. It returns something comparable.
+	// value returns the comparable value of a key of class restart or fixed.
 	value func(*Config) any
-	// instead is the way forward for a fixed key.
-	instead string
+	// advice explains what to do instead of changing a fixed key.
+	advice string
 }
 
 const newCluster = "set up a new cluster with 'haven init' and move the hosts to it"
@@ -38,7 +38,7 @@ func keyClasses() []keyClass {
 		{fixed, "gossip.port", func(c *Config) any { return c.Gossip.Port }, "hosts on different ports cannot reach each other; " + newCluster},
 		{fixed, "helper.port", func(c *Config) any { return c.Helper.Port }, "a helper on another port looks dead; " + newCluster},
 		{fixed, "helper.plain", func(c *Config) any { return c.Helper.Plain }, "a helper with another protocol cannot be probed; " + newCluster},
-		// CheckChange compares the stores by name. The guard of the host list refuses the rest.
+		// CheckStores compares the stores by name. A change of role is refused where the host list is changed.
 		{class: fixed, keys: "heartbeat.stores.type heartbeat.stores.path heartbeat.stores.pool heartbeat.stores.namespace"},
 		{class: fixed, keys: "heartbeat.stores.ceph_conf heartbeat.stores.ceph_user hosts.*.role"},
 
@@ -87,7 +87,7 @@ func differing(of class, a, b *Config) []keyClass {
 func CheckChange(current, next *Config) error {
 	var errs []error
 	for _, k := range differing(fixed, current, next) {
-		errs = append(errs, fmt.Errorf("%s cannot change in a running cluster: %s", k.keys, k.instead))
+		errs = append(errs, fmt.Errorf("%s cannot change in a running cluster: %s", k.keys, k.advice))
 	}
 	return errors.Join(append(errs, CheckStores(current, next))...)
 }

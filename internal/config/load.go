@@ -14,8 +14,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// maxFile bounds a file's size in octets: 1000 hosts with all their keys need
-// half of it.
+// maxFile bounds a file's size in bytes. 1000 hosts with all their keys need half of it.
 const maxFile = 1 << 20
 
 // Option changes what Load and Parse accept.
@@ -27,8 +26,8 @@ type options struct {
 	withoutCache bool
 }
 
-// WithCredentials names the directory in which systemd put the credentials of this
-// service. With it, and only with it, the names of credentials become paths.
+// WithCredentials sets systemd's credentials directory for this service. Credential names are resolved
+// to paths only with this option.
 func WithCredentials(dir string) Option {
 	return func(o *options) { o.credentials = dir }
 }
@@ -79,7 +78,7 @@ func Load(path string, opts ...Option) (*Config, error) {
 		return local.WithSettings(cache.Settings, cache.Version)
 	case errors.Is(err, ErrCacheDamaged):
 		return nil, cacheError(dir, err, "remove it and start the agent, which fetches the settings from the other hosts; or copy the file from another host")
-	case errors.Is(err, fs.ErrPermission) && complete && os.Geteuid() != 0: // Anybody may check a file.
+	case errors.Is(err, fs.ErrPermission) && complete && os.Geteuid() != 0: // Users who cannot read the cache may still check the file.
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	case !complete && onlyLocal(path, data, o):
@@ -118,8 +117,8 @@ func readFile(path string) ([]byte, error) {
 	return data, nil
 }
 
-// DataDir finds the agent's data directory in a file that need not be right otherwise, nor
-// be there: the default counts then.
+// DataDir returns the data directory that a configuration file sets, even if the file is otherwise
+// invalid. It returns the default if the file or the key is missing.
 func DataDir(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -139,8 +138,8 @@ func DataDir(path string) (string, error) {
 	return Default(ProfileNormal).DataDir, nil
 }
 
-// Parse checks a configuration that is in memory, without a cache. The name stands in messages
-// for the file. The error is always an *Error.
+// Parse parses and validates a configuration in memory, ignoring any cache. name is the file name to
+// use in messages. The error is always an *Error.
 func Parse(name string, data []byte, opts ...Option) (*Config, error) {
 	src, root, err := readYAML(name, data)
 	if err != nil {
@@ -171,7 +170,7 @@ func parse(src *source, root *yaml.Node, o options) (*Config, error) {
 	if c.BootstrapExpect == 0 {
 		c.BootstrapExpect = c.Majority()
 	}
-	return c.checked(d.problems)
+	return c.validate(d.problems)
 }
 
 // defaultsFor returns the defaults that apply to a document.
@@ -190,8 +189,8 @@ func (c *Config) decoder(src *source) *decoder {
 	return &decoder{src: src, root: c.keys(), credentials: src.options.credentials, ports: map[string]*yaml.Node{}}
 }
 
-// checked completes a decoded configuration and checks it as a whole.
-func (c *Config) checked(found []Problem) (*Config, error) {
+// validate completes a decoded configuration and checks the relations between its values.
+func (c *Config) validate(found []Problem) (*Config, error) {
 	k := newChecker(c, found)
 	k.storeTypes = c.src.options.storeTypes
 	k.driverDefaults()
@@ -206,8 +205,8 @@ func (c *Config) checked(found []Problem) (*Config, error) {
 	return c, nil
 }
 
-// peek finds the two values on which defaults of other keys depend. Anything
-// wrong with them is reported when they are read in their turn.
+// peek returns detection.profile and helper.plain, on which the defaults of other keys depend. Invalid
+// values are reported later, during decoding.
 func peek(root *yaml.Node) (profile Profile, plain bool) {
 	profile = ProfileNormal
 	if n := child(child(root, "detection"), "profile"); n != nil {
@@ -233,9 +232,9 @@ func child(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// Examine loads the file at path and looks at the files that it names on this
-// machine. The agent can start with it when there are no problems; without a
-// configuration there are some. The error is that the file could not be read.
+// Examine loads the file at path and checks the files that it names on this machine. The agent can
+// start if there are no problems. An invalid configuration yields a nil c and at least one problem;
+// err is set only if the configuration could not be read.
 func Examine(path string, opts ...Option) (c *Config, problems, warnings []Problem, err error) {
 	c, err = Load(path, opts...)
 	if e := (*Error)(nil); errors.As(err, &e) {
@@ -249,9 +248,9 @@ func Examine(path string, opts ...Option) (c *Config, problems, warnings []Probl
 	return c, problems, warnings, nil
 }
 
-// Check examines the file at path and writes everything that is wrong or doubtful
-// to w. It returns an exit code: 0 when the agent can start with it, perhaps with
-// warnings; 1 when something is wrong with it; 2 when it could not be read.
+// Check examines the file at path and writes all errors and warnings to w. It returns an exit code: 0
+// if the agent can start, possibly with warnings, 1 if there are errors, and 2 if the file could not
+// be read.
 func Check(path string, w io.Writer, opts ...Option) int {
 	report, err := Inspect(path, nil, opts...)
 	if err != nil {

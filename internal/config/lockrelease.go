@@ -50,13 +50,13 @@ func (s LockRelease) Argv(h Host) []string {
 	for _, a := range h.StorageAddrs() {
 		addresses = append(addresses, a.String())
 	}
-	places := map[string]string{"host": string(h.ID), "addresses": strings.Join(addresses, ",")}
+	placeholders := map[string]string{"host": string(h.ID), "addresses": strings.Join(addresses, ",")}
 	for _, arg := range s.Command {
 		if arg == "{addresses}" {
 			argv = append(argv, addresses...)
 			continue
 		}
-		filled, _ := fill(arg, places) // checked when the file was loaded
+		filled, _ := fill(arg, placeholders) // checked when the file was loaded
 		argv = append(argv, filled)
 	}
 	return argv
@@ -93,10 +93,10 @@ func (k *checker) lockRelease() {
 	for i, s := range k.c.LockRelease {
 		key := fmt.Sprintf("lock_release.%d", i)
 		if s.Name != "" && slices.ContainsFunc(k.c.LockRelease[:i], func(o LockRelease) bool { return o.Name == s.Name }) {
-			k.wrong(fmt.Sprintf("%q is the name of another step", s.Name), "give each step a name of its own", key+".name")
+			k.reject(fmt.Sprintf("%q is the name of another step", s.Name), "give each step a name of its own", key+".name")
 		}
 		if len(s.Paths) == 0 && k.given(key+".paths") {
-			k.wrong("is empty", "list the mount points whose locks the step releases", key+".paths")
+			k.reject("is empty", "list the mount points whose locks the step releases", key+".paths")
 		}
 		if k.given(key + ".command") {
 			k.lockReleaseCommand(key+".command", s.Command, true)
@@ -106,7 +106,7 @@ func (k *checker) lockRelease() {
 		}
 		k.lockReleaseCommand(key+".test_command", s.TestCommand, false)
 		if slices.ContainsFunc(k.c.LockRelease, func(o LockRelease) bool { return slices.Equal(o.Command, s.TestCommand) }) {
-			k.wrong("is the command of a step, so it would release the locks of running hosts", "give a command that changes nothing, for example with --dry-run", key+".test_command")
+			k.reject("is the command of a step, so it would release the locks of running hosts", "give a command that changes nothing, for example with --dry-run", key+".test_command")
 		}
 	}
 	k.storageAddresses()
@@ -114,25 +114,25 @@ func (k *checker) lockRelease() {
 
 func (k *checker) lockReleaseCommand(key string, command []string, releases bool) {
 	if len(command) == 0 {
-		k.wrong("is empty", "write the program and its arguments, as in [/usr/local/sbin/release-locks, \"{addresses}\"]", key)
+		k.reject("is empty", "write the program and its arguments, as in [/usr/local/sbin/release-locks, \"{addresses}\"]", key)
 		return
 	}
 	if !filepath.IsAbs(command[0]) || strings.ContainsAny(command[0], "{}") {
-		k.wrong("is not the absolute path of a program", "write the program's full path first, and each argument as an entry of its own; no shell is used", key+".0")
+		k.reject("is not the absolute path of a program", "write the program's full path first, and each argument as an entry of its own; no shell is used", key+".0")
 		return
 	}
 	namesHost := false
 	for i, arg := range command {
 		one, err := fill(arg, map[string]string{"host": "a", "addresses": "a"})
 		if err != nil {
-			k.wrong("has an unknown placeholder", "use {host} or {addresses}; write a literal brace twice", fmt.Sprintf("%s.%d", key, i))
+			k.reject("has an unknown placeholder", "use {host} or {addresses}; write a literal brace twice", fmt.Sprintf("%s.%d", key, i))
 			return
 		}
 		other, _ := fill(arg, map[string]string{"host": "b", "addresses": "b"})
 		namesHost = namesHost || one != other
 	}
 	if releases && !namesHost {
-		k.wrong("does not say which host is dead, so it could release the locks of running hosts", "add \"{addresses}\" or \"{host}\" to the arguments", key)
+		k.reject("does not say which host is dead, so it could release the locks of running hosts", "add \"{addresses}\" or \"{host}\" to the arguments", key)
 	}
 }
 
@@ -148,7 +148,7 @@ func (k *checker) storageAddresses() {
 	for _, id := range k.c.HostIDs() {
 		for i, a := range k.c.Hosts[id].StorageAddresses {
 			if other, used := owner[a]; used && other != id {
-				k.wrong(fmt.Sprintf("%s is also an address of host %s: releasing the locks of one would release those of the other", a, other),
+				k.reject(fmt.Sprintf("%s is also an address of host %s: releasing the locks of one would release those of the other", a, other),
 					"list only addresses that this host alone uses to reach the storage", fmt.Sprintf("hosts.%s.storage_addresses.%d", id, i))
 				continue
 			}

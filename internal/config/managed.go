@@ -13,7 +13,7 @@ type managed struct {
 	file     *fileSettings
 }
 
-// fileSettings is what a host's own file has besides local keys, as far as it can be read.
+// fileSettings holds the valid cluster settings that are found in a host's own file.
 type fileSettings struct {
 	settings Settings
 	programs []Program
@@ -86,9 +86,9 @@ func (c *Config) WithSettings(s Settings, version uint64) (*Config, error) {
 	d := next.decoder(src)
 	d.skip, d.namedSecrets, d.problems = IsLocal, true, keys.problems
 	d.section("", root, d.root)
-	// It counts only before the cluster exists, so it must not keep the host list from changing.
+	// bootstrap_expect matters only before the cluster exists, so it must not block changes of the host list.
 	next.BootstrapExpect = max(min(next.BootstrapExpect, len(next.Hosts)), next.Majority())
-	return next.checked(d.problems)
+	return next.validate(d.problems)
 }
 
 // ignoredKeys warns, once, of settings in the file that differ from those in force.
@@ -100,7 +100,7 @@ func (k *checker) ignoredKeys() {
 	var keys []string
 	m := k.src.managed
 	for _, key := range sorted(m.file.settings) {
-		// Adoption turns the files of secrets into secrets of the cluster.
+		// "haven config adopt" replaces secret files with secret:NAME, which does not count as a difference.
 		if _, imported := SecretName(m.settings[key]); m.file.settings[key] != m.settings[key] && !imported {
 			keys = append(keys, key)
 		}

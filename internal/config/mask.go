@@ -2,7 +2,7 @@ package config
 
 import "strings"
 
-// Masked stands for a value that only an admin may read.
+// Masked replaces a value that only an admin may read.
 const Masked = "(hidden)"
 
 // Mask returns the value of a canonical key as callers below admin see it. The arguments and options

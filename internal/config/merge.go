@@ -25,7 +25,8 @@ func (s Settings) Merge(name string, data []byte) (Document, error) {
 	return Document{Settings: next, Base: doc.Base}, nil
 }
 
-// mergeEntries flattens each entry of a list under the number that its name has in f.into.
+// mergeEntries flattens each list entry at the index that the entry of the same name has in f.into.
+// Entries with new names are appended.
 func (f flattener) mergeEntries(n *keyNode, key string, v *yaml.Node) {
 	names, seen := f.into.entryNames(key), map[string]bool{}
 	entries := oneOrList(v).Content

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Migration is about VMs that are moved while they run, for planned work or a failback.
+// Migration configures live migration for planned work and failback.
 type Migration struct {
 	PerHost, Total int
 	Timeout        time.Duration
@@ -58,17 +58,17 @@ func (m *Migration) keys() []field {
 	}
 }
 
-// mostLeaving is how many VMs libvirt's adapter lets leave one host at the same time.
-const mostLeaving = 2
+// maxOutgoing is the number of simultaneous outgoing migrations that the libvirt adapter allows.
+const maxOutgoing = 2
 
 func (k *checker) migration() {
 	k.migrationNetwork()
-	if n := k.c.Migration.PerHost; n > mostLeaving {
-		k.warn(fmt.Sprintf("%d has no extra effect: at most %d VMs migrate from a host at the same time, and the others wait", n, mostLeaving), fmt.Sprintf("write %d", mostLeaving), "migration.max_per_host")
+	if n := k.c.Migration.PerHost; n > maxOutgoing {
+		k.warn(fmt.Sprintf("%d has no extra effect: at most %d VMs migrate from a host at the same time, and the others wait", n, maxOutgoing), fmt.Sprintf("write %d", maxOutgoing), "migration.max_per_host")
 	}
 }
 
-// ShutdownAction is what becomes of the VMs of a host that shuts down.
+// ShutdownAction selects what happens to the VMs of a host that shuts down.
 type ShutdownAction string
 
 // The actions when a host shuts down.
@@ -79,5 +79,5 @@ const (
 )
 
 func shutdownAction(key string, dst *ShutdownAction, doc string) field {
-	return word(key, dst, []ShutdownAction{ShutdownFreeze, ShutdownFailover, ShutdownMigrate}, nil, doc)
+	return enum(key, dst, []ShutdownAction{ShutdownFreeze, ShutdownFailover, ShutdownMigrate}, nil, doc)
 }

@@ -41,7 +41,8 @@ func (c *Config) MigrationAddress(host haven.HostID) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// migrationNetwork only warns, so that hosts can join and change their addresses one at a time.
+// migrationNetwork checks that each hypervisor has exactly one address in migration.network. It only
+// warns, so that hosts can join and change their addresses one at a time.
 func (k *checker) migrationNetwork() {
 	network := k.c.Migration.Network
 	if !network.IsValid() {

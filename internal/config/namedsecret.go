@@ -30,7 +30,7 @@ func SecretName(ref string) (name string, ok bool) {
 	return name, true
 }
 
-// namedSecret reads a reference into dst. It returns false if the value is not meant as one.
+// namedSecret decodes a secret:NAME reference into dst. It returns false if the value lacks that prefix.
 func (d *decoder) namedSecret(path string, n *yaml.Node, dst *string) bool {
 	if n.Kind != yaml.ScalarNode || !strings.HasPrefix(n.Value, SecretPrefix) {
 		return false
@@ -57,13 +57,13 @@ func (n *keyNode) holdsSecret(key string) bool {
 	return n != nil && (n.kind == kindSecretFile && !IsLocal(key) || isOption && takesSecret(option))
 }
 
-// NeedsSecret reports whether a canonical key of Settings takes no value in clear.
+// NeedsSecret reports whether a canonical key of Settings refuses a clear-text value.
 func NeedsSecret(key string) bool {
 	option, isOption := optionOf(key)
 	return HoldsSecret(key) && (!isOption || credentialOption(option))
 }
 
-// NamesSecretFile reports whether a path in a canonical key of Settings is that of a secret's file.
+// NamesSecretFile reports whether a path at this canonical key names a file that holds a secret.
 func NamesSecretFile(key string) bool {
 	_, isOption := optionOf(key)
 	return !isOption && HoldsSecret(key)
@@ -136,7 +136,7 @@ func (c *Config) CheckSecret(name string, value Secret) error {
 	text, most := value.Reveal(), maxSecret
 	for _, f := range c.files() {
 		if f.path == SecretPrefix+name {
-			most = min(most, f.kind.room())
+			most = min(most, f.kind.maxLength())
 		}
 	}
 	switch {
@@ -171,8 +171,8 @@ func (f *SecretFile) named() bool { return strings.HasPrefix(f.path, SecretPrefi
 func (f *SecretFile) replace(value Secret) (changed bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if changed = f.kept.Reveal() != value.Reveal(); changed {
-		f.kept, f.refused = value, false
+	if changed = f.cached.Reveal() != value.Reveal(); changed {
+		f.cached, f.refused = value, false
 		f.changes++
 	}
 	return changed
@@ -182,7 +182,7 @@ func (f *SecretFile) replace(value Secret) (changed bool) {
 func (f *SecretFile) missing() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.kept.IsZero() {
+	if f.cached.IsZero() {
 		return fmt.Errorf("%w: this host has no value for %s; set it with 'haven config set-password %[2]s'", ErrSecret, f.path)
 	}
 	return nil

@@ -17,7 +17,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// Notify says who is told, and how.
+// Notify configures notifications and their targets.
 type Notify struct {
 	MinSeverity string // info, warning or critical
 	PerMinute   int
@@ -28,7 +28,7 @@ type Notify struct {
 	Webhook     []Webhook
 }
 
-// Email is one mail server, and to whom it is asked to pass mails on.
+// Email is a mail server and the recipients of notifications sent through it.
 type Email struct {
 	Name         string
 	Server       string // name or address
@@ -43,11 +43,11 @@ type Email struct {
 	To           []string
 	Subject      string // template; empty for the default
 	BodyFile     string // file with a template; empty for the default
-	MinSeverity  string // empty: as of Notify
+	MinSeverity  string // empty for Notify.MinSeverity
 	Events       string `json:",omitempty"` // brief or all; empty for the default
 }
 
-// SNMP is one manager that is sent traps or informs.
+// SNMP is an SNMP manager that receives traps or informs.
 type SNMP struct {
 	Name                string
 	Address             string // name or address
@@ -64,7 +64,7 @@ type SNMP struct {
 	Events              string `json:",omitempty"` // brief or all; empty for the default
 }
 
-// Webhook is one HTTP server that is sent documents.
+// Webhook is an HTTP endpoint that receives notifications.
 type Webhook struct {
 	Name        string
 	URL         string
@@ -79,7 +79,7 @@ type Webhook struct {
 // IsChat reports whether the webhook's messages are for people, and not for a program.
 func (w *Webhook) IsChat() bool { return w.Format != "" && w.Format != "json" }
 
-// Bounds of what can be configured.
+// Limits of the notify section.
 const (
 	maxTargets    = 6 // of each kind; each is a goroutine and a queue
 	maxRecipients = 20
@@ -97,7 +97,7 @@ func (n *Notify) HasTarget() bool { return len(n.Email)+len(n.SNMP)+len(n.Webhoo
 
 func (n *Notify) keys() []field {
 	return []field{
-		word("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
+		enum("min_severity", &n.MinSeverity, severities, nil, "Lowest severity that is sent. critical means that VMs are down or their protection has failed. Each target can override it."),
 		integer("messages_per_minute", &n.PerMinute, 1, 600, "Maximum number of messages per minute to one target. Further events are combined into one summary."),
 		duration("remind_every", &n.RemindEvery, time.Minute, 7*24*time.Hour, "Minimum time before a lasting condition, such as a hold, is reported again."),
 		integer("queue", &n.Queue, 10, 10_000, "Maximum number of events queued for one target. Beyond it the oldest of the least severe events are dropped, and the next message says how many."),
@@ -117,11 +117,11 @@ func (n *Notify) keys() []field {
 }
 
 func ownSeverity(dst *string) field {
-	return word("min_severity", dst, severities, nil, "Lowest severity that is sent to this target. The default is notify.min_severity.")
+	return enum("min_severity", dst, severities, nil, "Lowest severity that is sent to this target. The default is notify.min_severity.")
 }
 
 func ownEvents(dst *string, preset string) field {
-	return word("events", dst, []string{"brief", "all"}, nil, "brief: one message when a failure begins, one when it ends, and others only if a person is needed. all: every step. The default is "+preset+".")
+	return enum("events", dst, []string{"brief", "all"}, nil, "brief: one message when a failure begins, one when it ends, and others only if a person is needed. all: every step. The default is "+preset+".")
 }
 
 const targetName = "Name of the target, in the log, in metrics and for \"haven notify test\"."
@@ -131,10 +131,10 @@ func (e *Email) keys() []field {
 		must(name("name", &e.Name, targetName)),
 		must(server("server", &e.Server, &e.Port, "The mail server.")),
 		port(&e.Port, "TCP port; usually 465 with tls: tls."),
-		word("tls", &e.TLS, []string{"starttls", "tls", "none"}, nil, "starttls: require STARTTLS, and send nothing to a server without it. tls: use TLS from the start. none: no encryption, and no password is sent."),
-		machine("server_name", &e.ServerName, "Name that the server's certificate must have. The default is server."),
+		enum("tls", &e.TLS, []string{"starttls", "tls", "none"}, nil, "starttls: require STARTTLS, and send nothing to a server without it. tls: use TLS from the start. none: no encryption, and no password is sent."),
+		nameOrAddress("server_name", &e.ServerName, "Name that the server's certificate must have. The default is server."),
 		file("ca_file", &e.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
-		word("auth", &e.Auth, []string{"auto", "plain", "login"}, nil, "SMTP authentication method. auto uses PLAIN if the server offers it, otherwise LOGIN."),
+		enum("auth", &e.Auth, []string{"auto", "plain", "login"}, nil, "SMTP authentication method. auto uses PLAIN if the server offers it, otherwise LOGIN."),
 		username(&e.Username, "SMTP user name. If it is not set, Haven does not authenticate."),
 		secretFile("password_file", &e.PasswordFile, "File with that user's password. Required if username is set."),
 		must(mailbox("from", &e.From, "Address of the sender.")),
@@ -151,13 +151,13 @@ func (s *SNMP) keys() []field {
 		must(name("name", &s.Name, targetName)),
 		must(server("address", &s.Address, &s.Port, "Address of the SNMP manager.")),
 		port(&s.Port, "UDP port."),
-		word("version", &s.Version, []string{"v2c", "v3"}, nil, "SNMP version. v3 always uses authentication and privacy."),
+		enum("version", &s.Version, []string{"v2c", "v3"}, nil, "SNMP version. v3 always uses authentication and privacy."),
 		boolean("inform", &s.Inform, "Send informs, which are repeated until the manager acknowledges them. Traps are sent once and can be lost."),
 		secretFile("community_file", &s.CommunityFile, "File with the community string. Required for v2c, which sends it unencrypted."),
 		username(&s.Username, "User name. Required for v3."),
-		word("auth", &s.Auth, []string{"sha256", "sha384", "sha512"}, nil, "Authentication protocol for v3 (RFC 7860)."),
+		enum("auth", &s.Auth, []string{"sha256", "sha384", "sha512"}, nil, "Authentication protocol for v3 (RFC 7860)."),
 		secretFile("auth_password_file", &s.AuthPasswordFile, "File with the authentication password, at least 8 characters. Required for v3."),
-		word("privacy", &s.Privacy, []string{"aes128", "aes192", "aes256"}, nil, "Privacy protocol for v3. Only aes128 is standardised (RFC 3826); the others follow the variant that most managers use."),
+		enum("privacy", &s.Privacy, []string{"aes128", "aes192", "aes256"}, nil, "Privacy protocol for v3. Only aes128 is standardised (RFC 3826); the others follow the variant that most managers use."),
 		secretFile("privacy_password_file", &s.PrivacyPasswordFile, "File with the privacy password, at least 8 characters. Required for v3."),
 		ownSeverity(&s.MinSeverity),
 		ownEvents(&s.Events, "all"),
@@ -167,10 +167,10 @@ func (s *SNMP) keys() []field {
 func (w *Webhook) keys() []field {
 	return []field{
 		must(name("name", &w.Name, targetName)),
-		word("format", &w.Format, []string{"json", "slack", "teams", "text"},
+		enum("format", &w.Format, []string{"json", "slack", "teams", "text"},
 			map[string]string{"discord": "takes the format slack", "mattermost": "takes the format slack", "ntfy": "takes the format text"},
 			"json: a document for programs. slack: a message for Slack, Mattermost or Discord. teams: a card for Microsoft Teams. text: plain text, as for ntfy. The default is json."),
-		link("url", &w.URL, "URL to post events to. Set either this or url_file. Formats other than json need url_file."),
+		publicURL("url", &w.URL, "URL to post events to. Set either this or url_file. Formats other than json need url_file."),
 		secretFile("url_file", &w.URLFile, "File with the URL, for a URL that contains a secret."),
 		secretFile("secret_file", &w.SecretFile, "File with the HMAC-SHA256 key for signing requests. If it is not set, requests are not signed."),
 		file("ca_file", &w.CAFile, "CA that signed the server's certificate. The default is the system's CAs."),
@@ -179,12 +179,12 @@ func (w *Webhook) keys() []field {
 	}
 }
 
-// machinePattern is a name of DNS.
-var machinePattern = regexp.MustCompile(`^[a-zA-Z0-9_]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?$`)
+// dnsNamePattern matches a DNS name.
+var dnsNamePattern = regexp.MustCompile(`^[a-zA-Z0-9_]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?$`)
 
-// machine is a name or an address. Names are looked up when something is sent:
-// what waits for a name server there holds up nothing else.
-func machine(key string, dst *string, doc string) field {
+// nameOrAddress declares a key for a DNS name or an IP address. Names are allowed here because they
+// are resolved at each send, where a slow name server delays only that target.
+func nameOrAddress(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "name or IP address", limits: "without port", preset: *dst, doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
@@ -192,7 +192,7 @@ func machine(key string, dst *string, doc string) field {
 			if !ok {
 				return
 			}
-			if _, err := netip.ParseAddr(text); err != nil && (len(text) > 253 || !machinePattern.MatchString(text)) {
+			if _, err := netip.ParseAddr(text); err != nil && (len(text) > 253 || !dnsNamePattern.MatchString(text)) {
 				d.bad(n, path, "is neither a name nor an address", "write it in ASCII, without port, brackets or final dot, such as mail.example.org or 10.0.0.25")
 				return
 			}
@@ -247,9 +247,9 @@ func mailboxes(key string, dst *[]string, most int, doc string) field {
 	}
 }
 
-// link is a URL without anything in it that looks like a secret; the value is not
-// repeated in messages all the same.
-func link(key string, dst *string, doc string) field {
+// publicURL declares a key for a URL without user information or a query, which could hold a secret.
+// As a precaution, messages do not quote the value.
+func publicURL(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "URL", limits: "https:// or http://, without user name and query", doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
@@ -278,7 +278,8 @@ func webURL(text string) *url.URL {
 	return u
 }
 
-// checkSecret refuses a secret that a chat uses as its URL, if nothing could be posted to it.
+// checkSecret rejects the value of a named secret if a chat webhook uses it as its URL and it is not a
+// valid URL.
 func (n *Notify) checkSecret(name, text string) error {
 	if u := webURL(text); u != nil && u.User == nil && !strings.Contains(text, " ") {
 		return nil
@@ -291,14 +292,14 @@ func (n *Notify) checkSecret(name, text string) error {
 	return nil
 }
 
-// MailFields are the fields that templates of mails may use. Each is a text.
+// MailFields returns the names of the fields that mail templates may use. All are strings.
 func MailFields() []string {
 	return []string{"Cluster", "Severity", "Kind", "Host", "VM", "VMName", "Incident", "Title", "Text", "Do", "Time", "By", "ID", "Reminder", "Count", "Dropped", "Summary"}
 }
 
 const fieldsDoc = "The fields are .Cluster, .Severity, .Kind, .Host, .VM (its UUID), .VMName, .Incident, .Title, .Text, .Do (what to do), .Time, .By, .ID, .Reminder, .Count, .Dropped and .Summary. Each is a string, which is empty if it does not apply."
 
-// CheckMailTemplate says what is wrong with a template, or nothing.
+// CheckMailTemplate returns an error if a template does not parse or uses an unknown field.
 func CheckMailTemplate(text string) error {
 	t, err := template.New("template").Option("missingkey=error").Parse(text)
 	if err == nil {
@@ -314,7 +315,7 @@ func CheckMailTemplate(text string) error {
 	return fmt.Errorf("broken template: %s", strings.TrimPrefix(err.Error(), "template: "))
 }
 
-// LoadMailBody reads and checks the file with a template of a mail's text.
+// LoadMailBody reads and validates the template file for the mail body.
 func LoadMailBody(path string) (string, error) {
 	f, _, err := openRegular(path)
 	if err != nil {
@@ -340,31 +341,31 @@ func (k *checker) notify() {
 	names := map[string]bool{}
 	named := func(key, name string) {
 		if name != "" && names[name] {
-			k.wrong(fmt.Sprintf("another target is called %q", name), "give each target a unique name, even across kinds", key+".name")
+			k.reject(fmt.Sprintf("another target is called %q", name), "give each target a unique name, even across kinds", key+".name")
 		}
 		names[name] = true
 	}
 	need := func(key, name, value, why string) {
 		if value == "" && !k.given(key+"."+name) {
-			k.wrong("is missing", "add it"+why, key+"."+name, key)
+			k.reject("is missing", "add it"+why, key+"."+name, key)
 		}
 	}
 	for i, e := range k.c.Notify.Email {
 		key := fmt.Sprintf("notify.email.%d", i)
 		named(key, e.Name)
 		if err := CheckMailTemplate(e.Subject); err != nil {
-			k.wrong(err.Error(), "fix the template. "+fieldsDoc, key+".subject")
+			k.reject(err.Error(), "fix the template. "+fieldsDoc, key+".subject")
 		}
 		switch {
 		case e.TLS == "none" && e.Username != "":
-			k.wrong("a password is not sent without TLS", "remove username, or write starttls", key+".tls", key+".username")
+			k.reject("a password is not sent without TLS", "remove username, or write starttls", key+".tls", key+".username")
 		case e.TLS == "none":
 			k.warn("mail is sent unencrypted, and the server's identity is not verified", "write starttls if the server supports it", key+".tls")
 		}
 		if e.Username != "" {
 			need(key, "password_file", e.PasswordFile, ", or remove username")
 		} else if e.PasswordFile != "" {
-			k.wrong("has no effect without a user name", "add username, or remove it", key+".password_file")
+			k.reject("has no effect without a user name", "add username, or remove it", key+".password_file")
 		}
 	}
 	for i, s := range k.c.Notify.SNMP {
@@ -377,19 +378,19 @@ func (k *checker) notify() {
 		named(key, w.Name)
 		switch {
 		case w.IsChat() && w.URLFile == "" && !k.given(key+".url_file"):
-			k.wrong("needs url_file and no url, because a chat's URL is a secret",
+			k.reject("needs url_file and no url, because a chat's URL is a secret",
 				fmt.Sprintf("name a file in url_file, or add --secret notify.webhook.%s.url_file to 'haven config set'", w.Name), key+".format")
 		case w.URL == "" && w.URLFile == "" && !k.given(key+".url") && !k.given(key+".url_file"):
-			k.wrong("is missing", "add it, or url_file", key+".url", key)
+			k.reject("is missing", "add it, or url_file", key+".url", key)
 		case w.URL != "" && w.URLFile != "":
-			k.wrong("cannot be set together with url_file", "keep one of the two", key+".url")
+			k.reject("cannot be set together with url_file", "keep one of the two", key+".url")
 		case strings.HasPrefix(w.URL, "http:"):
 			k.warn("events are sent unencrypted", "use https if the server supports it", key+".url")
 		}
 	}
 }
 
-// snmp checks what belongs to the version of the protocol.
+// snmp checks that a target has the keys that its SNMP version needs, and none of the other version.
 func (k *checker) snmp(key string, s SNMP, need func(key, name, value, why string)) {
 	for _, part := range []struct{ name, value, version string }{
 		{"community_file", s.CommunityFile, "v2c"},
@@ -401,7 +402,7 @@ func (k *checker) snmp(key string, s SNMP, need func(key, name, value, why strin
 		case part.version == s.Version:
 			need(key, part.name, part.value, ": version "+s.Version+" needs it")
 		case part.value != "":
-			k.wrong("has no effect with version "+s.Version, "remove it, or write version: "+part.version, key+"."+part.name)
+			k.reject("has no effect with version "+s.Version, "remove it, or write version: "+part.version, key+"."+part.name)
 		}
 	}
 	if s.Version == "v2c" {

@@ -8,7 +8,7 @@ import (
 
 const maxSharedPaths = 64
 
-// paths is a list of absolute paths below the root directory.
+// paths declares a key for a list of absolute paths other than "/".
 func paths(key string, dst *[]string, most int, doc string) field {
 	return field{
 		name: key, mayBeEmpty: true, kind: "list of paths", limits: fmt.Sprintf("at most %d, each absolute and not /", most), doc: doc,

@@ -2,10 +2,10 @@ package config
 
 import "fmt"
 
-// pills checks that hosts which are to obey pills can find any, and that something
-// can prove that they are gone.
+// pills checks the hosts that have poison_pill set. Each needs a store on which to receive the
+// master's reset request, and a watchdog to prove that the reset happened.
 func (k *checker) pills() {
-	shared := false // what hosts have in common was told
+	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		f, own := k.c.Hosts[id].Fencing, fmt.Sprintf("hosts.%s.fencing", id)
 		if !f.PoisonPill || shared && !k.given(own+".poison_pill") && !k.given(own+".watchdog") {
@@ -17,10 +17,10 @@ func (k *checker) pills() {
 			keys = []string{own + ".poison_pill"}
 		}
 		if k.noStore() {
-			k.wrong("poison pills need a store, and none is configured", "configure one in heartbeat.stores, or remove it", keys...)
+			k.reject("poison pills need a store, and none is configured", "configure one in heartbeat.stores, or remove it", keys...)
 		}
 		if f.Watchdog.Device == "" && !k.failed["fencing.watchdog.device"] && !k.failed[own+".watchdog.device"] {
-			k.wrong(fmt.Sprintf("poison pills need a watchdog to prove that a host has reset, and host %s has none", id),
+			k.reject(fmt.Sprintf("poison pills need a watchdog to prove that a host has reset, and host %s has none", id),
 				"name one in fencing.watchdog.device, or remove it", keys...)
 		}
 	}

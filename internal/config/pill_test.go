@@ -7,8 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// P4: no host obeys a pill unless the file says so, and none is told to that has no
-// store to find one on.
+// P4: poison pills are off by default, and need both a store and a watchdog.
 func TestPoisonPill(t *testing.T) {
 	const base = `
 cluster: c
@@ -21,7 +20,7 @@ fence_without_store: true
 	hosts := func(own string) string {
 		return "hosts:\n  a: {address: 10.0.0.1" + own + "}\n  b: {address: 10.0.0.2}\n  w: {address: 10.0.0.3, role: witness}\n"
 	}
-	const dog = "fencing: {watchdog: {device: /dev/watchdog}}\n"
+	const watchdog = "fencing: {watchdog: {device: /dev/watchdog}}\n"
 	const on = "fencing: {poison_pill: true, watchdog: {device: /dev/watchdog}}\n"
 	for _, tt := range []struct {
 		name, yaml string
@@ -31,12 +30,12 @@ fence_without_store: true
 		{"default", store + hosts(""), nil, ""},
 		{"the cluster's", store + on + hosts(""), map[haven.HostID]bool{"a": true, "b": true}, ""},
 		{"the host's own word against it", store + on + hosts(", fencing: {poison_pill: false}"), map[haven.HostID]bool{"b": true}, ""},
-		{"only the host's own", store + dog + hosts(", fencing: {poison_pill: true}"), map[haven.HostID]bool{"a": true}, ""},
+		{"only the host's own", store + watchdog + hosts(", fencing: {poison_pill: true}"), map[haven.HostID]bool{"a": true}, ""},
 		{"without a watchdog", store + "fencing: {poison_pill: true}\n" + hosts(""), nil, "fencing.poison_pill"},
 		{"without a watchdog, the host's own", store + hosts(", fencing: {poison_pill: true}"), nil, "hosts.a.fencing.poison_pill"},
 		{"the host's own watchdog is left alone", store + on + hosts(`, fencing: {watchdog: {device: ""}}`), nil, "fencing.poison_pill"},
 		{"without a store", on + hosts(""), nil, "fencing.poison_pill"},
-		{"without a store, the host's own", dog + hosts(", fencing: {poison_pill: true}"), nil, "hosts.a.fencing.poison_pill"},
+		{"without a store, the host's own", watchdog + hosts(", fencing: {poison_pill: true}"), nil, "hosts.a.fencing.poison_pill"},
 		{"no store, and off", hosts(", fencing: {poison_pill: false}"), nil, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

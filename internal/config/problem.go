@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// Problem is one thing that is wrong with a file, or worth a warning.
+// Problem is an error or a warning about the configuration.
 type Problem struct {
 	File    string
 	Line    int    // counted from 1; 0 for a problem of the host or of Settings
@@ -23,7 +23,7 @@ type Problem struct {
 	Key     string // dotted path of the key, e.g. "heartbeat.interval"; empty for the file as a whole
 	Message string // what is wrong
 	Advice  string // what to do about it
-	Excerpt string // the line itself, with anything that may be a secret blotted out
+	Excerpt string // the source line, with possible secrets redacted
 }
 
 // String renders the problem on up to four lines, without a line break at the end.
@@ -39,7 +39,7 @@ func (p Problem) String() string {
 	if p.Excerpt != "" {
 		number := fmt.Sprintf("%5d", p.Line)
 		fmt.Fprintf(&b, "\n%s | %s", number, p.Excerpt)
-		if before := firstRunes(p.Excerpt, p.Column-1); !strings.Contains(p.Excerpt, blot) {
+		if before := firstRunes(p.Excerpt, p.Column-1); !strings.Contains(p.Excerpt, redacted) {
 			fmt.Fprintf(&b, "\n%s | %s^", strings.Repeat(" ", len(number)), blank(before))
 		}
 	}
@@ -59,7 +59,7 @@ func firstRunes(s string, n int) string {
 	return s
 }
 
-// blank replaces all but tabs, so that the mark stands under its character.
+// blank replaces everything except tabs with spaces, to align the caret below an excerpt.
 func blank(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r == '\t' {
@@ -69,8 +69,7 @@ func blank(s string) string {
 	}, s)
 }
 
-// Error is returned when a file cannot be used. It holds every problem that
-// was found, in the order of the file, and the warnings beside them.
+// Error is returned for an invalid configuration. It holds the errors and warnings in file order.
 type Error struct {
 	Problems []Problem
 	Warnings []Problem
@@ -81,7 +80,7 @@ type Error struct {
 // Unwrap returns ErrNoSettings or ErrCacheDamaged if that is the problem, and otherwise nil.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Error has a line for each problem.
+// Error formats all problems, each starting on a new line.
 func (e *Error) Error() string {
 	lines := make([]string, 0, len(e.Problems))
 	for _, p := range e.Problems {
@@ -111,22 +110,21 @@ func capProblems(ps []Problem, noun string) []Problem {
 	})
 }
 
-// writeProblems prints problems one after the other, each after the word, which
-// is "error" or "warning".
+// writeProblems prints each problem prefixed with word, which is "error" or "warning".
 func writeProblems(w io.Writer, word string, ps []Problem) {
 	for _, p := range ps {
 		fmt.Fprintf(w, "%s: %s\n", word, p)
 	}
 }
 
-// source is the text of a file and where in it each key stands.
+// source is the text of a file and the position of each key in it.
 type source struct {
 	name  string
 	lines []string
 	at    map[string]pos
 
 	options options
-	managed *managed // nil if the file is all there is
+	managed *managed // nil if the configuration comes from the file alone
 
 	mu       sync.Mutex
 	excerpts map[int]string // by line: one line may have thousands of problems
@@ -139,21 +137,20 @@ func newSource(name string, data []byte) *source {
 	return &source{name: name, lines: strings.Split(text, "\n"), at: map[string]pos{}, excerpts: map[int]string{}}
 }
 
-// blank returns a source of the same file in which no key was found yet.
+// blank returns a copy of s without the recorded key positions.
 func (s *source) blank() *source {
 	return &source{name: s.name, lines: s.lines, options: s.options, at: map[string]pos{}, excerpts: map[int]string{}}
 }
 
 const (
-	// settingsLine and the lines after it are places in Settings, which no file has.
+	// settingsLine is the first of the artificial line numbers given to keys of Settings. No file is that long.
 	settingsLine = 1 << 24
 	// settingsFile is the File of a problem in Settings.
 	settingsFile = "cluster settings"
 )
 
-// where finds the best place to show for something about the given keys: the
-// first of them that is in the file, else the nearest section around the first,
-// else none.
+// where returns the position at which to report a problem: that of the first key that is in the file,
+// or else of the closest section that encloses keys[0], or else the zero position.
 func (s *source) where(keys ...string) pos {
 	for _, k := range keys {
 		if p, ok := s.at[k]; ok {
@@ -171,7 +168,7 @@ func (s *source) where(keys ...string) pos {
 	return pos{}
 }
 
-// problem makes a Problem. Without a place it is about the file as a whole.
+// problem returns a Problem at a position. The zero position refers to the whole file.
 func (s *source) problem(at pos, key, message, advice string) Problem {
 	if at.line >= settingsLine || at.line == 0 && s.managed != nil {
 		p := Problem{File: settingsFile, Key: key, Message: message, Advice: advice}
@@ -194,27 +191,26 @@ func (s *source) problem(at pos, key, message, advice string) Problem {
 }
 
 const (
-	blot       = "[redacted]"
+	redacted   = "[redacted]"
 	maxExcerpt = 160 // characters; a longer line is cut
 )
 
-// secretKey finds keys behind which a secret could stand by mistake, in some
-// spelling of password, secret, token, community, key or URL.
+// secretKey matches keys whose value could be a secret that was entered by mistake.
 var secretKey = regexp.MustCompile(`(?i)[\w-]*(?:pas|pwd|pw|secret|token|community|private|key|url)[\w-]*["']?\s*:\s*`)
 
 // urlAccount finds the user name and password in a URL.
 var urlAccount = regexp.MustCompile(`://[^\s/@:]*:\S*@`)
 
-// excerpt makes a line fit to be shown and logged. Behind a key that may mean a
-// secret only absolute paths and sections are shown; from anything else on the
-// rest of the line is blotted out, since where a secret ends is anybody's guess.
+// excerpt makes a source line safe to show and log. After a key that matches secretKey, it redacts the
+// rest of the line, because the end of a secret cannot be determined. Absolute paths, sections, lists
+// and comments are not redacted.
 func excerpt(line string) string {
 	line = firstRunes(strings.ToValidUTF8(strings.TrimRight(line, " \t\r"), "\ufffd"), 2*maxExcerpt)
-	line = urlAccount.ReplaceAllString(line, "://"+blot+"@")
+	line = urlAccount.ReplaceAllString(line, "://"+redacted+"@")
 	for _, m := range secretKey.FindAllStringIndex(line, -1) {
 		value := strings.TrimLeft(line[m[1]:], `"'`)
 		if value != "" && !strings.ContainsRune("/{[#", rune(value[0])) {
-			line = line[:m[1]] + blot
+			line = line[:m[1]] + redacted
 			break
 		}
 	}

@@ -6,22 +6,22 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Profile names a set of times that fit together.
+// Profile names a consistent set of timing defaults.
 type Profile string
 
 // The profiles.
 const (
 	// ProfileFast is for quiet, dedicated networks and stores.
 	ProfileFast Profile = "fast"
-	// ProfileNormal stands stalls of a second or two without a change of master
-	// that matters, and of less than four without a false suspicion by gossip.
+	// ProfileNormal tolerates stalls of a second or two without a disruptive change of master, and stalls
+	// of less than four seconds without a false suspicion by gossip.
 	ProfileNormal Profile = "normal"
 	// ProfileCalm is for loaded hosts and slow stores.
 	ProfileCalm Profile = "calm"
 )
 
-// Default returns the configuration that an empty file would have under the
-// profile. It lacks what has no default: names, addresses, files and hosts.
+// Default returns the defaults of a profile. Keys without a default, such as the cluster name and the
+// hosts, are left empty.
 func Default(p Profile) *Config {
 	c := &Config{
 		DataDir: "/var/lib/haven",
@@ -60,14 +60,13 @@ func Default(p Profile) *Config {
 	return c
 }
 
-// diskIdle is the most that a Linux guest keeps a write to itself: 30 s of age and
-// 5 s between two rounds of write-back. That is so whatever the cache mode of the
-// disk is.
+// diskIdle is the longest that a Linux guest delays a write: 30 s until a dirty page expires, plus the
+// write-back interval of 5 s. The disk's cache mode does not affect it.
 const diskIdle = 35 * time.Second
 
 const (
 	helperPort      = 8443 // with TLS
-	helperPortPlain = 8080 // the same without
+	helperPortPlain = 8080 // without TLS
 )
 
 func defaultDevice() Device {
@@ -77,10 +76,9 @@ func defaultDevice() Device {
 	}}
 }
 
-// setTimes sets every time that belongs to a profile. Gossip and Raft values
-// were chosen by simulating stalls and losses: gossip takes a host for dead
-// after about multiplier × log10(hosts) × probe interval, and a leader that
-// stalls longer than its lease costs a change of master, which is harmless.
+// setTimes sets the timing defaults of a profile. The gossip and Raft values were chosen by simulating
+// stalls and packet loss. Gossip marks a host dead after about multiplier × log10(hosts) × probe
+// interval. A master that stalls for longer than its lease is replaced, which is harmless.
 func (c *Config) setTimes(p Profile) {
 	const ms, s = time.Millisecond, time.Second
 	g, r, b, d := &c.Gossip, &c.Raft, &c.Heartbeat, &c.Detection

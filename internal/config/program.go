@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// program is a fence device that comes with a program, as one host has it.
+// program is one host's fence device with driver command.
 type program struct {
 	host haven.HostID
 	name string
@@ -26,8 +26,8 @@ const defaultOffTimeout = 10 * time.Minute
 // SBD reports whether the program is fence_sbd.
 func (c Command) SBD() bool { return filepath.Base(c.Program) == "fence_sbd" }
 
-// OffLimit returns how long an off command that must complete may take, and zero for a
-// device that proves by its status.
+// OffLimit returns the timeout of an off command that must run to completion. It returns zero if the
+// device confirms a power-off through its status action instead.
 func (c Command) OffLimit() time.Duration {
 	if !c.OffMustComplete && !c.SBD() {
 		return 0
@@ -49,17 +49,17 @@ func (c Command) Chassis() bool {
 	return c.ReadsChassis || slices.ContainsFunc(bmcs, func(prefix string) bool { return strings.HasPrefix(filepath.Base(c.Program), prefix) })
 }
 
-// fault is something wrong with a program, and at which of the keys in command.
+// fault is an error or a warning about a device. Its key is relative to the section being checked.
 type fault struct{ key, message, advice string }
 
-// programs checks what fence devices with a program are told. The driver refuses most of it
-// too (fencing/command), but then the agent does not start.
+// programs checks the fence devices with driver command. fencing/command repeats most of these checks,
+// but a failure there prevents the agent from starting.
 func (k *checker) programs() {
-	told := map[string]bool{} // What is common to many hosts is told once.
-	tell := func(report func(string, string, ...string), p program, f fault) {
+	reported := map[string]bool{} // A fault that many hosts share is reported once.
+	reportOnce := func(report func(string, string, ...string), p program, f fault) {
 		keys := k.commandKeys(p, f.key)
-		if at := fmt.Sprint(k.src.where(keys...), f.message); !told[at] {
-			told[at] = true
+		if at := fmt.Sprint(k.src.where(keys...), f.message); !reported[at] {
+			reported[at] = true
 			report(f.message, f.advice, keys...)
 		}
 	}
@@ -72,11 +72,11 @@ func (k *checker) programs() {
 				continue
 			}
 			if f := p.fault(); f.message != "" {
-				tell(k.wrong, p, f)
+				reportOnce(k.reject, p, f)
 				continue
 			}
-			for _, f := range p.doubts() {
-				tell(k.warn, p, f)
+			for _, f := range p.warnings() {
+				reportOnce(k.warn, p, f)
 			}
 			if p.Command.Program != "" {
 				targets[p.target()] = append(targets[p.target()], p)
@@ -84,11 +84,12 @@ func (k *checker) programs() {
 		}
 	}
 	for _, t := range sorted(targets) {
-		k.oneTarget(targets[t])
+		k.rejectSharedTarget(targets[t])
 	}
 }
 
-// commandKeys are the places to show for a key of a program: the host's own, if it has one.
+// commandKeys returns the keys at which to report a fault in a command section. The host's key comes
+// first if the host overrides the cluster's.
 func (k *checker) commandKeys(p program, name string) []string {
 	own, common := deviceKey(p.host, p.name)+".command", "fencing.devices."+p.name+".command"
 	if k.given(own+"."+name) || !k.given("fencing.devices."+p.name) {
@@ -97,7 +98,7 @@ func (k *checker) commandKeys(p program, name string) []string {
 	return []string{common + "." + name, own + "." + name, common, own, common + ".style", own + ".style"}
 }
 
-// fault is the first thing that is wrong with a program.
+// fault returns the first error in the device's settings, or the zero fault.
 func (p program) fault() fault {
 	c := p.Command
 	switch {
@@ -118,14 +119,14 @@ func (p program) fault() fault {
 	}
 	acts := false
 	for i, arg := range c.Arguments {
-		without, err := fill(arg, p.places(""))
+		without, err := fill(arg, p.placeholders(""))
 		if err != nil {
 			return fault{fmt.Sprintf("arguments.%d", i), "has an unknown placeholder", "use {action}, {address}, {host}, {username} or {password_file}; write a literal brace twice"}
 		}
 		if _, named := SecretName(p.PasswordFile); named && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{password_file}") {
 			return fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("needs a file, but the password of device %s is a secret of the cluster", p.name), "name a file in password_file, or use style: fence-agents"}
 		}
-		with, _ := fill(arg, p.places("off"))
+		with, _ := fill(arg, p.placeholders("off"))
 		acts = acts || with != without
 	}
 	switch {
@@ -134,7 +135,7 @@ func (p program) fault() fault {
 	case len(c.Options) > 0:
 		return fault{"options", "options are for fence agents", "write them as arguments, or set style: fence-agents"}
 	case c.Words.Status != "" && c.ExitOff <= 2:
-		// P2: a script that is lost must not prove that a host is off.
+		// P2: the exit code for a missing script must not count as proof that a host is off.
 		return fault{
 			"exit_off",
 			fmt.Sprintf("exit code %d of device %s means off, but programs also return it on errors, such as an unreadable script: a running host could be taken for off", c.ExitOff, p.name),
@@ -158,7 +159,7 @@ func (p program) harmfulTest(action string) fault {
 	}
 }
 
-// agentFault is the first thing that is wrong with what a fence agent is told.
+// agentFault returns the first error in the settings of a device with style fence-agents.
 func (p program) agentFault() fault {
 	if len(p.Command.Arguments) > 0 {
 		return fault{"arguments", "a fence agent gets its options on standard input, not as arguments", "write them as options"}
@@ -175,18 +176,18 @@ func (p program) agentFault() fault {
 	return fault{}
 }
 
-// doubts are what keeps a program from being of full use.
-func (p program) doubts() (all []fault) {
+// warnings returns the settings that are valid but limit the device's usefulness.
+func (p program) warnings() (all []fault) {
 	if _, set := p.Command.Options["power_timeout"]; set && p.Command.SBD() {
 		all = append(all, fault{"options.power_timeout", "is ignored: fence_sbd would report success after that time, even if msgwait has not passed", "remove it; off_timeout limits the command"})
 	}
 	if p.Command.Words.Status == "" && p.Command.OffLimit() == 0 {
 		all = append(all, fault{"words.status", fmt.Sprintf("device %s has no status action, so it proves nothing: the VMs of a host that it powers off wait for another proof", p.name), "set words.status if the program has such an action"})
 	}
-	places := p.places("off")
+	placeholders := p.placeholders("off")
 	for i, arg := range p.Command.Arguments {
-		for _, place := range sorted(places) {
-			if places[place] == "" && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{"+place+"}") {
+		for _, place := range sorted(placeholders) {
+			if placeholders[place] == "" && strings.Contains(strings.ReplaceAll(arg, "{{", ""), "{"+place+"}") {
 				all = append(all, fault{fmt.Sprintf("arguments.%d", i), fmt.Sprintf("{%s} would be empty: device %s has no %s", place, p.name, place), "add " + place + " to the device, or remove the placeholder"})
 			}
 		}
@@ -194,20 +195,21 @@ func (p program) doubts() (all []fault) {
 	return all
 }
 
-// places are what the places of an argument are filled with.
-func (p program) places(action string) map[string]string {
+// placeholders returns the value of each placeholder in the program's arguments.
+func (p program) placeholders(action string) map[string]string {
 	return map[string]string{"action": action, "address": p.Target(), "host": string(p.host), "username": p.Username, "password_file": p.PasswordFile}
 }
 
-// target is what the driver tells two devices apart by.
+// target returns the identity by which the driver distinguishes devices: the program, its arguments
+// and its non-secret options.
 func (p program) target() string {
 	parts := []string{p.Command.Program}
 	for _, arg := range p.Command.Arguments {
-		filled, _ := fill(arg, p.places("")) // fault has tried it
+		filled, _ := fill(arg, p.placeholders("")) // The fault method has validated arg.
 		parts = append(parts, filled)
 	}
 	if p.Command.Style != "arguments" {
-		parts = append(parts, p.places("")["address"])
+		parts = append(parts, p.placeholders("")["address"])
 		for _, name := range sorted(p.Command.Options) {
 			if !secretOption(name) {
 				parts = append(parts, name+"="+p.Command.Options[name])
@@ -217,8 +219,9 @@ func (p program) target() string {
 	return strings.Join(parts, " ")
 }
 
-// oneTarget refuses a device that several hosts have: the agent sends it nothing.
-func (k *checker) oneTarget(all []program) {
+// rejectSharedTarget reports an error if devices with the same target belong to different hosts. The
+// agent would refuse to use them.
+func (k *checker) rejectSharedTarget(all []program) {
 	hosts := map[haven.HostID]bool{}
 	var shown, parts []string
 	for _, p := range slices.Backward(all) {
@@ -230,14 +233,13 @@ func (k *checker) oneTarget(all []program) {
 		}
 	}
 	if len(hosts) > 1 {
-		k.wrong(fmt.Sprintf("the program gets the same arguments for %s: the wrong host could be powered off", joinWords(slices.Sorted(maps.Keys(hosts)))),
+		k.reject(fmt.Sprintf("the program gets the same arguments for %s: the wrong host could be powered off", joinWords(slices.Sorted(maps.Keys(hosts)))),
 			"give each host its own outlet, as an option or address of its device, or put {host} into arguments", append(shown, parts...)...)
 	}
 }
 
-// fill puts values into the places of one argument, as fencing/command does. A doubled
-// brace is a brace.
-func fill(arg string, places map[string]string) (string, error) {
+// fill expands the placeholders in one argument, as fencing/command does. {{ and }} are literal braces.
+func fill(arg string, placeholders map[string]string) (string, error) {
 	var b strings.Builder
 	for {
 		i := strings.IndexAny(arg, "{}")
@@ -251,7 +253,7 @@ func fill(arg string, places map[string]string) (string, error) {
 			continue
 		}
 		name, rest, closed := strings.Cut(arg[1:], "}")
-		value, known := places[name]
+		value, known := placeholders[name]
 		if arg[0] == '}' || !closed || !known {
 			return "", errors.New("unknown placeholder")
 		}

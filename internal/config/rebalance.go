@@ -1,6 +1,6 @@
 package config
 
-// RebalanceMode is what Haven does by itself about VMs that would be better off on other hosts.
+// RebalanceMode selects whether Haven suggests or performs migrations that improve VM placement.
 type RebalanceMode string
 
 // The modes.
@@ -11,6 +11,6 @@ const (
 )
 
 func (m *Migration) rebalanceKey() field {
-	return word("rebalance", &m.Rebalance, []RebalanceMode{RebalanceOff, RebalanceSuggest, RebalanceAuto}, nil,
+	return enum("rebalance", &m.Rebalance, []RebalanceMode{RebalanceOff, RebalanceSuggest, RebalanceAuto}, nil,
 		"What to do if live migrations would make a host failure survivable, repair a placement rule or relieve a host. suggest shows that in the status, and auto makes them. The command haven rebalance works in every mode.")
 }

@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// Rebase applies the changes from base to edited onto s, which others have made from the same base.
-// Entries of lists are matched by name. A key that both sides changed differently gets the edited
-// value, and is returned as a conflict whose Old is the value in s. The whole is not checked.
+// Rebase is a three-way merge: it applies the changes from base to edited onto s, which also derives
+// from base. List entries are matched by name. A key that both sides changed differently gets the
+// edited value, and is returned as a conflict whose Old is the value in s. The result is not
+// validated.
 func (s Settings) Rebase(base, edited Settings) (merged Settings, conflicts []Change) {
 	lists := keyTree().lists("")
 	merged, theirs := s.byName(lists)
@@ -19,7 +20,7 @@ func (s Settings) Rebase(base, edited Settings) (merged Settings, conflicts []Ch
 	changes := base.Diff(edited)
 	for _, list := range lists {
 		for _, entry := range ours[list] {
-			// An edited entry that the others have removed comes back whole.
+			// An edited entry that s has removed is restored with all its keys.
 			if base.has(entry) && !merged.has(entry) && slices.ContainsFunc(changes, func(c Change) bool { return Within(c.Key, entry) }) {
 				for _, key := range sorted(edited) {
 					if Within(key, entry) && base[key] == edited[key] {

@@ -11,14 +11,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// What stands for port and timeout of a device with driver redfish.
+// The default port and timeout of a device with driver redfish.
 const (
 	redfishPort    = 443
 	redfishTimeout = 15 * time.Second
 )
 
-// driverDefaults sets what depends on a device's driver, which may stand in
-// another place than the device.
+// driverDefaults applies the defaults that depend on a device's driver. It runs after decoding,
+// because the driver may be set in either the cluster's section or the host's.
 func (k *checker) driverDefaults() {
 	set := func(devices map[string]Device, keys func(n string) []string) {
 		for _, n := range sorted(devices) {
@@ -49,17 +49,19 @@ func (k *checker) driverDefaults() {
 	}
 }
 
-// seat is one host's place at a BMC's address.
-type seat struct {
+// bmcSystem is the system that a host is configured to use on a BMC, which may manage several.
+type bmcSystem struct {
 	host   haven.HostID
 	system string
 }
 
-// same says whether two hosts would be the same machine. Where one names no
-// system, the board has only one.
-func (s seat) same(o seat) bool { return s.system == o.system || s.system == "" || o.system == "" }
+// same reports whether two hosts refer to the same machine. An empty system implies that the BMC
+// manages only one.
+func (s bmcSystem) same(o bmcSystem) bool {
+	return s.system == o.system || s.system == "" || o.system == ""
+}
 
-// system tells apart what several hosts have behind one address.
+// system returns the Redfish system path, which distinguishes hosts that share a BMC address.
 func (v Device) system() string {
 	if v.Driver != "redfish" {
 		return ""
@@ -67,7 +69,7 @@ func (v Device) system() string {
 	return strings.TrimSuffix(v.Redfish.System, "/")
 }
 
-// resource is the path of a Redfish resource.
+// resource declares a key for the path of a Redfish resource.
 func resource(key string, dst *string, doc string) field {
 	const below = "/redfish/v1/"
 	return field{
@@ -89,7 +91,7 @@ func resource(key string, dst *string, doc string) field {
 
 var hexPattern = regexp.MustCompile(`^[0-9a-fA-F]+$`)
 
-// fingerprint is a SHA-256, with or without colons.
+// fingerprint declares a key for a hexadecimal SHA-256 digest, with or without colons.
 func fingerprint(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "SHA-256", limits: "64 hexadecimal digits", preset: *dst, doc: doc,

@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// TestRedfishDevice: port and timeout are those of the driver unless they are
-// written anywhere, and each host has its board's pin.
+// The driver's default port and timeout apply unless the cluster or the host sets them. Pins are normalised.
 func TestRedfishDevice(t *testing.T) {
 	pin := strings.Repeat("0F:", 31) + "0F"
 	tests := []struct {

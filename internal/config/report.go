@@ -14,9 +14,9 @@ type Report struct {
 	Warnings []Problem
 }
 
-// Inspect does what Examine does. If that finds no error, it calls start, which is the
-// calling program's start-up short of opening ports, and reports each error joined in its
-// result. Start may be nil. The error is that the file could not be read.
+// Inspect runs Examine and returns its findings as a Report. If there are no problems and start is not
+// nil, it calls start and adds each of the joined errors that start returns. start should perform the
+// program's start-up without opening ports. Inspect fails only if the file cannot be read.
 func Inspect(path string, start func(*Config) error, opts ...Option) (Report, error) {
 	c, problems, warnings, err := Examine(path, opts...)
 	r := Report{File: path, Problems: problems, Warnings: warnings}

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Reservation is what fence_scsi or fence_mpath is told about a host's registration.
+// Reservation is a host's SCSI persistent reservation, as configured for fence_scsi or fence_mpath.
 type Reservation struct {
 	Devices []string
 	Key     uint64
@@ -35,7 +35,8 @@ func (c Command) Reservation() (Reservation, bool) {
 
 func (c Command) multipath() bool { return filepath.Base(c.Program) == "fence_mpath" }
 
-// reserves reports whether the program is fence_scsi or fence_mpath, and proves a cut by its status.
+// reserves reports whether the program is fence_scsi or fence_mpath, configured so that its status
+// action proves that the host is cut off from storage.
 func (c Command) reserves() bool {
 	return (filepath.Base(c.Program) == "fence_scsi" || c.multipath()) &&
 		c.Style == "fence-agents" && c.Proves == ProvesStorage && c.Words.Status != "" && c.OffLimit() == 0

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// IsolationAction is what a host does with its VMs when it reaches nobody.
+// IsolationAction selects what a host does with its VMs when it reaches no other host.
 type IsolationAction string
 
 // The actions of an isolated host.
@@ -17,7 +17,7 @@ const (
 	IsolationPowerOff IsolationAction = "power-off"
 )
 
-// StorageLostAction is what is done about a host that lost its storage.
+// StorageLostAction selects the response to a host that has lost its storage.
 type StorageLostAction string
 
 // The actions on lost storage.
@@ -26,8 +26,8 @@ const (
 	StorageLostRestart StorageLostAction = "restart-elsewhere"
 )
 
-// Response is what is done about hosts that live and are in trouble. By default
-// nothing is.
+// Response configures how Haven responds to hosts that are alive but in trouble. By default, it leaves
+// their VMs alone.
 type Response struct {
 	Isolation struct {
 		Action          IsolationAction
@@ -49,14 +49,14 @@ type Response struct {
 	NetworkLost NetworkLost `json:",omitzero"`
 }
 
-// HostResponse is the part of Response that a host may have of its own.
+// HostResponse is the part of Response that a host can override.
 type HostResponse struct {
 	Isolation   IsolationAction
 	StorageLost StorageLostAction
 	Shutdown    ShutdownAction
 }
 
-// Holds is about what holds recovery back.
+// Holds configures the alarms about holds, the conditions that pause recovery.
 type Holds struct {
 	AlarmAfter  time.Duration
 	RepeatEvery time.Duration
@@ -72,7 +72,7 @@ func defaultResponse() (r Response) {
 }
 
 func isolationAction(dst *IsolationAction, doc string) field {
-	return word("action", dst, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, doc)
+	return enum("action", dst, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, doc)
 }
 
 func (r *Response) keys() []field {
@@ -84,7 +84,7 @@ func (r *Response) keys() []field {
 			duration("shutdown_timeout", &i.ShutdownTimeout, 10*time.Second, time.Hour, "How long a guest may take to shut down."),
 		}),
 		section("storage_lost", "Response to a host that still reports to the master but cannot write heartbeats to any store, while other hosts can.", []field{
-			word("action", &s.Action, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "report: only report it. restart-elsewhere: destroy each VM for which another host has room, and start it there once it is proved stopped. If the storage hangs, that cannot be proved, and the VM is held."),
+			enum("action", &s.Action, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "report: only report it. restart-elsewhere: destroy each VM for which another host has room, and start it there once it is proved stopped. If the storage hangs, that cannot be proved, and the VM is held."),
 			duration("delay", &s.Delay, 10*time.Second, 24*time.Hour, "How long the storage must be lost before the action starts."),
 		}),
 		r.NetworkLost.section(),
@@ -102,8 +102,8 @@ func (r *Response) keys() []field {
 
 func (h *HostResponse) keys() []field {
 	return []field{
-		word("isolation", &h.Isolation, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, "Overrides response.isolation.action."),
-		word("storage_lost", &h.StorageLost, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "Overrides response.storage_lost.action."),
+		enum("isolation", &h.Isolation, []IsolationAction{IsolationLeave, IsolationShutdown, IsolationPowerOff}, nil, "Overrides response.isolation.action."),
+		enum("storage_lost", &h.StorageLost, []StorageLostAction{StorageLostReport, StorageLostRestart}, nil, "Overrides response.storage_lost.action."),
 		shutdownAction("shutdown", &h.Shutdown, "Overrides response.shutdown.action."),
 	}
 }
@@ -124,16 +124,16 @@ func (k *checker) responses() {
 	k.lostWithoutStore()
 	const advice = "configure a store in heartbeat.stores, or write leave"
 	if k.c.Response.Isolation.Action != IsolationLeave {
-		k.wrong("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, "response.isolation.action")
+		k.reject("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, "response.isolation.action")
 	}
 	for _, id := range k.c.HostIDs() {
 		if key := fmt.Sprintf("hosts.%s.response.isolation", id); k.given(key) && k.c.Hosts[id].Response.Isolation != IsolationLeave {
-			k.wrong("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, key)
+			k.reject("an isolated host needs a store to announce that it stops its VMs, and none is configured", advice, key)
 		}
 	}
 }
 
-// lostWithoutStore warns of a response to something that cannot happen.
+// lostWithoutStore warns that response.storage_lost has no effect without a store.
 func (k *checker) lostWithoutStore() {
 	warn := func(key string) {
 		k.warn("has no effect, because no store is configured", "configure a store in heartbeat.stores, or write report", key)

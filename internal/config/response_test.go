@@ -7,9 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// P4: without a word in the file no response is configured. A host's own word wins
-// over the cluster's, and a witness has none.
-func TestResponses(t *testing.T) {
+// P4: responses are passive by default. A host's setting overrides the cluster's, and a witness stays passive.
+func TestResponseDefaultsAndOverrides(t *testing.T) {
 	const base = `
 cluster: c
 gossip: {key_file: /k}

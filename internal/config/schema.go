@@ -10,25 +10,24 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// field is one key of a section: how it is called, what may stand there, what
-// it means and where its value goes. What stands at the destination when the
-// field is made is its default.
+// field declares one key of a section: its name, its documentation, and how its value is decoded into
+// a destination. The value that the destination has when the field is created is the default.
 type field struct {
 	name     string
-	kind     string // the type, for people
-	limits   string // the range or the words allowed, for people
-	preset   string // the default, for people; empty when there is none
-	held     string // what a required key's destination held when the field was made
+	kind     string // the type, as documented
+	limits   string // the range or the allowed values, as documented
+	preset   string // the default, as documented; empty if there is none
+	held     string // for a required key, the destination's value when the field was created
 	doc      string
 	required bool
-	// mayBeEmpty says that the key without a value means an empty list.
+	// mayBeEmpty allows the key without a value, which means an empty list.
 	mayBeEmpty bool
 	inner      func() []field     // of a section, a table or a list of sections
 	checkName  func(string) error // of a table's entries
 	set        func(d *decoder, path string, n *yaml.Node)
 }
 
-// must marks a key as one that has to be there.
+// must marks a key as required.
 func must(f field) field {
 	f.required = true
 	f.held, f.preset = f.preset, ""
@@ -43,8 +42,8 @@ func section(name, doc string, inner []field) field {
 	}
 }
 
-// table is a section whose keys are names that the operator chooses. The entry
-// function gives the fields of one named entry, and what to do when they were read.
+// table declares a section whose keys are names that the operator chooses. entry returns the fields of
+// one named entry, and a function to call after they are decoded.
 func table(name, kind, doc string, check func(string) error, entry func(name string) ([]field, func())) field {
 	return field{
 		name: name, kind: kind, doc: doc, checkName: check,
@@ -63,7 +62,7 @@ func table(name, kind, doc string, check func(string) error, entry func(name str
 	}
 }
 
-// list is a sequence of sections; entry is called for each, as in a table.
+// list declares a sequence of sections. entry is called for each of them, as in table.
 func list(name, kind, doc string, most int, entry func() ([]field, func())) field {
 	return field{
 		name: name, kind: kind, limits: fmt.Sprintf("at most %d", most), doc: doc,
@@ -105,9 +104,9 @@ func withUnits(number string, least, most time.Duration) string {
 }
 
 func duration(name string, dst *time.Duration, least, most time.Duration, doc string) field {
-	limits := fmt.Sprintf("%s to %s", short(least), short(most))
+	limits := fmt.Sprintf("%s to %s", formatDuration(least), formatDuration(most))
 	return field{
-		name: name, kind: "duration", limits: limits, preset: short(*dst), doc: doc,
+		name: name, kind: "duration", limits: limits, preset: formatDuration(*dst), doc: doc,
 		set: func(d *decoder, path string, n *yaml.Node) {
 			text, ok := d.scalar(path, n)
 			if !ok {
@@ -120,7 +119,7 @@ func duration(name string, dst *time.Duration, least, most time.Duration, doc st
 			case !ok:
 				d.bad(n, path, durationFault(text), "write a number with a unit: ms, s, m, h or d, such as 500ms, 1.5s or 1h30m; the range is "+limits)
 			case v < least || v > most:
-				d.bad(n, path, fmt.Sprintf("%s is out of range", short(v)), "choose from "+limits)
+				d.bad(n, path, fmt.Sprintf("%s is out of range", formatDuration(v)), "choose from "+limits)
 			default:
 				*dst = v
 			}
@@ -128,8 +127,8 @@ func duration(name string, dst *time.Duration, least, most time.Duration, doc st
 	}
 }
 
-// short writes a duration without zero parts: 1h, not 1h0m0s.
-func short(v time.Duration) string {
+// formatDuration formats a duration without trailing zero units: 1h, not 1h0m0s.
+func formatDuration(v time.Duration) string {
 	s := v.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")
@@ -208,9 +207,9 @@ func boolean(name string, dst *bool, doc string) field {
 	}
 }
 
-// word is a value out of a fixed set. Words in refused are known too, and refused
-// with what is said there.
-func word[T ~string](name string, dst *T, allowed []T, refused map[T]string, doc string) field {
+// enum declares a key whose value is one of allowed. refused maps likely mistakes to an explanation
+// for the error message.
+func enum[T ~string](name string, dst *T, allowed []T, refused map[T]string, doc string) field {
 	limits := joinWords(allowed)
 	return field{
 		name: name, kind: "word", limits: limits, preset: string(*dst), doc: doc,

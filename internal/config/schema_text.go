@@ -44,18 +44,18 @@ func name(key string, dst *string, doc string) field {
 	}
 }
 
-// clusterName is a name that also fits into the hosts' certificates: internal/pki takes
-// what can be a host's name.
+// clusterName declares a key for a name that is also a valid host name, which internal/pki requires
+// for the hosts' certificates.
 func clusterName(key string, dst *string, doc string) field {
 	f := name(key, dst, doc)
-	some := f.set
+	setBase := f.set
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		text := strings.ToLower(strings.TrimSpace(n.Value))
 		if _, err := haven.ParseHostID(text); err != nil && isName(text) {
 			d.bad(n, path, "is not a valid name for a certificate", "use 1 to 63 of a-z, 0-9, '.' and '-', starting and ending with a letter or digit, the same as in the hosts' certificates")
 			return
 		}
-		some(d, path, n)
+		setBase(d, path, n)
 	}
 	return f
 }
@@ -79,8 +79,8 @@ func username(dst *string, doc string) field {
 	}
 }
 
-// file is an absolute path. The value is never repeated in a message: it may
-// be a secret that was put where the path of its file belongs.
+// file declares a key for an absolute path. Messages never quote the value, because it could be a
+// secret that was entered in place of its file's path.
 func file(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "path", limits: "absolute, at most 4095 bytes", preset: *dst, doc: doc,
@@ -105,29 +105,29 @@ func file(key string, dst *string, doc string) field {
 	}
 }
 
-// maxSocket is the longest path of a local socket: 108 octets with the zero at its end.
+// maxSocket is the longest path of a Unix socket: 108 bytes, less the terminating NUL.
 const maxSocket = 107
 
-// socket is the path of a local socket, for which the kernel has little room.
+// socket declares a key for the path of a Unix socket.
 func socket(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
-	plain := f.set
+	setBase := f.set
 	f.limits = fmt.Sprintf("absolute, at most %d bytes", maxSocket)
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if filepath.IsAbs(n.Value) && len(filepath.Clean(n.Value)) > maxSocket {
 			d.bad(n, path, fmt.Sprintf("is longer than the %d bytes that a socket path allows", maxSocket), "choose a shorter path, such as one in /run")
 			return
 		}
-		plain(d, path, n)
+		setBase(d, path, n)
 	}
 	return f
 }
 
-// secretFile is a file that is read for its content alone, so that systemd may
-// hold it: the name of a credential does in place of a path.
+// secretFile declares a key for a file of which only the content matters. It therefore also accepts
+// credential:NAME and, in the cluster's settings, secret:NAME.
 func secretFile(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
-	plain := f.set
+	setBase := f.set
 	f.kind, f.limits = kindSecretFile, "absolute, at most 4095 bytes; or "+credentialPrefix+"NAME"
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if d.namedSecret(path, n, dst) {
@@ -135,7 +135,7 @@ func secretFile(key string, dst *string, doc string) field {
 		}
 		name, ok := strings.CutPrefix(n.Value, credentialPrefix)
 		if n.Kind != yaml.ScalarNode || !ok {
-			plain(d, path, n)
+			setBase(d, path, n)
 			return
 		}
 		if _, ok := d.scalar(path, n); !ok {
@@ -176,7 +176,7 @@ func address(key string, dst *netip.Addr, doc string) field {
 	}
 }
 
-// addresses is a list of addresses, each of them once.
+// addresses declares a key for a list of distinct IP addresses.
 func addresses(key string, dst *[]netip.Addr, most int, doc string) field {
 	const advice = "write a list of addresses: [10.0.0.1, 10.0.0.2]"
 	return field{
@@ -199,7 +199,7 @@ func addresses(key string, dst *[]netip.Addr, most int, doc string) field {
 				d.src.at[at] = pos{item.Line, item.Column}
 				address(key, &addr, doc).set(d, at, item)
 				switch {
-				case !addr.IsValid(): // It was told.
+				case !addr.IsValid(): // The problem is already reported.
 				case slices.Contains(all, addr):
 					d.bad(item, at, addr.String()+" is in the list twice", "name each address once")
 				default:
@@ -211,15 +211,15 @@ func addresses(key string, dst *[]netip.Addr, most int, doc string) field {
 	}
 }
 
-// isLine says whether a text is one line of printable characters. A pattern that counts to
-// 1000 would take a megabyte in each process.
+// isLine reports whether text has at most 1000 characters and no ASCII control characters. A regular
+// expression with that repeat count would take a megabyte in each process.
 func isLine(text string) bool {
 	return utf8.RuneCountInString(text) <= 1000 && !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
 const lineLimits = "one line of at most 1000 characters"
 
-// line is any text on one line; it may be empty.
+// line declares a key for one non-empty line of text.
 func line(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "text", limits: lineLimits, preset: *dst, doc: doc,
@@ -235,22 +235,22 @@ func line(key string, dst *string, doc string) field {
 	}
 }
 
-// lineOrNone is a line that may be taken away: "" in quotes.
+// lineOrNone is like line, but also accepts a quoted "" to clear the default.
 func lineOrNone(key string, dst *string, doc string) field {
 	f := line(key, dst, doc)
-	some := f.set
+	setBase := f.set
 	f.limits += `, or ""`
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if n.Kind == yaml.ScalarNode && n.Value == "" && quoted(n) && n.Style&yaml.TaggedStyle == 0 {
 			*dst = ""
 			return
 		}
-		some(d, path, n)
+		setBase(d, path, n)
 	}
 	return f
 }
 
-// texts is a list of lines.
+// texts declares a key for a list of single-line strings.
 func texts(key string, dst *[]string, most int, doc string) field {
 	return field{
 		name: key, kind: "list of texts", limits: fmt.Sprintf("at most %d, each %s", most, lineLimits), doc: doc,
@@ -273,7 +273,7 @@ func texts(key string, dst *[]string, most int, doc string) field {
 	}
 }
 
-// textTable is a section of names that the operator chooses, each with a line.
+// textTable declares a section that maps names of the operator's choice to single-line strings.
 func textTable(key string, dst *map[string]string, doc string) field {
 	return field{
 		name: key, kind: "section of texts", limits: "each " + lineLimits, doc: doc,
@@ -289,7 +289,7 @@ func textTable(key string, dst *map[string]string, doc string) field {
 	}
 }
 
-// levels is the fence ladder: a list of lists of device names.
+// levels declares a key for the fencing levels: a list of lists of device names.
 func levels(key string, dst *[][]string, doc string) field {
 	const advice = "write a list of levels, each a list of device names: [[bmc]] or [[psu-a, psu-b], [bmc]]"
 	return field{
@@ -301,7 +301,7 @@ func levels(key string, dst *[][]string, doc string) field {
 			if !d.isKind(path, n, yaml.SequenceNode, "a list of levels", advice) {
 				return
 			}
-			var ladder [][]string
+			var all [][]string
 			seen := map[string]bool{}
 			for _, level := range n.Content {
 				if level.Kind == yaml.ScalarNode && len(n.Content) > 1 {
@@ -331,18 +331,18 @@ func levels(key string, dst *[][]string, doc string) field {
 					d.bad(level, path, "a level has 1 to 4 devices", advice)
 					return
 				}
-				ladder = append(ladder, names)
+				all = append(all, names)
 			}
-			if len(ladder) > 4 {
+			if len(all) > 4 {
 				d.bad(n, path, "has more than 4 levels", "remove some")
 				return
 			}
-			*dst = ladder
+			*dst = all
 		},
 	}
 }
 
-// lowerLevels spells the devices of levels as the table of devices does.
+// lowerLevels returns a copy of levels with the device names in lower case, as in the device table.
 func lowerLevels(levels [][]string) [][]string {
 	levels = slices.Clone(levels)
 	for i, level := range levels {

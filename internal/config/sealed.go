@@ -62,9 +62,9 @@ func OpenSecrets(gossipKeys [][]byte, sealed map[string][]byte) (map[string]Secr
 	return values, first
 }
 
-// CachedSecrets returns a collection that has the secrets of this host's cache, opened with its
-// gossip key file. After an error it has those that could be opened. It is for programs that run
-// beside the agent, or before it.
+// CachedSecrets returns the secrets in this host's settings cache, decrypted with its gossip keys.
+// After an error, the result holds those that could be decrypted. It is for programs other than the
+// running agent.
 func (c *Config) CachedSecrets(log *slog.Logger) (*Secrets, error) {
 	secrets := NewSecrets(log)
 	if !c.Managed() {

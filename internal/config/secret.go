@@ -18,45 +18,44 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// maxSecret bounds a secret's size in octets. IPMI takes 20, HTTP hardly more.
+// maxSecret bounds a secret's size in bytes. It is far more than IPMI or HTTP passwords need.
 const maxSecret = 4096
 
-// Secret is a password or key. It prints, logs and marshals as "[redacted]";
-// only Reveal gives it away. The zero value is the empty secret.
+// Secret is a password or key. It prints, logs and marshals as "[redacted]"; only Reveal returns the
+// value. The zero value is the empty secret.
 type Secret struct {
-	text *string // a pointer, since fmt follows none inside of other values
+	text *string // a pointer, because fmt does not follow nested pointers
 }
 
 // ErrSecret is returned when a file does not hold a usable secret.
 var ErrSecret = errors.New("not a usable secret")
 
-// NewSecret makes a secret of a text.
+// NewSecret wraps text in a Secret.
 func NewSecret(text string) Secret { return Secret{&text} }
 
-// LoadSecret reads a secret from a regular file of at most 4096 bytes, without a byte order
-// mark and the line breaks around it. The warning says what is doubtful about the file, and
-// what to do.
+// LoadSecret reads a secret from a regular file of at most 4096 bytes. It strips a byte order mark and
+// surrounding line breaks. The warning describes loose permissions or suspicious characters.
 func LoadSecret(path string) (s Secret, warning string, err error) {
-	s, doubts, err := loadSecret(path)
+	s, warnings, err := loadSecret(path)
 	var all []string
-	for _, d := range doubts {
+	for _, d := range warnings {
 		all = append(all, d.message+": "+d.advice)
 	}
 	return s, strings.Join(all, "; "), err
 }
 
-// doubt is a warning about a file.
-type doubt struct{ message, advice string }
+// fileWarning is a warning about a file.
+type fileWarning struct{ message, advice string }
 
-// modeDoubt turns the result of looseMode into a warning.
-func modeDoubt(path, loose string) []doubt {
+// modeWarning turns the result of looseMode into a warning.
+func modeWarning(path, loose string) []fileWarning {
 	if loose == "" {
 		return nil
 	}
-	return []doubt{{loose, "chmod 600 " + path}}
+	return []fileWarning{{loose, "chmod 600 " + path}}
 }
 
-func loadSecret(path string) (Secret, []doubt, error) {
+func loadSecret(path string) (Secret, []fileWarning, error) {
 	text, loose, err := readSecret(path)
 	switch text = withoutBlankLines(text); {
 	case err != nil:
@@ -66,11 +65,11 @@ func loadSecret(path string) (Secret, []doubt, error) {
 	case strings.ContainsAny(text, "\n\r"):
 		return Secret{}, nil, fmt.Errorf("%w: %s has more than one line", ErrSecret, path)
 	}
-	doubts := modeDoubt(path, loose)
+	warnings := modeWarning(path, loose)
 	if extra := strayCharacters(text); extra != "" {
-		doubts = append(doubts, doubt{fmt.Sprintf("line 1 of %s has %s, which Haven uses as part of the secret", path, extra), "edit the file, unless that is intended"})
+		warnings = append(warnings, fileWarning{fmt.Sprintf("line 1 of %s has %s, which Haven uses as part of the secret", path, extra), "edit the file, unless that is intended"})
 	}
-	return NewSecret(text), doubts, nil
+	return NewSecret(text), warnings, nil
 }
 
 // withoutBlankLines drops the blank lines of a text with several, and its last line break.
@@ -82,7 +81,7 @@ func withoutBlankLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// strayCharacters names what a secret may contain, but more likely got by mistake.
+// strayCharacters describes characters that are legal in a secret but probably a mistake, or returns "".
 func strayCharacters(text string) string {
 	switch {
 	case strings.TrimRightFunc(text, unicode.IsSpace) != text:
@@ -97,8 +96,8 @@ func strayCharacters(text string) string {
 	return ""
 }
 
-// LoadSecrets reads a file with one secret on each line, as LoadSecret does.
-// Empty lines and lines that begin with "#" are passed over.
+// LoadSecrets is like LoadSecret for a file with one secret on each line. It skips empty lines and
+// lines that begin with "#".
 func LoadSecrets(path string) (ss []Secret, warning string, err error) {
 	text, warning, err := readSecret(path)
 	if err != nil {
@@ -115,11 +114,10 @@ func LoadSecrets(path string) (ss []Secret, warning string, err error) {
 	return ss, warning, nil
 }
 
-// maxGossipKeys are a key in use, one that comes and one that goes.
+// maxGossipKeys allows for the active key, the next key and the previous key.
 const maxGossipKeys = 3
 
-// LoadGossipKeys reads the gossip keys: one on each line, base64 of 16, 24 or 32 octets,
-// the one in use first.
+// LoadGossipKeys reads one gossip key from each line: 16, 24 or 32 bytes in base64. The first is the active key.
 func LoadGossipKeys(path string) (keys [][]byte, warning string, err error) {
 	lines, warning, err := LoadSecrets(path)
 	if err != nil {
@@ -162,8 +160,8 @@ func readSecret(path string) (text, warning string, err error) {
 	return text, looseMode(path, mode), nil
 }
 
-// openRegular opens a regular file and nothing else: a named pipe or a device
-// could wait for ever.
+// openRegular opens path only if it is a regular file. Reading a named pipe or a device could block
+// indefinitely.
 func openRegular(path string) (*os.File, fs.FileMode, error) {
 	if IsCredential(path) {
 		return nil, 0, fmt.Errorf("%w: %s is given by systemd to the service only (LoadCredential= in its unit)", ErrSecret, path)
@@ -198,19 +196,19 @@ func (s Secret) Reveal() string {
 	return *s.text
 }
 
-// IsZero says whether there is no secret.
+// IsZero reports whether the secret is empty.
 func (s Secret) IsZero() bool { return s.Reveal() == "" }
 
 // String returns "[redacted]".
-func (Secret) String() string { return blot }
+func (Secret) String() string { return redacted }
 
 // Format writes "[redacted]", whatever the verb.
 func (Secret) Format(f fmt.State, _ rune) {
-	_, _ = io.WriteString(f, blot)
+	_, _ = io.WriteString(f, redacted)
 }
 
 // LogValue returns "[redacted]".
-func (Secret) LogValue() slog.Value { return slog.StringValue(blot) }
+func (Secret) LogValue() slog.Value { return slog.StringValue(redacted) }
 
 // MarshalText returns "[redacted]".
-func (Secret) MarshalText() ([]byte, error) { return []byte(blot), nil }
+func (Secret) MarshalText() ([]byte, error) { return []byte(redacted), nil }

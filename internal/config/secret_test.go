@@ -88,7 +88,7 @@ func TestLoadSecrets(t *testing.T) {
 	}
 }
 
-// A secret is not to be had by printing, logging or marshalling what holds it.
+// Printing, logging or marshalling a value that contains a Secret does not reveal it.
 func TestSecretIsNeverShown(t *testing.T) {
 	s := NewSecret("hunter2")
 	holder := struct {
@@ -114,7 +114,7 @@ func TestSecretIsNeverShown(t *testing.T) {
 	}
 	out.Write(data)
 	hex := fmt.Sprintf("%x", "hunter2")
-	if got := out.String(); strings.Contains(got, "hunter2") || strings.Contains(got, hex) || !strings.Contains(got, blot) {
+	if got := out.String(); strings.Contains(got, "hunter2") || strings.Contains(got, hex) || !strings.Contains(got, redacted) {
 		t.Errorf("shown:\n%s", got)
 	}
 }

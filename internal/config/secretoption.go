@@ -13,16 +13,16 @@ func secretOption(name string) bool {
 	return strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community")
 }
 
-// credentialOption reports whether an option's name shows that Settings must not have its value in
-// clear. A plain "key" does not: that of fence_scsi is no secret.
+// credentialOption reports whether an option's name suggests a credential, which Settings must not
+// hold in clear. The name "key" does not count, because the key of fence_scsi is not secret.
 func credentialOption(name string) bool {
 	folded := foldKey(name)
 	return secretOption(name) || !executes(name) &&
 		(strings.Contains(folded, "secret") || strings.HasSuffix(folded, "token") || strings.HasSuffix(folded, "api_key") || strings.HasSuffix(folded, "apikey"))
 }
 
-// takesSecret reports whether an option can be secret:NAME. allowed_programs must see the value of
-// one that runs a program.
+// takesSecret reports whether an option's value may be secret:NAME. Options that run a program may
+// not, because their value must be checked against allowed_programs.
 func takesSecret(name string) bool { return secretOption(name) || !executes(name) }
 
 // optionOf returns the name of the fence agent's option that a canonical key sets.
@@ -34,8 +34,9 @@ func optionOf(key string) (name string, ok bool) {
 	return parts[len(parts)-1], parts[len(parts)-2] == "options"
 }
 
-// hideOption keeps the secret of an option out of Settings, which the ledger has in clear. A host's
-// own file may have it in clear; it then becomes a reference. It returns whether it handled the value.
+// hideOption keeps a fence agent's secret option out of Settings, which the ledger stores unencrypted.
+// A clear-text value in a host's own file moves to f.inline and is replaced by a reference; anywhere
+// else it is an error. hideOption reports whether it handled the value.
 func (f flattener) hideOption(key string, v *yaml.Node) bool {
 	option, ok := optionOf(key)
 	_, named := SecretName(v.Value)
@@ -51,8 +52,8 @@ func (f flattener) hideOption(key string, v *yaml.Node) bool {
 	return true
 }
 
-// InlineSecrets returns the secrets that the file has in options of fence agents, by the names that
-// Settings has in their place. A configuration that was built from Settings has none.
+// InlineSecrets returns the clear-text secrets in the file's fence agent options, under the names by
+// which Settings refers to them. It returns nil for a managed configuration.
 func (c *Config) InlineSecrets() map[string]Secret {
 	if c.Managed() {
 		return nil

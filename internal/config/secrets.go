@@ -10,10 +10,9 @@ import (
 	"time"
 )
 
-// Secrets keeps in memory what the secret files of a configuration hold. So a disk
-// that hangs or fails keeps nobody from fencing, a file that is being written does
-// no harm, and a new password is taken up when the operator says so, or when the
-// old one is refused. It is safe for concurrent use.
+// Secrets caches a configuration's secret files in memory, so that neither a failed disk nor a
+// half-written file prevents fencing. A file is read again when the operator requests a reload, or
+// after its secret was rejected. It is safe for concurrent use.
 type Secrets struct {
 	log *slog.Logger
 
@@ -21,36 +20,35 @@ type Secrets struct {
 	files map[string]*SecretFile
 }
 
-// NewSecrets makes an empty collection.
+// NewSecrets returns an empty cache.
 func NewSecrets(log *slog.Logger) *Secrets {
 	return &Secrets{log: log, files: map[string]*SecretFile{}}
 }
 
-// File returns the secret of a file, which is read when it is asked for first, or that of a
-// reference secret:NAME, which Replace provides.
+// File returns the cache entry for a file path or a secret:NAME reference. A file is read on first
+// use; a named secret gets its value from Replace.
 func (s *Secrets) File(path string) *SecretFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.files[path]
 	if f == nil {
-		f = &SecretFile{path: path, log: s.log, slow: secretPatience}
-		if path != "" { // Where there is no secret, there is nothing to read again.
+		f = &SecretFile{path: path, log: s.log, slow: secretReadTimeout}
+		if path != "" { // An unset path must not be reloaded.
 			s.files[path] = f
 		}
 	}
 	return f
 }
 
-// Reloaded says what came of reading one file again.
+// Reloaded is the result of reloading one file.
 type Reloaded struct {
 	Path    string
 	Changed bool
-	// Err says why the secret of before, if there is one, stays in use.
+	// Err is set if the reload failed. The previous value, if any, stays in use.
 	Err error
 }
 
-// Reload reads all files again, all at once, and waits for each two seconds at
-// most.
+// Reload reloads all files in parallel; see SecretFile.Reload.
 func (s *Secrets) Reload() []Reloaded {
 	s.mu.Lock()
 	var files []*SecretFile
@@ -73,72 +71,71 @@ func (s *Secrets) Reload() []Reloaded {
 	return out
 }
 
-// SecretFile is the secret in one file.
+// SecretFile is the cached value of one secret.
 type SecretFile struct {
 	path string
 	log  *slog.Logger
-	slow time.Duration // how long a reading is waited for
+	slow time.Duration // bounds the wait for one read
 
 	mu      sync.Mutex
-	kept    Secret
-	changes uint64 // how often kept became another one
+	cached  Secret
+	changes uint64 // how often the value has changed
 	warned  string
-	refused bool // by whom it is for: the file may have a newer one
-	reading *secretReading
+	refused bool // the value was rejected, so the file may have a newer one
+	reading *secretRead
 }
 
-type secretReading struct {
+type secretRead struct {
 	done    chan struct{}
 	changed bool
 	err     error
 }
 
-// secretPatience is how long a file may take: longer than any disk that works, and
-// short beside a fence.
-const secretPatience = 2 * time.Second
+// secretReadTimeout bounds the wait for a file. It is ample for a working disk, and short compared
+// with a fencing operation.
+const secretReadTimeout = 2 * time.Second
 
 // ErrSlowSecret is returned when a file could not be read in time.
 var ErrSlowSecret = errors.New("the file system does not answer")
 
-// Text returns the secret: from memory, unless it was never read, or was refused
-// since it was read.
+// Text returns the secret. It reads the file on first use and after Refused, and otherwise returns the
+// cached value.
 func (f *SecretFile) Text() (string, error) {
 	f.mu.Lock()
-	kept, look := f.kept, f.kept.IsZero() || f.refused
+	cached, mustRead := f.cached, f.cached.IsZero() || f.refused
 	f.refused = false
 	f.mu.Unlock()
-	if !look {
-		return kept.Reveal(), nil
+	if !mustRead {
+		return cached.Reveal(), nil
 	}
 	_, err := f.Reload()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.kept.IsZero() {
+	if f.cached.IsZero() {
 		return "", err
 	}
 	if err != nil {
 		f.log.Error("a secret was rejected and its file cannot be reloaded; keeping the previous value", "file", f.path, "error", err)
 	}
-	return f.kept.Reveal(), nil
+	return f.cached.Reveal(), nil
 }
 
-// Changes counts how often the secret became another one.
+// Changes returns how often the value has changed.
 func (f *SecretFile) Changes() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.changes
 }
 
-// Refused says that whoever the secret is for did not take it. The file is read
-// again before the next use.
+// Refused records that a device or server rejected the secret. The file is read again before the next use.
 func (f *SecretFile) Refused() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.refused = true
 }
 
-// Reload reads the file again, and says whether the secret is another one now.
-// After an error the one of before stays.
+// Reload reads the file again and reports whether the value changed. It fails with ErrSlowSecret if a
+// read takes more than two seconds. After an error, the previous value stays in use.
 func (f *SecretFile) Reload() (changed bool, err error) {
 	if f.named() {
 		return false, f.missing()
@@ -146,11 +143,11 @@ func (f *SecretFile) Reload() (changed bool, err error) {
 	for joined := true; joined; {
 		f.mu.Lock()
 		r := f.reading
-		// What another reading finds may be older than this question.
+		// A read in progress may return content from before this call, so wait for it and read again.
 		if joined = r != nil; !joined {
-			r = &secretReading{done: make(chan struct{})}
+			r = &secretRead{done: make(chan struct{})}
 			f.reading = r
-			go f.read(r) // A reading that hangs in the kernel cannot be ended; there is one for a file at most.
+			go f.read(r) // A read that hangs in the kernel cannot be cancelled, so each file has at most one.
 		}
 		f.mu.Unlock()
 		slow := time.NewTimer(f.slow)
@@ -165,13 +162,13 @@ func (f *SecretFile) Reload() (changed bool, err error) {
 	return changed, err
 }
 
-func (f *SecretFile) read(r *secretReading) {
+func (f *SecretFile) read(r *secretRead) {
 	s, warning, err := LoadSecret(f.path)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil {
-		r.changed = f.kept.Reveal() != s.Reveal()
-		f.kept, f.refused = s, false
+		r.changed = f.cached.Reveal() != s.Reveal()
+		f.cached, f.refused = s, false
 		if r.changed {
 			f.changes++
 		}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// secretsIn makes secrets over a new directory, with what they log.
+// secretsIn returns a Secrets, its log, and a function that writes files to a temporary directory.
 func secretsIn(t *testing.T) (s *Secrets, log *bytes.Buffer, write func(name, text string, mode os.FileMode) string) {
 	t.Helper()
 	log = &bytes.Buffer{}
@@ -36,8 +36,7 @@ func wantText(t *testing.T, f *SecretFile, want string) {
 	}
 }
 
-// A secret stays what it was until it is read again: at a reload, or because it was
-// refused. A bad file keeps the old one.
+// A cached secret changes only on a reload or after it was refused. An invalid file leaves the old value in use.
 func TestSecretsReload(t *testing.T) {
 	s, log, write := secretsIn(t)
 	path := write("bmc", "old\n", 0o600)
@@ -74,7 +73,7 @@ func TestSecretsReload(t *testing.T) {
 		t.Error(log)
 	}
 	write("bmc", "newest", 0o644)
-	wantText(t, f, "new") // It was read once since the refusal, and that is all.
+	wantText(t, f, "new") // Each refusal causes only one read.
 	f.Refused()
 	wantText(t, f, "newest")
 	if !strings.Contains(log.String(), "other users can access") {
@@ -82,9 +81,8 @@ func TestSecretsReload(t *testing.T) {
 	}
 }
 
-// A file that is missing at the start is looked for each time, and found when it
-// is there: an agent starts without one device's password.
-func TestSecretThatComesLater(t *testing.T) {
+// An agent can start without a device's password file, and picks it up once it exists.
+func TestMissingSecretFileIsReadOnceItExists(t *testing.T) {
 	s, _, write := secretsIn(t)
 	path := write("x", "y", 0o600)
 	f := s.File(path + ".later")
@@ -102,9 +100,9 @@ func TestSecretOnAHungFileSystem(t *testing.T) {
 	path := write("bmc", "old", 0o600)
 	f := s.File(path)
 	wantText(t, f, "old")
-	stuck := &secretReading{done: make(chan struct{})}
+	stuck := &secretRead{done: make(chan struct{})}
 	f.mu.Lock()
-	f.reading, f.slow = stuck, time.Millisecond // as a reading that does not come back
+	f.reading, f.slow = stuck, time.Millisecond // Simulate a read that hangs.
 	f.mu.Unlock()
 	for range 3 {
 		if got := s.Reload(); !errors.Is(got[0].Err, ErrSlowSecret) {
@@ -113,9 +111,9 @@ func TestSecretOnAHungFileSystem(t *testing.T) {
 		f.Refused()
 		wantText(t, f, "old")
 	}
-	// What hangs in our stead here is let go; from then on it works again.
+	// Once the hung read ends, reloading works again.
 	f.mu.Lock()
-	f.reading, f.slow = nil, secretPatience
+	f.reading, f.slow = nil, secretReadTimeout
 	f.mu.Unlock()
 	close(stuck.done)
 	write("bmc", "new", 0o600)
@@ -173,9 +171,9 @@ func TestCredentials(t *testing.T) {
 				t.Error(err)
 			}
 			problems, warnings := c.CheckFiles()
-			told := slices.ContainsFunc(warnings, func(p Problem) bool { return strings.Contains(p.Message, "systemd") })
+			warned := slices.ContainsFunc(warnings, func(p Problem) bool { return strings.Contains(p.Message, "systemd") })
 			wrong := slices.ContainsFunc(problems, func(p Problem) bool { return strings.Contains(p.Message, "bmc.password") })
-			if told != (tt.opts == nil) || wrong {
+			if warned != (tt.opts == nil) || wrong {
 				t.Errorf("problems %v, warnings %v", problems, warnings)
 			}
 		})

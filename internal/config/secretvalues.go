@@ -16,9 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// SecretValues returns every secret that this configuration leads to, so that a bug report can be
-// cleared of them. Held, which may be nil, adds those in memory. It reads files, and skips those that
-// it cannot read.
+// SecretValues returns every secret that the configuration refers to, for redacting bug reports. If
+// held is not nil, its cached values are included. Unreadable files are skipped.
 func (c *Config) SecretValues(held *Secrets) []string {
 	whole := held.values()
 	for _, s := range c.InlineSecrets() {
@@ -63,7 +62,7 @@ func (s *Secrets) values() (all []string) {
 	s.mu.Unlock()
 	for _, f := range files {
 		f.mu.Lock()
-		all = append(all, f.kept.Reveal())
+		all = append(all, f.cached.Reveal())
 		f.mu.Unlock()
 	}
 	return all
@@ -81,7 +80,8 @@ func fileText(path string) string {
 // minSecretPart is the length from which a part of a secret, such as a URL's path, is a secret too.
 const minSecretPart = 12
 
-// secretParts returns what is secret in the content of a secret's file.
+// secretParts returns the strings to redact for the content of a secret file, including decoded forms
+// and parts of URLs.
 func secretParts(text string) (all []string) {
 	var doc struct{ Clouds yaml.Node }
 	if yaml.Unmarshal([]byte(text), &doc) == nil && doc.Clouds.Kind == yaml.MappingNode {

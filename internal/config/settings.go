@@ -83,7 +83,7 @@ func (s Settings) Set(key, value string) (Settings, error) {
 	f := flattener{decoder: d, out: added, refuse: true}
 	if r.entryKey != "" {
 		name, _ := root.find(r.entryKey)
-		f.flatten(name, r.entryKey, unplaced(r.entryName))
+		f.flatten(name, r.entryKey, syntheticNode(r.entryName))
 	}
 	if n, ok := d.valueNode(r.node, r.key, value, settingsLine); ok {
 		f.flatten(r.node, r.key, n)
@@ -100,7 +100,7 @@ func (s Settings) Set(key, value string) (Settings, error) {
 	return next, nil
 }
 
-// dropFilledSections modifies s: it removes the mark of an empty section from those that have keys now.
+// dropFilledSections modifies s: it removes the emptySection value of each section that now has keys.
 func (s Settings) dropFilledSections() {
 	for key, value := range s {
 		if value != emptySection {

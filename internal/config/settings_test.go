@@ -212,7 +212,7 @@ func TestSettingsAreCheckedAsAWhole(t *testing.T) {
 	}
 }
 
-func TestValuesTellTheirSource(t *testing.T) {
+func TestValuesReportTheirSource(t *testing.T) {
 	c := build(t, varied, set(t, load(t, varied).Settings(), "fencing.limit.per_host.count", "2", "response.shutdown.action", "migrate"))
 	got := map[string]string{}
 	for _, v := range slices.Concat(c.Values(""), c.Values("h1"), c.Values("w.example.com")) {

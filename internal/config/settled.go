@@ -6,9 +6,10 @@ import (
 	"path/filepath"
 )
 
-// No master talks to the helper, so the agent tells it through a file when a [Transition] has ended.
+// The helper does not hear from the master, so the agent writes a file to signal that a [Transition] has ended.
 
-// SettledMark identifies these settings in that file. A rollback repeats a PaceID, but no version.
+// SettledMark identifies these settings in that file. It includes the version, because a rollback
+// repeats an earlier PaceID.
 func (c *Config) SettledMark() string { return fmt.Sprintf("%d %s\n", c.Version(), c.PaceID()) }
 
 func settledPath(dataDir string) string { return filepath.Join(dataDir, "settled") }

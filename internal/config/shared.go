@@ -7,9 +7,8 @@ import (
 	"fmt"
 )
 
-// Shared has a fingerprint of each section that must be the same on all hosts, by its
-// name in the file. Defaults count as if they were written. Where a host keeps its
-// files, its socket, its data and its log is its own business.
+// Shared returns a fingerprint of each section that must be the same on all hosts, by section name. A
+// default gives the same fingerprint as setting that value. Local keys are excluded.
 func (c *Config) Shared() map[string]string {
 	c = c.Configured()
 	gossip, api, helper := c.Gossip, c.API, c.Helper
@@ -28,7 +27,7 @@ func (c *Config) Shared() map[string]string {
 		}
 		data, err := json.Marshal(part)
 		if err != nil {
-			panic(err) // plain structs of numbers, words and addresses
+			panic(err) // The sections have only types that always marshal.
 		}
 		sum := sha256.Sum256(data)
 		all[name] = hex.EncodeToString(sum[:8])
@@ -36,7 +35,7 @@ func (c *Config) Shared() map[string]string {
 	return all
 }
 
-// Fingerprint is one fingerprint of all sections that must be the same on all hosts.
+// Fingerprint combines the fingerprints of Shared into one.
 func (c *Config) Fingerprint() string {
 	sum := sha256.Sum256(fmt.Append(nil, c.Shared())) // Maps are printed in key order.
 	return hex.EncodeToString(sum[:8])

@@ -19,9 +19,8 @@ hosts:
   kvm-03: {address: 10.0.0.13}
 `
 
-// TestShared: what hosts may have of their own does not show, all else does, in the
-// section where it stands.
-func TestShared(t *testing.T) {
+// Local keys change no fingerprint. Any other key changes only that of its section.
+func TestFingerprintsExcludeLocalKeys(t *testing.T) {
 	of := func(text string) map[string]string {
 		t.Helper()
 		c, err := config.Parse("haven.yaml", []byte(text))

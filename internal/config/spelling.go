@@ -74,7 +74,8 @@ func parseDuration(text string) (time.Duration, bool) {
 	return time.Duration(math.Round(min(sum, 1<<62))), true
 }
 
-// durationUnit returns 0 for an unknown unit. M is one: systemd reads it as months.
+// durationUnit returns the length of a unit, or 0 if it is unknown. It rejects "M", which systemd
+// reads as months.
 func durationUnit(name string) time.Duration {
 	if name == "M" {
 		return 0
@@ -128,12 +129,13 @@ func matchWord[T ~string](text string, allowed []T) (T, bool) {
 	return allowed[i], true
 }
 
-// rewrittenWord returns the word that a YAML 1.1 tool turns into this text, or "".
+// rewrittenWord returns "off" for false and "on" for true, undoing what YAML 1.1 tools do to these
+// words. It returns "" for any other text.
 func rewrittenWord(text string) string {
 	return map[string]string{"false": "off", "true": "on"}[strings.ToLower(text)]
 }
 
-// foldKey is the spelling of a key in the schema.
+// foldKey returns a key as the schema spells it: in lower case, with underscores.
 func foldKey(key string) string { return strings.ReplaceAll(strings.ToLower(key), "-", "_") }
 
 // ParseAddress reads an IP address. It also accepts [fd00::11], and 10.0.0.11/24 as "ip address" prints it.

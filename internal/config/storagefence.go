@@ -34,7 +34,7 @@ func (h Host) StorageFingerprint(device string) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// storageKey is the list of devices that cut a failed host off from its storage.
+// storageKey declares the key for the devices that cut a failed host off from its storage.
 func storageKey(dst *[]string, doc string) field {
 	const key = "storage"
 	return field{
@@ -61,7 +61,7 @@ func coversKey(c *haven.Coverage) field {
 	})
 }
 
-// storageFencing checks the devices of fencing.storage, and that no level has one that belongs there.
+// storageFencing checks the devices of fencing.storage, and that no level has a storage-only device.
 func (k *checker) storageFencing() {
 	reported := map[string]bool{} // A fault that many hosts share is reported once.
 	report := func(to func(string, string, ...string), message, advice string, keys ...string) {
@@ -76,9 +76,9 @@ func (k *checker) storageFencing() {
 		for _, n := range inLevels {
 			switch v := f.Devices[n]; {
 			case slices.Contains(f.Storage, n):
-				report(k.wrong, fmt.Sprintf("device %s is in a level and in storage", n), "remove it from one of them", k.nearest(own, "storage")...)
+				report(k.reject, fmt.Sprintf("device %s is in a level and in storage", n), "remove it from one of them", k.nearest(own, "storage")...)
 			case v.StorageOnly():
-				report(k.wrong, fmt.Sprintf("device %s has driver %s, which cannot be used in a level", n, v.Driver), "list it in fencing.storage instead", k.nearest(own, "levels")...)
+				report(k.reject, fmt.Sprintf("device %s has driver %s, which cannot be used in a level", n, v.Driver), "list it in fencing.storage instead", k.nearest(own, "levels")...)
 			case !v.Covers.Empty():
 				report(k.warn, fmt.Sprintf("has no effect: device %s is in a level, where its off counts for all VMs", n),
 					"list the device in fencing.storage instead, or remove covers", k.nearest(own, "devices."+n+".covers")...)
@@ -88,7 +88,7 @@ func (k *checker) storageFencing() {
 			if v, ok := f.Devices[n]; ok && v.Driver != "" && !slices.Contains(inLevels, n) {
 				if bad := storageFault(n, v); bad.message != "" {
 					keys := slices.Concat(k.nearest(own, "devices."+n+"."+bad.key), k.nearest(own, "devices."+n), k.nearest(own, "devices."+n+".covers.paths"))
-					report(k.wrong, bad.message, bad.advice, keys...)
+					report(k.reject, bad.message, bad.advice, keys...)
 				}
 			}
 		}

@@ -10,20 +10,20 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Store is one place where beats are written.
+// Store is a location on shared storage to which hosts write heartbeats.
 type Store struct {
 	Name string
 	Type string // dir, block or rados
-	Path string // of a dir or block
+	Path string // for types dir and block
 
-	// Of a rados store. Namespace, CephConf and CephUser may be empty.
+	// For type rados. Namespace, CephConf and CephUser may be empty.
 	Pool      string
 	Namespace string
 	CephConf  string
 	CephUser  string
 }
 
-// Place says where the store is, in the words of its type.
+// Place returns the store's location: its path, or POOL[/NAMESPACE] for type rados.
 func (s Store) Place() string {
 	if s.Type != typeRados {
 		return s.Path
@@ -34,7 +34,7 @@ func (s Store) Place() string {
 	return s.Pool + "/" + s.Namespace
 }
 
-// Options are what else is needed to reach the store, by the names of the keys.
+// Options returns the Ceph connection settings that are set, by key name.
 func (s Store) Options() map[string]string {
 	o := map[string]string{}
 	for name, value := range map[string]string{"ceph_conf": s.CephConf, "ceph_user": s.CephUser} {
@@ -65,7 +65,7 @@ func (s Settings) Stores() []Store {
 	return stores
 }
 
-// WithStore returns the settings with a further store. As with Set, the whole is not checked.
+// WithStore returns the settings with a store appended. As with Set, only the new values are validated.
 func (s Settings) WithStore(store Store) (_ Settings, err error) {
 	index, fields := len(s.entryNames(storesKey)), store.fields()
 	for _, key := range sorted(fields) {
@@ -120,15 +120,15 @@ const (
 	typeRados = "rados"
 )
 
-// WithStoreTypes names the types of stores that this program was built with.
-// Others are refused with that remark. Without it, all are accepted.
+// WithStoreTypes rejects stores of other types as unsupported by this build. Without this option, all
+// types are accepted.
 func WithStoreTypes(types ...string) Option {
 	return func(o *options) { o.storeTypes = types }
 }
 
 var cephPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
 
-// cephName is a name that Ceph gives to something.
+// cephName declares a key for the name of a Ceph pool, namespace or user.
 func cephName(key string, dst *string, doc string) field {
 	return field{
 		name: key, kind: "text", limits: "1 to 128 letters, digits, dots, dashes and underscores", preset: *dst, doc: doc,
@@ -146,8 +146,8 @@ func cephName(key string, dst *string, doc string) field {
 	}
 }
 
-// storeParts holds a store against what its type needs, what this program can, and
-// the stores before it.
+// storeParts checks that this build supports a store's type, that the store has exactly the keys of
+// that type, and that no earlier store has the same Ceph location.
 func (k *checker) storeParts(key string, s Store, before []Store) {
 	if s.Type == "" {
 		return
@@ -157,11 +157,11 @@ func (k *checker) storeParts(key string, s Store, before []Store) {
 		if s.Type == typeRados {
 			advice = "this build has no Ceph support; build with -tags ceph"
 		}
-		k.wrong("is not supported by this build", advice, key+".type")
+		k.reject("is not supported by this build", advice, key+".type")
 	}
 	for _, part := range []struct {
-		key, value string
-		of, need   bool // it belongs to this type, which cannot do without
+		key, value    string
+		applies, need bool // whether the key belongs to this type, and whether it is then required
 	}{
 		{"path", s.Path, s.Type != typeRados, true},
 		{"pool", s.Pool, s.Type == typeRados, true},
@@ -170,13 +170,13 @@ func (k *checker) storeParts(key string, s Store, before []Store) {
 		{"ceph_user", s.CephUser, s.Type == typeRados, false},
 	} {
 		switch {
-		case part.of && part.need && part.value == "" && !k.given(key+"."+part.key):
-			k.wrong("is missing", "add it: a store of type "+s.Type+" needs one", key+"."+part.key, key+".type")
-		case !part.of && part.value != "":
-			k.wrong("has no effect for a store of type "+s.Type, "remove it", key+"."+part.key)
+		case part.applies && part.need && part.value == "" && !k.given(key+"."+part.key):
+			k.reject("is missing", "add it: a store of type "+s.Type+" needs one", key+"."+part.key, key+".type")
+		case !part.applies && part.value != "":
+			k.reject("has no effect for a store of type "+s.Type, "remove it", key+"."+part.key)
 		}
 	}
 	if s.Pool != "" && slices.ContainsFunc(before, func(o Store) bool { return o.Place() == s.Place() && o.CephConf == s.CephConf }) {
-		k.wrong("is the location of another store", "remove one of the two stores; they are not independent", key+".pool")
+		k.reject("is the location of another store", "remove one of the two stores; they are not independent", key+".pool")
 	}
 }

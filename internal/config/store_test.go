@@ -31,9 +31,8 @@ func TestStorePlaces(t *testing.T) {
 	}
 }
 
-// A program that was built without Ceph says at its start which store it cannot
-// use; it does not run without that store.
-func TestStoreTypesThatAreBuilt(t *testing.T) {
+// A build without Ceph rejects a rados store at start-up instead of running without it.
+func TestUnsupportedStoreTypesAreRejected(t *testing.T) {
 	if _, err := Parse("haven.yaml", []byte(withRados), WithStoreTypes("dir", "block", "rados")); err != nil {
 		t.Error(err)
 	}

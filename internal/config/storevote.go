@@ -11,8 +11,9 @@ func (c *Config) VoteStores() []Store {
 	return slices.DeleteFunc(slices.Clone(c.Heartbeat.Stores), func(s Store) bool { return !s.CanVote() })
 }
 
-// VoteRank orders the stores for the vote, lowest first. Durability counts most, because safety depends
-// on it. Next comes that no storage cut covers the store: a host that is cut off from it cannot lead alone.
+// VoteRank ranks a store as the third voter of two hosts; lower is better. Durable stores come first,
+// because safety depends on durability. Next, stores that storage fencing does not cover are
+// preferred, because a host that is cut off from the voting store cannot be the master alone.
 func (c *Config) VoteRank(s Store) (rank int) {
 	if !slices.Contains(c.Heartbeat.DurableStores, s.Name) {
 		rank = 2

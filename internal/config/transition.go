@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Timing holds the times and counts by which hosts send heartbeats and are evaluated.
+// Timing holds the intervals and thresholds of heartbeats and failure detection.
 type Timing struct {
 	Profile Profile `json:"profile"`
 
@@ -45,8 +45,8 @@ func (c *Config) Timing() Timing {
 	}
 }
 
-// patient returns a timing that is safe beside hosts that run either t or o.
-func (t Timing) patient(o Timing) Timing {
+// safest combines t and o into a timing that is safe while other hosts run either of them.
+func (t Timing) safest(o Timing) Timing {
 	if order := []Profile{ProfileFast, ProfileNormal, ProfileCalm}; slices.Index(order, o.Profile) > slices.Index(order, t.Profile) {
 		t.Profile = o.Profile
 	}
@@ -56,17 +56,17 @@ func (t Timing) patient(o Timing) Timing {
 	t.Rounds, t.RoundInterval = max(t.Rounds, o.Rounds), max(t.RoundInterval, o.RoundInterval)
 	t.OffReadings, t.OffReadingGap = max(t.OffReadings, o.OffReadings), max(t.OffReadingGap, o.OffReadingGap)
 	t.DiskIdle, t.DiskRepeats = max(t.DiskIdle, o.DiskIdle), max(t.DiskRepeats, o.DiskRepeats)
-	// The maxima may come from different sides, and the silence must still hold them.
+	// The maxima may mix values of t and o, and Silence must still cover the combination.
 	t.Silence = max(t.Silence, o.Silence, t.StaleAfter+t.Interval, time.Duration(t.Rounds)*t.RoundInterval)
 	return t
 }
 
-// Transition is what stays in force after a change of timing or stores, until the master reports
-// that every live host runs the change. See docs/dev/decisions/0037-live-settings.md.
+// Transition holds the conservative settings that apply after a change of timing or stores, until the
+// master reports that every live host runs the change. See docs/dev/decisions/0037-live-settings.md.
 type Transition struct {
-	// Timing is the most patient of all timings since the transition began.
+	// Timing is the safest combination of all timings since the transition began.
 	Timing Timing `json:"timing"`
-	// Added names the stores that are written and read, but on which silence means nothing yet.
+	// Added names the new stores. They are in use, but a missing heartbeat there is not evidence yet.
 	Added []string `json:"added,omitempty"`
 	// Storeless is set if there was no store before.
 	Storeless bool `json:"storeless,omitempty"`
@@ -82,8 +82,8 @@ func transitionFrom(c *Config) *Transition {
 	return &Transition{Timing: c.Timing(), Storeless: len(c.Heartbeat.Stores) == 0, before: c.Heartbeat.Stores}
 }
 
-// joined returns the transition of c together with another agent's.
-func joined(c *Config, other Transition) *Transition {
+// mergeTransition returns the transition of c combined with another agent's.
+func mergeTransition(c *Config, other Transition) *Transition {
 	t := transitionFrom(c)
 	if c.transition == nil {
 		t.Storeless = other.Storeless
@@ -91,7 +91,7 @@ func joined(c *Config, other Transition) *Transition {
 		*t = *c.transition
 	}
 	if other.Timing.WriteInterval > 0 && other.Timing.ReportInterval > 0 {
-		t.Timing = t.Timing.patient(other.Timing)
+		t.Timing = t.Timing.safest(other.Timing)
 	}
 	if added := func(s Store) bool { return slices.Contains(other.Added, s.Name) }; slices.ContainsFunc(t.before, added) {
 		t.before = slices.DeleteFunc(slices.Clone(t.before), added)
@@ -101,7 +101,7 @@ func joined(c *Config, other Transition) *Transition {
 
 // applyTransition turns a copy of the configured values into those that are in force.
 func (c *Config) applyTransition(t Transition) {
-	t.Timing, t.Added, t.Removed = t.Timing.patient(c.Timing()), nil, nil
+	t.Timing, t.Added, t.Removed = t.Timing.safest(c.Timing()), nil, nil
 	b, d, p := &c.Heartbeat, &c.Detection, t.Timing
 	b.Interval, b.StaleAfter, b.IOTimeout = p.Interval, p.StaleAfter, p.IOTimeout
 	d.Profile, d.ReportInterval, d.SuspectAfter, d.Silence = p.Profile, p.ReportInterval, p.SuspectAfter, p.Silence
@@ -111,7 +111,7 @@ func (c *Config) applyTransition(t Transition) {
 	configured := b.Stores
 	t.since = slices.Clone(t.since)
 	for _, s := range configured {
-		// A name stands for one place at a time: a new place waits until the old one is out of use.
+		// A name refers to one location at a time, so a new location waits until the old one is out of use.
 		if named := func(o Store) bool { return o.Name == s.Name }; !slices.ContainsFunc(t.before, named) && !slices.Contains(t.since, s) {
 			t.since = append(slices.DeleteFunc(t.since, named), s)
 		}
@@ -140,8 +140,8 @@ func (c *Config) PaceID() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// StoreIsNew reports whether a live host may not write to a store yet. A heartbeat there counts,
-// but its absence shows nothing (P5).
+// StoreIsNew reports whether some live hosts might not be writing to a store yet. A heartbeat there
+// counts as evidence, but a missing one does not (P5).
 func (c *Config) StoreIsNew(name string) bool {
 	return c.transition != nil && slices.Contains(c.transition.Added, name)
 }

@@ -17,7 +17,7 @@ func withStores(p Profile, names ...string) *Config {
 	return c
 }
 
-func TestTheMorePatientTimingLastsUntilItIsSettled(t *testing.T) {
+func TestSafestTimingLastsUntilSettled(t *testing.T) {
 	fast, calm := Default(ProfileFast), Default(ProfileCalm)
 	want := calm.Timing()
 	want.WriteInterval, want.ReportInterval = fast.Heartbeat.Interval, fast.Detection.ReportInterval

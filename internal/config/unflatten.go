@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// branch is a key of some Settings, with the keys below it.
+// branch is a node in the tree form of Settings: one key and the keys below it.
 type branch struct {
 	node  *keyNode
 	key   string
@@ -71,27 +71,28 @@ func (d *decoder) storedKey(root *keyNode, key, value string) (*keyNode, []strin
 	switch {
 	case n == nil:
 		if r, ok := (Settings{}).resolve(d, root, key); ok {
-			d.bad(unplaced(""), key, "is not the canonical spelling of a key", "write "+r.key)
+			d.bad(syntheticNode(""), key, "is not the canonical spelling of a key", "write "+r.key)
 		}
 	case d.refuseLocal(key):
 	case n.shape != shapeValue && value != emptySection:
-		d.bad(unplaced(""), key, "is a section", "set the keys in it")
+		d.bad(syntheticNode(""), key, "is a section", "set the keys in it")
 	default:
 		return n, parts
 	}
 	return nil, nil
 }
 
-// valueNode returns a value as YAML, with all its nodes in one line. Only lists and sections are parsed.
+// valueNode converts a value to YAML nodes that all have the given line number. Only lists and
+// sections are parsed.
 func (d *decoder) valueNode(n *keyNode, key, value string, line int) (*yaml.Node, bool) {
-	v := unplaced(value)
+	v := syntheticNode(value)
 	switch {
 	case !utf8.ValidString(strings.Join(append(splitKey(key), value), " ")): // Quoting hides invalid bytes in a key.
-		d.bad(unplaced(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
+		d.bad(syntheticNode(""), strings.ToValidUTF8(key, "?"), "has a character that is not UTF-8", "use UTF-8 text")
 		return nil, false
 	case n.shape == shapeValue && !n.isList():
 		if value == emptyText {
-			v = unplaced("")
+			v = syntheticNode("")
 		}
 	case strings.TrimSpace(value) == "":
 		v.Tag, v.Style = "!!null", 0
@@ -114,8 +115,8 @@ func moveTo(n *yaml.Node, line int) {
 	}
 }
 
-// yamlNode returns the branch as the parser would return it. Each key gets a line of its own after
-// settingsLine, because the checks tell places apart by their lines.
+// yamlNode returns the branch as the YAML parser would return it. Each key gets its own line number
+// after settingsLine, because the checks deduplicate problems by position.
 func (b *branch) yamlNode(d *decoder, line *int) *yaml.Node {
 	*line++
 	if b.node.shape == shapeValue {
@@ -127,7 +128,7 @@ func (b *branch) yamlNode(d *decoder, line *int) *yaml.Node {
 		n.Kind = yaml.SequenceNode
 	}
 	for _, part := range b.parts() {
-		k := unplaced(part)
+		k := syntheticNode(part)
 		k.Line = *line + 1
 		switch v := b.below[part].yamlNode(d, line); {
 		case v == nil: // It was reported.

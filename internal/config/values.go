@@ -36,7 +36,7 @@ func (c *Config) Values(host haven.HostID) []Value {
 	l := &lister{c: c, settings: c.Settings()}
 	d, root := settingsDecoder(newSource("", nil))
 	l.top = l.settings.branches(d, root)
-	own := *c // Its fields have the values in force as their defaults.
+	own := *c // Fields created from this copy have the current values as their defaults.
 	l.section("", section("", "", own.keys()), l.top)
 	if host == "" {
 		return l.out
@@ -69,7 +69,7 @@ type lister struct {
 	out       []Value
 }
 
-// section lists the keys of a section, of which b has those that are set.
+// section lists the keys of section s. b holds those that are set explicitly.
 func (l *lister) section(key string, s field, b *branch) {
 	for _, f := range s.inner() {
 		inner := b.at(f.name)
@@ -132,7 +132,7 @@ func (l *lister) options(b *branch) {
 	}
 }
 
-// devices lists fence devices, without the defaults of drivers that they do not have.
+// devices lists the fence devices, without the defaults that belong to other drivers.
 func (l *lister) devices(b *branch) {
 	devices := l.c.Fencing.Devices
 	if l.inherited != nil {

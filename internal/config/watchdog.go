@@ -9,16 +9,16 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Watchdog says on which terms a host arms its watchdog device.
+// Watchdog configures a host's watchdog device.
 type Watchdog struct {
 	Device  string        // empty: none; "auto": chosen when the agent starts
-	Timeout time.Duration // the device's own
-	Silence time.Duration // since the last life, after which it is not petted any more
-	// AllowSoftdog takes a timer of the kernel itself too.
+	Timeout time.Duration // the timeout that is set in the device
+	Silence time.Duration // how long the device is fed after the last acknowledged report or written heartbeat
+	// AllowSoftdog also accepts the Linux software watchdog.
 	AllowSoftdog bool
 	// KeepOpen has systemd keep the device open while the agent is down.
 	KeepOpen bool `json:",omitempty"`
-	// CheckOnJoin leaves out a joining host that is a VM or has no usable device.
+	// CheckOnJoin turns the watchdog off for a joining host that is a VM or has no usable device.
 	CheckOnJoin bool `json:",omitempty"`
 }
 
@@ -28,7 +28,7 @@ func defaultWatchdog() Watchdog {
 
 func (w *Watchdog) keys() []field {
 	return []field{
-		lineDevice("device", &w.Device, "The device, such as /dev/watchdog, or auto to choose a usable hardware watchdog when the agent starts; empty turns the watchdog off. An armed watchdog resets the host when no report is acknowledged and no heartbeat is written for the silence time. Nothing else may use the device, including systemd (RuntimeWatchdogSec). Haven clears its pretimeout, and refuses a device that keeps one."),
+		watchdogDevice("device", &w.Device, "The device, such as /dev/watchdog, or auto to choose a usable hardware watchdog when the agent starts; empty turns the watchdog off. An armed watchdog resets the host when no report is acknowledged and no heartbeat is written for the silence time. Nothing else may use the device, including systemd (RuntimeWatchdogSec). Haven clears its pretimeout, and refuses a device that keeps one."),
 		duration("timeout", &w.Timeout, 2*time.Second, time.Minute, "The device's timeout, in whole seconds. The agent feeds it at least four times per timeout."),
 		duration("silence", &w.Silence, 2*time.Second, 10*time.Minute, "How long the agent keeps feeding the device after its last acknowledged report or written heartbeat. The host is reset within silence + 3 × timeout, or silence + 2 × timeout with keep_open; Intel's chip counts the timeout twice. At least 2 × (raft.heartbeat_timeout + raft.election_timeout) + 4 × detection.report_interval, so that a change of master resets no host, and at least 3 × heartbeat.interval + 2 × heartbeat.io_timeout. With keep_open, the timeout less 2s counts towards both, and the minimum is 3 × heartbeat.interval."),
 		boolean("keep_open", &w.KeepOpen, "Rely on haven-watchdog.service to keep the device open, so that the agent's exit does not feed it. Recovery is then one timeout faster. A host on which that fails keeps the longer deadline and reports it."),
@@ -37,10 +37,10 @@ func (w *Watchdog) keys() []field {
 	}
 }
 
-// lineDevice is the path of a device, "auto", or "" for none.
-func lineDevice(key string, dst *string, doc string) field {
+// watchdogDevice declares a key for a device path, "auto", or "" for none.
+func watchdogDevice(key string, dst *string, doc string) field {
 	f := file(key, dst, doc)
-	some := f.set
+	setBase := f.set
 	f.kind, f.limits, f.preset = "path", `absolute, at most 4095 bytes, auto or ""`, ""
 	f.set = func(d *decoder, path string, n *yaml.Node) {
 		if n.Kind == yaml.ScalarNode && n.Value == "" && quoted(n) && n.Style&yaml.TaggedStyle == 0 {
@@ -51,12 +51,12 @@ func lineDevice(key string, dst *string, doc string) field {
 			*dst = n.Value
 			return
 		}
-		some(d, path, n)
+		setBase(d, path, n)
 	}
 	return f
 }
 
-// WatchdogIsOptional reports whether a joining host may be left out of the cluster's watchdog.
+// WatchdogIsOptional reports whether the watchdog may be turned off for a joining host; see CheckOnJoin.
 func (c *Config) WatchdogIsOptional(id haven.HostID) bool {
 	w := c.Hosts[id].Fencing.Watchdog
 	_, own := c.Settings()[HostKey(id, "fencing.watchdog.device")]
@@ -65,7 +65,7 @@ func (c *Config) WatchdogIsOptional(id haven.HostID) bool {
 
 // watchdogs checks that watchdogs can be relied on.
 func (k *checker) watchdogs() {
-	shared := false // what hosts have in common was told
+	shared := false // whether the cluster-wide settings were already checked
 	for _, id := range k.c.Hypervisors() {
 		w, own := k.c.Hosts[id].Fencing.Watchdog, fmt.Sprintf("hosts.%s.fencing.watchdog", id)
 		if w.Device == "" || shared && !k.given(own) {
@@ -82,20 +82,21 @@ func (k *checker) watchdogs() {
 	}
 }
 
-// watchdog checks one host's.
+// watchdog checks the watchdog settings of one host.
 func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 	if k.noStore() {
-		k.wrong("a watchdog proves nothing without a store: an isolated host would look the same as one that was reset",
+		k.reject("a watchdog proves nothing without a store: an isolated host would look the same as one that was reset",
 			"configure a store in heartbeat.stores, or remove the device", keys("device")...)
 	}
 	if w.Timeout%time.Second != 0 {
-		k.wrong(short(w.Timeout)+" is not a whole number of seconds, which watchdog devices require", "write "+short(w.Timeout.Round(time.Second)), keys("timeout")...)
+		k.reject(formatDuration(w.Timeout)+" is not a whole number of seconds, which watchdog devices require", "write "+formatDuration(w.Timeout.Round(time.Second)), keys("timeout")...)
 	}
 	r, d, b := k.c.Raft, k.c.Detection, k.c.Heartbeat
 	var credit time.Duration
 	less := ""
 	if w.KeepOpen {
-		// The host is reset only a timeout after the last pet, and petting resumes if life returns by then.
+		// The reset comes one timeout after the last feeding, and feeding resumes if a report or a heartbeat
+		// succeeds before then.
 		credit, less = w.Timeout-2*time.Second, " - (timeout - 2s)"
 		k.silence(w, keys("silence"), 3*b.Interval, "3 × heartbeat.interval: one late heartbeat must not stop the feeding")
 	}
@@ -110,7 +111,7 @@ func (k *checker) watchdog(w Watchdog, keys func(name string) []string) {
 
 func (k *checker) silence(w Watchdog, keys []string, least time.Duration, why string) {
 	if w.Silence < least {
-		k.wrong(fmt.Sprintf("%s is too short: it must be at least %s (%s)", short(w.Silence), short(least), why),
-			fmt.Sprintf("raise it to %s or more", short(least)), keys...)
+		k.reject(fmt.Sprintf("%s is too short: it must be at least %s (%s)", formatDuration(w.Silence), formatDuration(least), why),
+			fmt.Sprintf("raise it to %s or more", formatDuration(least)), keys...)
 	}
 }

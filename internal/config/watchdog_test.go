@@ -17,9 +17,8 @@ api: {ca_file: /a, cert_file: /b, key_file: /c}
 helper: {plain: true}
 `
 
-// P4: without a word in the file no watchdog is armed. A host's own word wins, and a
-// witness has none.
-func TestWatchdogs(t *testing.T) {
+// P4: no watchdog is armed by default. A host's setting overrides the cluster's, and a witness has none.
+func TestWatchdogDefaultsAndOverrides(t *testing.T) {
 	const store = "heartbeat: {stores: [{name: s, type: dir, path: /mnt/s/.haven}]}\n"
 	const on = "fencing: {watchdog: {device: /dev/watchdog, timeout: 5s}}\n"
 	hosts := func(own string) string {
@@ -59,7 +58,6 @@ func TestWatchdogs(t *testing.T) {
 	}
 }
 
-// The terms of each profile are right without a further word.
 func TestWatchdogDefaultsFitEachProfile(t *testing.T) {
 	for _, p := range []Profile{ProfileFast, ProfileNormal, ProfileCalm} {
 		text := watchdogBase + "heartbeat: {stores: [{name: s, type: dir, path: /mnt/s/.haven}]}\ndetection: {profile: " + string(p) + "}\n" +
@@ -70,7 +68,7 @@ func TestWatchdogDefaultsFitEachProfile(t *testing.T) {
 	}
 }
 
-// Problems are told where they can be mended.
+// Each problem is reported at the key that needs to be fixed.
 func TestWatchdogRelations(t *testing.T) {
 	const store = "heartbeat: {stores: [{name: s, type: dir, path: /mnt/s/.haven}]}\n"
 	const one = "hosts: {a: {address: 10.0.0.1}, b: {address: 10.0.0.2}}\n"

@@ -1,9 +1,6 @@
-// Package notify tells people what Haven does: it takes events, and sends them
-// to targets such as a mail server, an SNMP manager or a web hook.
+// Package notify delivers events to targets such as mail servers, SNMP managers and webhooks.
 //
-// Queue decides, and is pure: what is told at once, what is a repetition, what
-// becomes a summary, what is dropped. Notifier does: each target has a goroutine
-// and a queue of its own, so that a target that hangs delays neither another
-// target nor whoever has something to tell. The senders are packages below this
-// one.
+// [Queue] decides which events are sent, merged or dropped. It does no I/O. [Notifier] runs one
+// goroutine and one queue for each target, so that a hung target delays neither the other targets nor
+// the caller. The subpackages implement [Sender] for each protocol.
 package notify

@@ -11,14 +11,14 @@ import (
 // Severity says how urgent an event is.
 type Severity int
 
-// The severities, from the least.
+// The severities, in ascending order.
 const (
-	Info     Severity = iota + 1 // to know; nothing has to be done
-	Warning                      // something is not as it should be
-	Critical                     // VMs are down, or protection is
+	Info     Severity = iota + 1 // no action is needed
+	Warning                      // something needs attention
+	Critical                     // VMs are down, or their protection has failed
 )
 
-// String is the severity's stable word.
+// String returns the severity's stable name.
 func (s Severity) String() string {
 	switch s {
 	case Info:
@@ -31,7 +31,7 @@ func (s Severity) String() string {
 	return "unknown"
 }
 
-// ParseSeverity reads a severity's word; false for any other.
+// ParseSeverity returns the severity with the given name, or false if there is none.
 func ParseSeverity(word string) (Severity, bool) {
 	for _, s := range []Severity{Info, Warning, Critical} {
 		if s.String() == word {
@@ -41,12 +41,12 @@ func ParseSeverity(word string) (Severity, bool) {
 	return 0, false
 }
 
-// Event is one thing that people should hear of.
+// Event is an occurrence that operators are notified of.
 type Event struct {
-	// ID is stable: whoever reports the same thing again, this agent or the next
-	// master, gives it the same id, so that receivers can recognise repetitions.
+	// ID is the same each time an occurrence is reported, even by another master, so that receivers can
+	// recognise duplicates.
 	ID       string           `json:"id"`
-	Kind     string           `json:"kind"` // a stable word; see Lookup
+	Kind     string           `json:"kind"` // a stable name; see Catalogue.Lookup
 	Severity Severity         `json:"-"`
 	Cluster  string           `json:"cluster"`
 	By       haven.HostID     `json:"by"` // the host whose agent sends it
@@ -61,12 +61,13 @@ type Event struct {
 	VMName string `json:"vm_name,omitempty"`
 	// Hold is the reason of the hold that the event is about.
 	Hold string `json:"hold,omitempty"`
-	// Do is what to do about it, with the exact command; empty for nothing.
+	// Do is advice for the operator, with the exact command. It is empty if no action is needed.
 	Do string `json:"do,omitempty"`
-	// Reminder says that it was sent before, perhaps by another agent.
+	// Reminder is set if the event was sent before, possibly by another agent.
 	Reminder bool     `json:"reminder,omitempty"`
 	Audience Audience `json:"-"`
-	// Resolves is the severity of the event that this one ends. Every target of that one gets it.
+	// Resolves is the severity of the earlier event that this event resolves. Targets whose minimum
+	// severity admitted the earlier event receive this one too.
 	Resolves Severity `json:"-"`
 }
 
@@ -77,12 +78,11 @@ type Audience int
 const (
 	Everyone  Audience = iota
 	OnlyAll            // a single step of a failure, or a repetition
-	OnlyBrief          // a message that stands for such steps
+	OnlyBrief          // a message that summarises such steps
 )
 
-// NewID makes the id of an event. The parts are what distinguishes it from all other
-// events of its kind: incident, host, VM, and whatever else; empty ones are left
-// out.
+// NewID builds an event ID. The parts, such as incident, host and VM, must distinguish the event from
+// all others of its kind. Empty parts are omitted.
 func NewID(kind string, parts ...string) string {
 	id := []string{kind}
 	for _, p := range parts {
@@ -93,13 +93,13 @@ func NewID(kind string, parts ...string) string {
 	return clean(strings.Join(id, "/"), maxID)
 }
 
-// Bounds of what a target is sent, in bytes.
+// Size limits of an event's fields, in bytes.
 const (
 	maxID   = 256
 	maxText = 4096
 )
 
-// Thread names what belongs together: the incident, else the event itself.
+// Thread returns an ID that groups related events: that of the incident, or else the event's own.
 func (e Event) Thread() string {
 	if e.Incident != "" {
 		return NewID("incident", string(e.Incident))
@@ -107,9 +107,8 @@ func (e Event) Thread() string {
 	return e.ID
 }
 
-// tidy makes an event fit to be sent: text on one line and bounded, no control
-// characters anywhere.
-func (e Event) tidy() Event {
+// sanitized returns e with all text fields cleaned, and with Warning in place of an invalid severity.
+func (e Event) sanitized() Event {
 	e.ID, e.Kind, e.Cluster = clean(e.ID, maxID), clean(e.Kind, maxID), clean(e.Cluster, maxID)
 	e.Host, e.By = haven.HostID(clean(string(e.Host), maxID)), haven.HostID(clean(string(e.By), maxID))
 	e.VM, e.Incident = haven.VMID(clean(string(e.VM), maxID)), haven.IncidentID(clean(string(e.Incident), maxID))
@@ -121,8 +120,7 @@ func (e Event) tidy() Event {
 	return e
 }
 
-// clean replaces control characters, line breaks among them, and what is not
-// UTF-8, and cuts what is too long.
+// clean replaces control characters, line breaks and invalid UTF-8, and truncates s to limit bytes.
 func clean(s string, limit int) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 || r == '\u2028' || r == '\u2029' {

@@ -7,18 +7,17 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// Class groups kinds, for receivers that sort by it; SNMP has a notification
-// type for each.
+// Class groups event kinds, so that receivers can filter them. Each class has its own SNMP notification type.
 type Class string
 
 // The classes.
 const (
-	ClassIncident Class = "incident" // a host is in trouble, or out of it
-	ClassFence    Class = "fence"    // what is done about it, and what came of it
-	ClassHold     Class = "hold"     // recovery does not go on
+	ClassIncident Class = "incident" // a host has failed or recovered
+	ClassFence    Class = "fence"    // fencing actions and their results
+	ClassHold     Class = "hold"     // recovery is paused
 	ClassVM       Class = "vm"
-	ClassHost     Class = "host"     // what an agent tells about its own host or side
-	ClassDecision Class = "decision" // what an operator did
+	ClassHost     Class = "host"     // an agent's report about its own host or partition
+	ClassDecision Class = "decision" // an operator's action
 	ClassDevice   Class = "device"   // a fence device
 	ClassSummary  Class = "summary"
 	ClassTest     Class = "test"
@@ -29,15 +28,15 @@ func Classes() []Class {
 	return []Class{ClassIncident, ClassFence, ClassHold, ClassVM, ClassHost, ClassDecision, ClassDevice, ClassSummary, ClassTest}
 }
 
-// Kind is what is known of all events of one kind.
+// Kind holds the properties that all events of one kind share.
 type Kind struct {
 	Name     string
 	Class    Class
 	Severity Severity
-	// Standing says that it is a state that lasts: when it is told again it is a
-	// reminder. Others are happenings: told again after a while, they happened again.
+	// Standing marks an ongoing condition, for which a repeated event is a reminder. For other kinds, a
+	// repeated event is a new occurrence.
 	Standing bool
-	// Title is the subject of a mail, and Do is what to do. See Complete for their placeholders.
+	// Title and Do are the defaults of Event.Title and Event.Do. See Complete for their placeholders.
 	Title string
 	Do    string
 }
@@ -49,7 +48,7 @@ const (
 	checkUplink = "Check the cable, the switch port and the VLANs of {host}. " + seeStatus
 )
 
-// adviceOf returns the advice of a hold, with its names still to be filled in.
+// adviceOf returns the advice for a hold reason, with its placeholders unexpanded.
 func adviceOf(reason string) string { return holds.Of(reason).Advice.String() }
 
 // ImpostorAdvice says what to do about another machine that uses the name of {host}.
@@ -69,7 +68,7 @@ const (
 	KindUncheckedStart = "unchecked-start"
 )
 
-// The kinds of events that are no notices of the recovery.
+// The event kinds that do not come from notices of package recovery.
 const (
 	KindTest       = "test"
 	KindSummary    = "summary"
@@ -307,8 +306,8 @@ func NewCatalogue() Catalogue {
 	return c
 }
 
-// Lookup returns what is known of a kind. What it does not know is told too: as
-// an incident's warning that may be repeated.
+// Lookup returns the kind with the given name. An unknown name yields a generic warning of
+// ClassIncident, so that its events are still delivered.
 func (c Catalogue) Lookup(name string) Kind {
 	if k, ok := c[name]; ok {
 		return k

@@ -15,46 +15,46 @@ import (
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
-// Sender sends to one target. Send ends when its context does, and its errors
-// hold no secret.
+// Sender delivers messages to one target. Send must return when its context ends, and its errors must
+// not contain secrets.
 type Sender interface {
 	Send(ctx context.Context, m Message) error
 }
 
-// Error is what a Sender returns when there is more to say than that it failed.
+// Error is a delivery error with information on whether and when to retry.
 type Error struct {
 	Err error
-	// After is how long the target wants to be left alone.
+	// After is the delay that the target requested before the next attempt.
 	After time.Duration
-	// ForGood says that the target will never take this message.
-	ForGood bool
+	// Permanent is set if the target will never accept this message.
+	Permanent bool
 }
 
-// Error is the text of the cause.
+// Error returns the message of the cause.
 func (e *Error) Error() string { return e.Err.Error() }
 
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Target is one place that is told.
+// Target is a destination for notifications.
 type Target struct {
 	Name   string // unique among the targets
-	Type   string // email, snmp or webhook, for people
+	Type   string // email, snmp or webhook; for display only
 	Least  Severity
 	Brief  bool          // see Audience
 	Gap    time.Duration // see Limits
 	Sender Sender
 }
 
-// Meter counts what becomes of messages. Its methods must not wait.
+// Meter records delivery metrics. Its methods must not block.
 type Meter interface {
 	Sent(target string)
 	Failed(target string)
-	// Queued sets how many events wait, and how many were dropped so far.
+	// Queued records the queue length and the total number of dropped events.
 	Queued(target string, waiting int, dropped uint64)
 }
 
-// Config is what a Notifier is made of.
+// Config configures a Notifier.
 type Config struct {
 	Cluster string
 	Self    haven.HostID
@@ -64,11 +64,10 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// sendTimeout bounds one sending: a mail server may take its time, and nobody
-// waits for it but its own queue.
+// sendTimeout bounds one delivery. It can allow for slow mail servers, because only that target's queue waits.
 const sendTimeout = 45 * time.Second
 
-// testTimeout bounds the sending of a test, for which somebody waits.
+// testTimeout bounds a test delivery, for which an operator is waiting.
 const testTimeout = 10 * time.Second
 
 // Notifier sends events to its targets, each at its own pace.
@@ -83,11 +82,11 @@ type target struct {
 	cfg   *Config
 	mu    *sync.Mutex // guards queue
 	queue *Queue
-	news  chan struct{}
-	down  bool // of the loop: the last sending failed
+	wake  chan struct{}
+	down  bool // whether the last delivery failed; used only by run
 }
 
-// New makes a notifier. Run must be called for anything to be sent.
+// New returns a notifier. It sends nothing until Run is called.
 func New(cfg Config) *Notifier {
 	n := &Notifier{cfg: cfg, kinds: NewCatalogue()}
 	if cfg.Meter == nil {
@@ -98,19 +97,19 @@ func New(cfg Config) *Notifier {
 	return n
 }
 
-// SetTargets replaces the targets and limits. A target that keeps its name keeps the events that wait
-// for it, and tries them at once. It must not be called while Run runs.
+// SetTargets replaces the targets and limits. A target with an unchanged name keeps its queue, and its
+// retry delay is cleared. SetTargets must not be called while Run is running.
 func (n *Notifier) SetTargets(targets []Target, limits Limits) {
-	standing := func(kind string) bool { return n.kinds.Lookup(kind).Standing }
+	ongoing := func(kind string) bool { return n.kinds.Lookup(kind).Standing }
 	old := *n.targets.Load()
 	var all []*target
 	for _, t := range targets {
 		limits.Gap = t.Gap
-		next := &target{Target: t, cfg: &n.cfg, mu: new(sync.Mutex), queue: NewQueue(limits, standing), news: make(chan struct{}, 1)}
+		next := &target{Target: t, cfg: &n.cfg, mu: new(sync.Mutex), queue: NewQueue(limits, ongoing), wake: make(chan struct{}, 1)}
 		if i := slices.IndexFunc(old, func(o *target) bool { return o.Name == t.Name }); i >= 0 {
-			next.mu, next.queue, next.news = old[i].mu, old[i].queue, old[i].news
+			next.mu, next.queue, next.wake = old[i].mu, old[i].queue, old[i].wake
 			next.mu.Lock()
-			next.queue.limits, next.queue.notUntil = limits, time.Time{}
+			next.queue.limits, next.queue.notBefore = limits, time.Time{}
 			next.mu.Unlock()
 		}
 		all = append(all, next)
@@ -124,8 +123,8 @@ func (noMeter) Sent(string)                {}
 func (noMeter) Failed(string)              {}
 func (noMeter) Queued(string, int, uint64) {}
 
-// Notify takes an event for all targets. It never waits. What is empty of
-// severity, class, time and what to do comes from the event's kind.
+// Notify queues an event for each target whose filters it passes, without waiting for delivery. The
+// severity, title and advice default to those of the event's kind, and the time to now.
 func (n *Notifier) Notify(e Event) {
 	e = n.fill(e)
 	for _, t := range *n.targets.Load() {
@@ -156,7 +155,7 @@ func (n *Notifier) fill(e Event) Event {
 	if e.ID == "" {
 		e.ID = NewID(e.Kind, string(e.Incident), string(e.Host), string(e.VM))
 	}
-	return k.Complete(e).tidy()
+	return k.Complete(e).sanitized()
 }
 
 func (t *target) add(e Event) {
@@ -165,14 +164,14 @@ func (t *target) add(e Event) {
 	t.meter()
 	t.mu.Unlock()
 	select {
-	case t.news <- struct{}{}:
+	case t.wake <- struct{}{}:
 	default:
 	}
 }
 
 func (t *target) meter() { t.cfg.Meter.Queued(t.Name, t.queue.Len(), t.queue.Lost()) }
 
-// Run sends until the context ends. What still waits then is not sent.
+// Run delivers events until ctx ends. It does not flush the queues.
 func (n *Notifier) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	for _, t := range *n.targets.Load() {
@@ -204,7 +203,7 @@ func (t *target) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-		case <-t.news:
+		case <-t.wake:
 		}
 	}
 }
@@ -222,7 +221,7 @@ func (t *target) send(ctx context.Context, m Message) {
 		if e == nil {
 			e = &Error{}
 		}
-		t.queue.Failed(time.Now(), e.After, e.ForGood)
+		t.queue.Failed(time.Now(), e.After, e.Permanent)
 	}
 	waiting, failures := t.queue.Len(), t.queue.Failures()
 	t.meter()
@@ -248,16 +247,16 @@ func (t *target) send(ctx context.Context, m Message) {
 // at all.
 var ErrNoTarget = errors.New("no notification target")
 
-// Outcome is what became of a test.
+// Outcome is the result of a test delivery.
 type Outcome struct {
 	Target string        `json:"target"`
 	Type   string        `json:"type"`
 	Took   time.Duration `json:"-"`
-	Error  string        `json:"error,omitempty"` // empty: the target took it
+	Error  string        `json:"error,omitempty"` // empty on success
 }
 
-// Test sends a test event to the target of that name, or to all for an empty
-// one, past their queues, and waits for the outcome: ten seconds at most.
+// Test sends a test event to the named target, or to all targets if name is empty. It bypasses the
+// queues, and waits up to ten seconds for the results.
 func (n *Notifier) Test(ctx context.Context, name, by string) ([]Outcome, error) {
 	chosen := slices.DeleteFunc(slices.Clone(*n.targets.Load()), func(t *target) bool { return name != "" && t.Name != name })
 	if len(chosen) == 0 {

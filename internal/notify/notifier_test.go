@@ -49,7 +49,7 @@ func (s *sender) ids() (ids []string) {
 	return ids
 }
 
-// hung takes a message and answers only when it must.
+// hung is a Sender that blocks until its context ends.
 type hung struct{}
 
 func (hung) Send(ctx context.Context, _ Message) error { <-ctx.Done(); return ctx.Err() }
@@ -86,9 +86,8 @@ func running(t *testing.T, cfg Config) *Notifier {
 	return n
 }
 
-// A target that hangs delays neither the others nor whoever has something to
-// tell (P8): Notify takes no time at all.
-func TestHungTargetDelaysNobody(t *testing.T) {
+// P8: a hung target delays neither the other targets nor the caller of Notify.
+func TestHungTargetDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// A target that kept pace with the flood would get its first events one by one, and no summary.
 		flooded := make(chan struct{})
@@ -119,7 +118,7 @@ func TestHungTargetDelaysNobody(t *testing.T) {
 
 // A server that is down for ten minutes gets everything afterwards, the most
 // severe first, and is not hammered meanwhile.
-func TestDownForTenMinutes(t *testing.T) {
+func TestEventsAreDeliveredAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, tries := &sender{}, 0
 		s.fail = func() error { tries++; return errors.New("connection refused") }
@@ -141,7 +140,7 @@ func TestDownForTenMinutes(t *testing.T) {
 	})
 }
 
-func TestLeastSeverityAndWhatIsFilledIn(t *testing.T) {
+func TestNotifyFiltersBySeverityAndFillsDefaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all, urgent := &sender{}, &sender{}
 		n := running(t, Config{Targets: []Target{{Name: "all", Sender: all}, {Name: "urgent", Least: Critical, Sender: urgent}}})
@@ -160,7 +159,7 @@ func TestLeastSeverityAndWhatIsFilledIn(t *testing.T) {
 	})
 }
 
-func TestTestOfTargets(t *testing.T) {
+func TestTestNotificationReportsEachTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		good := &sender{}
 		n := running(t, Config{Targets: []Target{{Name: "mail", Type: "email", Sender: good}, {Name: "dead", Type: "webhook", Sender: hung{}}}})
@@ -180,8 +179,8 @@ func TestTestOfTargets(t *testing.T) {
 	})
 }
 
-// Every kind has a class of the MIB, a severity and, when something may have to
-// be done, words on it; no placeholder is left.
+// Every kind has a unique name, a class of the MIB and a severity. Critical kinds have advice, and all
+// placeholders are expanded.
 func TestKinds(t *testing.T) {
 	seen := map[string]bool{}
 	for _, k := range catalogue() {

@@ -9,52 +9,49 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Limits bounds what one target is sent and what is kept for it.
+// Limits holds the rate limits, the retry policy and the queue size for one target.
 type Limits struct {
-	// PerMinute is the most messages within any minute. What is more becomes one
-	// summary. At least 1.
+	// PerMinute is the maximum number of messages in any minute, at least 1. Further events are combined
+	// into a summary.
 	PerMinute int
-	// Gap is the least time between a delivery and the next message.
+	// Gap is the minimum time between a delivery and the next message.
 	Gap time.Duration
-	// Pending is the most events that wait. What is more is dropped, the least
-	// severe first. At least 1.
+	// Pending is the maximum queue length, at least 1. Beyond it, the least severe events are dropped.
 	Pending int
-	// Remind is how long a standing event is not told again: what comes meanwhile
-	// is counted.
+	// Remind is the minimum time before an event for an ongoing condition is sent again. Repetitions
+	// during that time are only counted.
 	Remind time.Duration
-	// Repeat is the same for a happening; it only swallows stutter.
+	// Repeat is like Remind for all other events. It suppresses only rapid duplicates.
 	Repeat time.Duration
-	// FirstPause and MostPause are the pauses after the first failure, and at most;
-	// each is twice the one before.
-	FirstPause, MostPause time.Duration
+	// FirstPause is the retry delay after the first failure. It doubles with each failure, up to MaxPause.
+	FirstPause, MaxPause time.Duration
 	// MaxAge is how old a waiting event may become before it is dropped.
 	MaxAge time.Duration
-	// Refusals is how often a target may refuse a message for good before it is
-	// dropped, so that one that it can never take does not hold up the others.
+	// Refusals is the number of permanent errors after which a message is dropped, so that it does not
+	// block the queue.
 	Refusals int
 }
 
-// DefaultLimits are those of the configuration's defaults.
+// DefaultLimits returns the limits that match the default configuration.
 func DefaultLimits() Limits {
 	return Limits{
 		PerMinute: 10, Pending: 500, Remind: time.Hour, Repeat: time.Minute,
-		FirstPause: 5 * time.Second, MostPause: 5 * time.Minute, MaxAge: 24 * time.Hour, Refusals: 5,
+		FirstPause: 5 * time.Second, MaxPause: 5 * time.Minute, MaxAge: 24 * time.Hour, Refusals: 5,
 	}
 }
 
-// first is how many events a summary names.
-const first = 5
+// summaryEvents is the number of events that a summary lists individually.
+const summaryEvents = 5
 
-// maxTold bounds the memory of what was told.
-const maxTold = 4096
+// maxHistory bounds the number of event IDs that a queue remembers.
+const maxHistory = 4096
 
-// Message is what a target is sent: one event, or a summary of several.
+// Message is one delivery to a target: a single event, or a summary of several.
 type Message struct {
 	Event
-	// Count is how often the event was told since it was sent last, this time
-	// included.
+	// Count is how often the event was reported since its last delivery, including this time.
 	Count int
-	// Number tells the sendings of one event apart: 0 is the first.
+	// Number counts the earlier deliveries of the same event.
 	Number int
 	// Dropped is how many events were dropped since the last message.
 	Dropped int
@@ -70,23 +67,23 @@ type KindCount struct {
 	Count int    `json:"count"`
 }
 
-// Queue decides what one target is sent, and when. It is pure: it has no clock
-// and sends nothing. It is not safe for concurrent use.
+// Queue decides which messages are sent to one target, and when. It reads no clock and does no I/O. It
+// is not safe for concurrent use.
 type Queue struct {
-	limits   Limits
-	standing func(kind string) bool // says whether a kind is standing
-	waiting  []*entry               // in the order in which they came
-	told     map[string]*memo
-	seq      int64
+	limits  Limits
+	ongoing func(kind string) bool // see Kind.Standing
+	waiting []*entry               // in order of arrival
+	history map[string]*record
+	seq     int64
 
-	sends    []time.Time // within the last minute, whether they succeeded or not
-	flight   []*entry    // what Next returned and is neither sent nor failed
-	reported int         // drops that the message in flight tells
-	dropped  int         // not told yet
-	failures int         // in a row
-	notUntil time.Time
-	batches  int64
-	lost     uint64
+	sends     []time.Time // delivery attempts within the last minute
+	inFlight  []*entry    // the entries that Next returned, until Sent or Failed is called
+	reported  int         // the Dropped count of the message in flight
+	dropped   int         // dropped events that the target has not been informed of
+	failures  int         // consecutive failed deliveries
+	notBefore time.Time
+	batches   int64
+	lost      uint64
 }
 
 type entry struct {
@@ -96,40 +93,40 @@ type entry struct {
 	number   int
 	refusals int
 	added    time.Time
-	flying   bool
+	sending  bool
 }
 
-// memo is what is remembered of an event that was sent, or waits.
-type memo struct {
-	sent    time.Time // zero: never
-	number  int       // of the next sending
-	skipped int       // told since, and not sent
+// record is the delivery history of one event ID.
+type record struct {
+	sent    time.Time // time of the last delivery; zero if there was none
+	number  int       // Message.Number of the next delivery
+	skipped int       // repetitions suppressed since the last delivery
 	used    int64
 }
 
-// NewQueue makes a queue. The function says which kinds are standing.
-func NewQueue(l Limits, standing func(kind string) bool) *Queue {
+// NewQueue returns an empty queue. ongoing reports whether a kind describes an ongoing condition.
+func NewQueue(l Limits, ongoing func(kind string) bool) *Queue {
 	l.PerMinute, l.Pending = max(l.PerMinute, 1), max(l.Pending, 1)
-	return &Queue{limits: l, standing: standing, told: map[string]*memo{}}
+	return &Queue{limits: l, ongoing: ongoing, history: map[string]*record{}}
 }
 
-// Add takes an event that came now.
+// Add queues an event. A repetition of a queued or recently sent event is only counted.
 func (q *Queue) Add(now time.Time, e Event) {
 	q.seq++
 	if w := q.find(e.ID); w != nil {
 		w.count++
 		if e.Severity >= w.Severity {
-			w.Event = e // the latest words
+			w.Event = e // Keep the latest text.
 		}
 		return
 	}
-	m := q.memo(e.ID)
-	if quiet := q.quiet(e.Kind); !m.sent.IsZero() && now.Sub(m.sent) < quiet {
+	m := q.record(e.ID)
+	if quiet := q.repeatInterval(e.Kind); !m.sent.IsZero() && now.Sub(m.sent) < quiet {
 		m.skipped++
 		return
 	}
 	w := &entry{Event: e, seq: q.seq, count: 1 + m.skipped, number: m.number, added: now}
-	if m.number > 0 && q.standing(e.Kind) {
+	if m.number > 0 && q.ongoing(e.Kind) {
 		w.Reminder = true
 	}
 	q.waiting = append(q.waiting, w)
@@ -138,50 +135,50 @@ func (q *Queue) Add(now time.Time, e Event) {
 	}
 }
 
-func (q *Queue) quiet(kind string) time.Duration {
-	if q.standing(kind) {
+func (q *Queue) repeatInterval(kind string) time.Duration {
+	if q.ongoing(kind) {
 		return q.limits.Remind
 	}
 	return q.limits.Repeat
 }
 
-// find returns the waiting entry of an event. What is on its way cannot take a
-// repetition any more.
+// find returns the queued entry for an event ID, or nil. It ignores entries in flight, into which a
+// repetition can no longer be merged.
 func (q *Queue) find(id string) *entry {
 	for _, w := range q.waiting {
-		if w.ID == id && !w.flying {
+		if w.ID == id && !w.sending {
 			return w
 		}
 	}
 	return nil
 }
 
-// memo returns what is remembered of an event, and forgets what was not heard of
-// for longest when that is too much.
-func (q *Queue) memo(id string) *memo {
-	m := q.told[id]
+// record returns the history of an event ID, and creates it if necessary. If the table is full, it
+// evicts the least recently used record.
+func (q *Queue) record(id string) *record {
+	m := q.history[id]
 	if m == nil {
-		if len(q.told) >= maxTold {
+		if len(q.history) >= maxHistory {
 			oldest, least := "", int64(0)
-			for k, v := range q.told {
+			for k, v := range q.history {
 				if oldest == "" || v.used < least {
 					oldest, least = k, v.used
 				}
 			}
-			delete(q.told, oldest)
+			delete(q.history, oldest)
 		}
-		m = &memo{}
-		q.told[id] = m
+		m = &record{}
+		q.history[id] = m
 	}
 	m.used = q.seq
 	return m
 }
 
-// victim is what is dropped first: the least severe, of those the oldest, and
-// what is on its way last of all of its severity.
+// victim returns the entry to drop from a full queue. Among the least severe entries it prefers those
+// that are not in flight, and then the oldest.
 func (q *Queue) victim() *entry {
 	return slices.MinFunc(q.waiting, func(a, b *entry) int {
-		return cmp.Or(cmp.Compare(a.Severity, b.Severity), compareBool(a.flying, b.flying), cmp.Compare(a.seq, b.seq))
+		return cmp.Or(cmp.Compare(a.Severity, b.Severity), compareBool(a.sending, b.sending), cmp.Compare(a.seq, b.seq))
 	})
 }
 
@@ -197,8 +194,8 @@ func compareBool(a, b bool) int {
 
 func (q *Queue) drop(w *entry) {
 	q.remove(w)
-	if w.flying {
-		return // It is on its way: whether it is lost shows when that ends.
+	if w.sending {
+		return // It counts as lost only if its delivery fails.
 	}
 	q.dropped++
 	q.lost++
@@ -208,11 +205,11 @@ func (q *Queue) remove(w *entry) {
 	q.waiting = slices.DeleteFunc(q.waiting, func(o *entry) bool { return o == w })
 }
 
-// Next returns what is to be sent now. When there is nothing, it returns when to
-// ask again; zero means not before the next Add. After it returned a message,
-// Sent or Failed must be called before it is asked again.
-func (q *Queue) Next(now time.Time) (m Message, ok bool, again time.Time) {
-	if len(q.flight) > 0 {
+// Next returns the message to send now. If there is none, it returns the time at which to call again;
+// zero means after the next Add. After it returns a message, the caller must call Sent or Failed to
+// get another.
+func (q *Queue) Next(now time.Time) (m Message, ok bool, retryAt time.Time) {
+	if len(q.inFlight) > 0 {
 		return Message{}, false, time.Time{}
 	}
 	q.expire(now)
@@ -220,8 +217,8 @@ func (q *Queue) Next(now time.Time) (m Message, ok bool, again time.Time) {
 	switch {
 	case len(q.waiting) == 0:
 		return Message{}, false, time.Time{}
-	case now.Before(q.notUntil):
-		return Message{}, false, q.notUntil
+	case now.Before(q.notBefore):
+		return Message{}, false, q.notBefore
 	case len(q.sends) >= q.limits.PerMinute:
 		return Message{}, false, q.sends[0].Add(time.Minute)
 	}
@@ -232,18 +229,18 @@ func (q *Queue) Next(now time.Time) (m Message, ok bool, again time.Time) {
 	if len(q.sends) < q.limits.PerMinute-1 || len(batch) == 1 {
 		batch = batch[:1]
 		m = Message{Event: batch[0].Event, Count: batch[0].count, Number: batch[0].number}
-	} else { // the last one within this minute tells everything
+	} else { // The last message that the rate limit allows summarises the whole queue.
 		m = q.summary(now, batch)
 	}
 	for _, w := range batch {
-		w.flying = true
+		w.sending = true
 	}
-	q.flight, q.reported, m.Dropped = batch, q.dropped, q.dropped
+	q.inFlight, q.reported, m.Dropped = batch, q.dropped, q.dropped
 	q.sends = append(q.sends, now)
 	return m, true, time.Time{}
 }
 
-// expire drops what has waited for too long.
+// expire drops the entries that are older than MaxAge.
 func (q *Queue) expire(now time.Time) {
 	for _, w := range slices.Clone(q.waiting) {
 		if now.Sub(w.added) > q.limits.MaxAge {
@@ -254,17 +251,17 @@ func (q *Queue) expire(now time.Time) {
 
 func (q *Queue) summary(now time.Time, batch []*entry) Message {
 	q.batches++
-	most := batch[0]
+	worst := batch[0]
 	m := Message{Count: 0}
 	m.Event = Event{
-		ID:   NewID(KindSummary, string(most.By), now.UTC().Format("20060102T150405Z"), fmt.Sprint(q.batches)),
-		Kind: KindSummary, Severity: most.Severity, Cluster: most.Cluster, By: most.By, Time: now,
+		ID:   NewID(KindSummary, string(worst.By), now.UTC().Format("20060102T150405Z"), fmt.Sprint(q.batches)),
+		Kind: KindSummary, Severity: worst.Severity, Cluster: worst.Cluster, By: worst.By, Time: now,
 	}
 	counts := map[string]int{}
 	for _, w := range batch {
 		counts[w.Kind] += w.count
 		m.Count += w.count
-		if len(m.First) < first {
+		if len(m.First) < summaryEvents {
 			m.First = append(m.First, w.Event)
 		}
 	}
@@ -274,71 +271,70 @@ func (q *Queue) summary(now time.Time, batch []*entry) Message {
 	slices.SortFunc(m.Summary, func(a, b KindCount) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Kind, b.Kind))
 	})
-	m.Title = clean(fmt.Sprintf("%s (and %s)", most.Title, plain.Count(m.Count-1, "more event")), maxID)
-	m.Text = fmt.Sprintf("%s in a short time. The most severe: %s", plain.Count(m.Count, "event"), most.Text)
-	m.Do = cmp.Or(most.Do, seeStatus)
+	m.Title = clean(fmt.Sprintf("%s (and %s)", worst.Title, plain.Count(m.Count-1, "more event")), maxID)
+	m.Text = fmt.Sprintf("%s in a short time. The most severe: %s", plain.Count(m.Count, "event"), worst.Text)
+	m.Do = cmp.Or(worst.Do, seeStatus)
 	return m
 }
 
-// Sent says that what Next returned was sent.
+// Sent records that the message from Next was delivered.
 func (q *Queue) Sent(now time.Time) {
-	for _, w := range q.flight {
+	for _, w := range q.inFlight {
 		q.remove(w)
-		m := q.memo(w.ID)
+		m := q.record(w.ID)
 		m.sent, m.number, m.skipped = now, w.number+1, 0
 		q.absorb(m, w)
 	}
 	q.dropped -= q.reported
-	q.land()
-	q.failures, q.notUntil = 0, now.Add(q.limits.Gap)
+	q.clearInFlight()
+	q.failures, q.notBefore = 0, now.Add(q.limits.Gap)
 }
 
-// absorb takes what came of an event while it was on its way: a repetition is only
-// counted, unless it is more severe than what was told.
-func (q *Queue) absorb(m *memo, told *entry) {
-	again := q.find(told.ID)
+// absorb handles a repetition that arrived while the event was in flight. The repetition stays queued
+// if it is more severe than the delivered event, and is otherwise only counted.
+func (q *Queue) absorb(m *record, sent *entry) {
+	repeat := q.find(sent.ID)
 	switch {
-	case again == nil:
-	case again.Severity > told.Severity:
-		again.number, again.Reminder = m.number, again.Reminder || q.standing(again.Kind)
+	case repeat == nil:
+	case repeat.Severity > sent.Severity:
+		repeat.number, repeat.Reminder = m.number, repeat.Reminder || q.ongoing(repeat.Kind)
 	default:
-		m.skipped += again.count
-		q.remove(again)
+		m.skipped += repeat.count
+		q.remove(repeat)
 	}
 }
 
-// Failed says that what Next returned was not sent. The target asked to be left
-// alone for the given time, if it is more than zero; for good says that it will
-// never take the message.
-func (q *Queue) Failed(now time.Time, after time.Duration, forGood bool) {
+// Failed records that the message from Next was not delivered, and schedules a retry. after is the
+// delay that the target requested, or zero. permanent means that it will never accept the message.
+func (q *Queue) Failed(now time.Time, after time.Duration, permanent bool) {
 	pause := q.limits.FirstPause
 	for range min(q.failures, 30) {
-		pause = min(2*pause, q.limits.MostPause)
+		pause = min(2*pause, q.limits.MaxPause)
 	}
 	q.failures++
-	q.notUntil = now.Add(max(pause, min(after, 2*q.limits.MostPause)))
-	for _, w := range q.flight {
-		w.flying = false
-		if forGood {
+	q.notBefore = now.Add(max(pause, min(after, 2*q.limits.MaxPause)))
+	for _, w := range q.inFlight {
+		w.sending = false
+		if permanent {
 			w.refusals++
 		}
 		if q.isWaiting(w) && w.refusals < q.limits.Refusals {
 			continue
 		}
-		q.drop(w) // It was squeezed out on its way, or is refused for good.
+		q.drop(w) // It was evicted while in flight, or has been refused too often.
 	}
-	q.land()
+	q.clearInFlight()
 }
 
 func (q *Queue) isWaiting(w *entry) bool { return slices.Contains(q.waiting, w) }
 
-func (q *Queue) land() { q.flight, q.reported = nil, 0 }
+func (q *Queue) clearInFlight() { q.inFlight, q.reported = nil, 0 }
 
-// Len is how many events wait.
+// Len returns the number of queued events.
 func (q *Queue) Len() int { return len(q.waiting) }
 
-// Lost is how many events were dropped since the queue was made.
+// Lost returns the total number of dropped events.
 func (q *Queue) Lost() uint64 { return q.lost }
 
-// Failures is how many sendings failed in a row.
+// Failures returns the number of consecutive failed deliveries.
 func (q *Queue) Failures() int { return q.failures }

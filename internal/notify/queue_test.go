@@ -17,17 +17,17 @@ func event(kind, id string, s Severity) Event {
 	return Event{ID: id, Kind: kind, Severity: s, Text: "text of " + id, By: "kvm-01", Cluster: "prod-a"}
 }
 
-func standing(kind string) bool { return NewCatalogue().Lookup(kind).Standing }
+func ongoing(kind string) bool { return NewCatalogue().Lookup(kind).Standing }
 
 func newQueue(change func(*Limits)) *Queue {
 	l := DefaultLimits()
 	if change != nil {
 		change(&l)
 	}
-	return NewQueue(l, standing)
+	return NewQueue(l, ongoing)
 }
 
-// next takes what must be there.
+// next returns the next message, and fails the test if there is none.
 func next(t *testing.T, q *Queue, now time.Time) Message {
 	t.Helper()
 	m, ok, again := q.Next(now)
@@ -45,7 +45,7 @@ func none(t *testing.T, q *Queue, now, again time.Time) {
 	}
 }
 
-func TestQueueTellsOnceAndReminds(t *testing.T) {
+func TestQueueSendsOnceAndReminds(t *testing.T) {
 	q := newQueue(nil)
 	held := event("hold-lasts", "hold-lasts/i1", Critical)
 	q.Add(at(0), held)
@@ -63,11 +63,11 @@ func TestQueueTellsOnceAndReminds(t *testing.T) {
 	}
 	q.Sent(at(61 * time.Minute))
 
-	// A happening that comes again is news again, and no reminder.
+	// A one-off event that recurs is a new occurrence, not a reminder.
 	ended := event("vm-ended", "vm-ended/v1", Warning)
 	q.Add(at(61*time.Minute), ended)
 	next(t, q, at(61*time.Minute))
-	q.Add(at(61*time.Minute+time.Second), ended) // while it is on its way: stutter
+	q.Add(at(61*time.Minute+time.Second), ended) // a duplicate while the first is in flight
 	q.Sent(at(61*time.Minute + 2*time.Second))
 	none(t, q, at(61*time.Minute+3*time.Second), time.Time{})
 	q.Add(at(63*time.Minute), ended)
@@ -75,7 +75,7 @@ func TestQueueTellsOnceAndReminds(t *testing.T) {
 		t.Errorf("again: %+v", m)
 	}
 	worse := ended
-	worse.Severity = Critical // what is worse than what is on its way is news
+	worse.Severity = Critical // A repetition that is more severe than the one in flight is sent.
 	q.Add(at(63*time.Minute+time.Second), worse)
 	q.Sent(at(63*time.Minute + 2*time.Second))
 	if m := next(t, q, at(63*time.Minute+3*time.Second)); m.Severity != Critical || m.Number != 2 {
@@ -109,7 +109,7 @@ func TestQueueStormBecomesASummary(t *testing.T) {
 	next(t, q, at(1*time.Second))
 	q.Sent(at(1 * time.Second))
 	m := next(t, q, at(2*time.Second))
-	if m.Kind != KindSummary || m.Count != 20 || m.Severity != Info || len(m.First) != first || len(m.Summary) != 1 || m.Summary[0] != (KindCount{"vm-started", 20}) {
+	if m.Kind != KindSummary || m.Count != 20 || m.Severity != Info || len(m.First) != summaryEvents || len(m.Summary) != 1 || m.Summary[0] != (KindCount{"vm-started", 20}) {
 		t.Errorf("summary: %+v", m)
 	}
 	q.Sent(at(2 * time.Second))
@@ -132,7 +132,7 @@ func TestQueueRetriesWithGrowingPauses(t *testing.T) {
 		now = now.Add(want * time.Second)
 	}
 	next(t, q, now)
-	q.Failed(now, time.Hour, false) // a target may ask for patience, but not for an hour
+	q.Failed(now, time.Hour, false) // The delay that a target requests is capped.
 	none(t, q, now, now.Add(10*time.Minute))
 	now = now.Add(10 * time.Minute)
 	next(t, q, now)
@@ -170,7 +170,7 @@ func TestQueueDropsTheLeastSevereAndSaysSo(t *testing.T) {
 	}
 }
 
-func TestQueueGivesUpWhatIsRefusedForGoodOrTooOld(t *testing.T) {
+func TestQueueDropsRejectedAndExpiredEvents(t *testing.T) {
 	q := newQueue(func(l *Limits) { l.Refusals = 2 })
 	q.Add(at(0), event("fencing", "f", Critical))
 	next(t, q, at(0))
@@ -189,18 +189,17 @@ func TestQueueGivesUpWhatIsRefusedForGoodOrTooOld(t *testing.T) {
 
 func TestQueueMemoryIsBounded(t *testing.T) {
 	q := newQueue(func(l *Limits) { l.Pending = 1 })
-	for i := range 2 * maxTold {
+	for i := range 2 * maxHistory {
 		q.Add(at(time.Duration(i)), event("vm-moved", fmt.Sprint(i), Info))
 	}
-	if len(q.told) > maxTold || q.Len() > 1 {
-		t.Errorf("%d remembered, %d wait", len(q.told), q.Len())
+	if len(q.history) > maxHistory || q.Len() > 1 {
+		t.Errorf("%d remembered, %d wait", len(q.history), q.Len())
 	}
 }
 
-// TestQueueAgainstItsBook holds random histories against the promises, by plain
-// book-keeping of what went in and what came out: nothing is lost while it fits, nothing severe is dropped before what is less so, never
-// more than so many messages in a minute, and a pause after each failure.
-func TestQueueAgainstItsBook(t *testing.T) {
+// Random operations must keep the queue's invariants: nothing is dropped while there is room, less
+// severe events are dropped first, the rate limit holds, and each failure is followed by a pause.
+func TestQueueKeepsItsInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		l := DefaultLimits()
 		l.PerMinute, l.Pending = rapid.IntRange(1, 5).Draw(t, "perMinute"), rapid.IntRange(1, 12).Draw(t, "pending")
@@ -211,7 +210,7 @@ func TestQueueAgainstItsBook(t *testing.T) {
 		severities := map[string]Severity{}
 		var sends []time.Time
 		var failedAt time.Time
-		var flight []string // ids that are on their way, as the message names them
+		var inFlight []string // IDs of the events in the current message
 		waiting := func() (ids []string) {
 			for _, w := range q.waiting {
 				ids = append(ids, w.ID)
@@ -250,12 +249,12 @@ func TestQueueAgainstItsBook(t *testing.T) {
 			case "next":
 				m, ok, again := q.Next(now)
 				if !ok {
-					if len(flight) == 0 && q.Len() > 0 && !again.After(now) {
+					if len(inFlight) == 0 && q.Len() > 0 && !again.After(now) {
 						t.Fatalf("%d wait, and nobody says until when", q.Len())
 					}
 					continue
 				}
-				if len(flight) > 0 {
+				if len(inFlight) > 0 {
 					t.Fatal("two messages at once")
 				}
 				if !failedAt.IsZero() && now.Sub(failedAt) < l.FirstPause {
@@ -271,11 +270,11 @@ func TestQueueAgainstItsBook(t *testing.T) {
 				if recent > l.PerMinute {
 					t.Fatalf("%d messages in a minute, %d may be", recent, l.PerMinute)
 				}
-				flight = []string{m.ID}
+				inFlight = []string{m.ID}
 				if m.Kind == KindSummary {
-					flight = waiting()
-					if total := sum(m.Summary); total < len(flight) || total != m.Count {
-						t.Fatalf("the summary counts %d of %d", total, len(flight))
+					inFlight = waiting()
+					if total := sum(m.Summary); total < len(inFlight) || total != m.Count {
+						t.Fatalf("the summary counts %d of %d", total, len(inFlight))
 					}
 				} else {
 					for _, id := range waiting() {
@@ -285,28 +284,28 @@ func TestQueueAgainstItsBook(t *testing.T) {
 					}
 				}
 			case "sent":
-				if len(flight) > 0 {
+				if len(inFlight) > 0 {
 					q.Sent(now)
-					for _, id := range flight {
+					for _, id := range inFlight {
 						taken[id] = true
 					}
-					flight, failedAt = nil, time.Time{}
+					inFlight, failedAt = nil, time.Time{}
 				}
 			case "failed":
-				if len(flight) > 0 {
+				if len(inFlight) > 0 {
 					dropped := q.Lost()
 					q.Failed(now, 0, false)
-					for _, id := range flight {
+					for _, id := range inFlight {
 						if !slices.Contains(waiting(), id) && q.Lost() == dropped {
 							t.Fatalf("%s is lost after a failure", id)
 						}
 					}
-					flight, failedAt = nil, now
+					inFlight, failedAt = nil, now
 				}
 			}
 		}
 		// In the end a target that works gets everything that was not dropped.
-		if len(flight) > 0 {
+		if len(inFlight) > 0 {
 			q.Failed(now, 0, false)
 		}
 		for range 200 {

@@ -12,7 +12,7 @@ type senderFunc func(Message) error
 
 func (f senderFunc) Send(_ context.Context, m Message) error { return f(m) }
 
-func TestACorrectedTargetGetsWhatWaitedForIt(t *testing.T) {
+func TestReconfiguredTargetKeepsItsQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := map[string][]string{}
 		works := func(name string) Target {

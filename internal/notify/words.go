@@ -7,10 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Complete gives an event the title and the advice of its kind, unless it has its own.
-//
-// In both, {host}, {vm} and {incident} are the event's. In a title, {subject} is its VM, its host or
-// else the failover as a whole, and {cause} is its hold.
+// Complete fills in an event's empty title and advice from its kind. Advice may use the placeholders
+// {host}, {vm} and {incident}. A title may use {host}, {cause} for the hold reason, and {subject} for
+// the VM, or else the host, or else "Failover".
 func (k Kind) Complete(e Event) Event {
 	if e.Title == "" {
 		e.Title = k.title(e)
@@ -32,8 +31,8 @@ func (k Kind) title(e Event) string {
 	).Replace(title)
 }
 
-// Advise returns what to do about an event. A command that needs a name that the event does not have
-// gives way to a more general one.
+// Advise returns the advice for an event. If a suggested command needs a name that the event lacks, a
+// more general command replaces it.
 func (k Kind) Advise(e Event) string {
 	do, vm := k.Do, cmp.Or(e.VMName, string(e.VM))
 	if e.Hold != "" && do != "" {

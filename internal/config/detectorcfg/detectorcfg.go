@@ -1,6 +1,5 @@
-// Package detectorcfg makes the detector's numbers from a configuration. It is the
-// only place that knows which key is which number: the agent judges by it, and
-// "haven replay --set" takes the same keys.
+// Package detectorcfg derives the failure detector's parameters from a configuration. The agent and
+// "haven replay --set" both use it, so they map keys to parameters in the same way.
 package detectorcfg
 
 import (
@@ -10,17 +9,17 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// number is one that has a key: where it is in a configuration and in the
-// detector's, as pointers of the same type.
-type number struct {
+// parameter links a configuration key to a field of detector.Config. Its two functions return pointers
+// of the same type.
+type parameter struct {
 	key string
 	in  func(*config.Config) any
 	to  func(*detector.Config) any
 }
 
-// all returns every number that has a key.
-func all() []number {
-	return []number{
+// parameters returns every detector parameter that has a configuration key.
+func parameters() []parameter {
+	return []parameter{
 		{"detection.suspect_after", func(c *config.Config) any { return &c.Detection.SuspectAfter }, func(d *detector.Config) any { return &d.SuspectAfter }},
 		{"detection.silence", func(c *config.Config) any { return &c.Detection.Silence }, func(d *detector.Config) any { return &d.Silence }},
 		{"detection.rounds", func(c *config.Config) any { return &c.Detection.Rounds }, func(d *detector.Config) any { return &d.Rounds }},
@@ -41,19 +40,19 @@ func all() []number {
 	}
 }
 
-// Of returns the numbers that a checked configuration asks for. They are valid.
+// Of returns valid detector parameters for a validated configuration.
 func Of(c *config.Config) detector.Config {
 	d := base(c.Detection.Profile)
-	for _, n := range all() {
+	for _, n := range parameters() {
 		put(n.to(&d), n.in(c))
 	}
 	d.Stores = c.ExpectedStores()
-	d.GossipLag = max(d.GossipLag, c.GossipDead()) // Before that, its word is only late.
+	d.GossipLag = max(d.GossipLag, c.GossipDead()) // Gossip cannot notice a dead host any sooner.
 	Fit(&d)
 	return d
 }
 
-// base is the detector's own idea of a profile, with the numbers that have no key.
+// base returns the detector's preset for a profile, which supplies the parameters without a key.
 func base(p config.Profile) detector.Config {
 	switch p {
 	case config.ProfileFast:
@@ -65,9 +64,9 @@ func base(p config.Profile) detector.Config {
 	return detector.Normal()
 }
 
-// Fit raises the numbers without a key to what those with one need. It lowers one: the
-// answer to a probe must not stand for longer than half of the silence, of which it would
-// leave nothing.
+// Fit adjusts the parameters without a key to be consistent with the configured ones. Only ProbeFresh
+// can shrink: a probe result that stayed valid for more than half of Silence would use up most of that
+// period.
 func Fit(d *detector.Config) {
 	d.PowerEvery = max(d.PowerEvery, d.OffGap)
 	d.OffFresh = max(d.OffFresh, time.Duration(d.OffReadings)*(d.OffGap+d.PowerEvery))
@@ -75,12 +74,12 @@ func Fit(d *detector.Config) {
 	d.GossipLag = max(d.GossipLag, d.Silence)
 }
 
-// Profiled returns what the numbers would have been under another profile. Those
-// that no profile sets stay as they were.
+// Profiled returns was with the parameters of profile p. Configured values that do not depend on the
+// profile are kept.
 func Profiled(was detector.Config, p config.Profile) detector.Config {
 	d := base(p)
 	is, fast, normal, calm := config.Default(p), config.Default(config.ProfileFast), config.Default(config.ProfileNormal), config.Default(config.ProfileCalm)
-	for _, n := range all() {
+	for _, n := range parameters() {
 		if same(n.in(fast), n.in(normal)) && same(n.in(normal), n.in(calm)) {
 			put(n.to(&d), n.to(&was))
 		} else {
@@ -92,11 +91,10 @@ func Profiled(was detector.Config, p config.Profile) detector.Config {
 	return d
 }
 
-// Keys returns where the value of each key is in d: a *time.Duration, *int,
-// *float64 or *bool.
+// Keys maps each configuration key to its field in d: a *time.Duration, *int, *float64 or *bool.
 func Keys(d *detector.Config) map[string]any {
 	m := map[string]any{}
-	for _, n := range all() {
+	for _, n := range parameters() {
 		m[n.key] = n.to(d)
 	}
 	return m

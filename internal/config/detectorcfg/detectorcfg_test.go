@@ -16,8 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// TestProfiles: an empty configuration judges by the detector's own profiles.
-func TestProfiles(t *testing.T) {
+func TestDefaultsMatchDetectorProfiles(t *testing.T) {
 	for p, want := range map[config.Profile]detector.Config{
 		config.ProfileFast: detector.Fast(), config.ProfileNormal: detector.Normal(), config.ProfileCalm: detector.Calm(),
 	} {
@@ -39,9 +38,8 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// TestKeys: every number has a key of the documentation, a place of its own, and
-// reaches the detector. What has no key is named here.
-func TestKeys(t *testing.T) {
+// Each detector parameter has its own documented key, or is listed here as having none.
+func TestParametersHaveDocumentedKeys(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
@@ -67,8 +65,8 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestAccepted guards P8: what --check accepts, the agent starts with.
-func TestAccepted(t *testing.T) {
+// P8: the agent must start with any configuration that --check accepts.
+func TestAcceptedConfigurationsAreValidForDetector(t *testing.T) {
 	accepted := 0
 	property.Check(t, func(t *rapid.T) {
 		span := func(key string, least, most time.Duration) string {

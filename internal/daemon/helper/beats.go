@@ -16,12 +16,12 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Inventories is what beats need of the VM manager.
+// Inventories provides the host's VM inventory for the heartbeats.
 type Inventories interface {
 	Poll(ctx context.Context) (haven.Inventory, error)
 }
 
-// Beats are the helper's own beats, one writer for each store.
+// Beats writes the helper's own heartbeats, with one writer for each store.
 type Beats struct {
 	// Machine goes into each heartbeat. Set it before Run.
 	Machine storagebeat.Machine
@@ -36,16 +36,16 @@ type Beats struct {
 	uptime func() time.Duration
 	stores *storeset.Set
 	log    *slog.Logger
-	// looked has a token after each new inventory.
-	looked chan struct{}
+	// polled is signalled after each new inventory.
+	polled chan struct{}
 
-	settled atomic.Value // a string
+	settled atomic.Value // the string last passed to AgentSettled
 	leaving atomic.Bool
-	last    atomic.Pointer[seen]
+	last    atomic.Pointer[observation]
 }
 
-// seen is an inventory and when it began.
-type seen struct {
+// observation is the result of one inventory poll, with the time at which the poll began.
+type observation struct {
 	at       time.Time
 	vms      []haven.VMID
 	complete bool
@@ -54,12 +54,11 @@ type seen struct {
 	disks    haven.DiskSums // of the latest complete inventory
 }
 
-// NewBeats prepares the writers, which follow the configuration.
-// Each start of a helper has a State of its own:
-// so it needs nothing on a disk, and its beats are never taken for those of a
-// helper before.
+// NewBeats prepares the heartbeat writers, which follow changes of the configuration. Each run of the
+// helper uses a random state ID. It therefore needs no persistent counter, and its heartbeats cannot
+// be confused with those of an earlier run.
 func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Beats, error) {
-	b := &Beats{config: live, vms: vms, uptime: uptime, log: log, looked: make(chan struct{}, 1)}
+	b := &Beats{config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {
@@ -69,7 +68,7 @@ func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inven
 		Config: live, Stores: stores, Open: open, Log: log,
 		Monitor: func(c storagebeat.MonitorConfig, dev storagebeat.Device) (*storagebeat.Monitor, error) {
 			c.Self, c.Writer, c.Boot, c.State, c.Incarnation, c.WriteOnly = host, storagebeat.WriterHelper, boot, state, 1, true
-			var began time.Duration // One goroutine makes the content and then writes it.
+			var began time.Duration // No lock is needed: one goroutine calls both content and Wrote.
 			content := func() storagebeat.Beat {
 				began = uptime()
 				return b.content()
@@ -85,7 +84,7 @@ func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inven
 	return b, err
 }
 
-// Run writes beats until ctx ends, and returns when all writers have ended.
+// Run writes heartbeats until ctx ends, and returns when all writers have stopped.
 func (b *Beats) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -99,8 +98,9 @@ func (b *Beats) interval() time.Duration { return b.config.Current().Timing().Wr
 // AgentSettled passes on the [config.Config.SettledMark] that the agent has saved.
 func (b *Beats) AgentSettled(mark string) { b.settled.Store(mark) }
 
-// settle ends a transition once the agent's has ended, and every new store has taken a heartbeat.
-// Until then a removed store may be the only one on which the master sees this host alive (P4).
+// settle ends the helper's [config.Transition] once the agent's has ended and a heartbeat was written
+// to every new store. Until then a removed store may be the only one on which the master sees this
+// host alive (P4).
 func (b *Beats) settle() {
 	cfg := b.config.Current()
 	t := cfg.Transition()
@@ -119,17 +119,17 @@ func (b *Beats) settle() {
 	}
 }
 
-// Farewell makes the last beats say that the helper stopped on purpose.
+// Farewell marks the remaining heartbeats as those of a helper that is stopping on purpose.
 func (b *Beats) Farewell() { b.leaving.Store(true) }
 
-// watch keeps the list of VMs for the beats, one question at a time. Writing a
-// beat never waits for it.
+// watch polls the VM inventory at each interval. Heartbeat writers use the latest result, and never
+// wait for a poll.
 func (b *Beats) watch(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		if len(b.stores.Monitors()) > 0 {
-			b.look(ctx)
+			b.poll(ctx)
 		}
 		b.settle()
 		select {
@@ -140,11 +140,11 @@ func (b *Beats) watch(ctx context.Context, interval time.Duration) {
 	}
 }
 
-func (b *Beats) look(ctx context.Context) {
+func (b *Beats) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
-	last, uptime := cmp.Or(b.last.Load(), &seen{}), b.uptime()
-	s := &seen{at: time.Now(), disks: last.disks}
+	last, uptime := cmp.Or(b.last.Load(), &observation{}), b.uptime()
+	s := &observation{at: time.Now(), disks: last.disks}
 	inv, err := b.vms.Poll(ctx)
 	if last.complete && inv.Equal(last.inv) {
 		s.vms, s.complete, s.departed = last.vms, true, last.departed
@@ -159,13 +159,13 @@ func (b *Beats) look(ctx context.Context) {
 	s.inv, s.complete = inv, s.complete && err == nil
 	b.last.Store(s)
 	select {
-	case b.looked <- struct{}{}:
+	case b.polled <- struct{}{}:
 	default:
 	}
 }
 
-// present lists the VMs that are on the host, and says whether these are all.
-// One that may be there or not is listed, and then nobody knows what is not.
+// present returns the VMs that are on the host, and whether the list is complete. A VM whose presence
+// is unknown makes the list incomplete, and is listed if its state suggests that it is there.
 func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 	complete = inv.Complete
 	for _, vm := range inv.VMs {
@@ -185,7 +185,7 @@ func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 	return slices.Compact(ids), complete
 }
 
-// content fills in what a beat says. A list is part of it for two intervals.
+// content returns the payload of the next heartbeat. It omits a VM list that is older than two intervals.
 func (b *Beats) content() storagebeat.Beat {
 	beat := storagebeat.Beat{Machine: b.Machine}
 	if s := b.last.Load(); s != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// P5: a list that may not be whole never says so.
+// P5: a list that may lack VMs is never marked as complete.
 func TestPresent(t *testing.T) {
 	const a, b, c = haven.VMID("a"), haven.VMID("b"), haven.VMID("c")
 	tests := []struct {

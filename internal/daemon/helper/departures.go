@@ -20,7 +20,7 @@ func (b *Beats) saveDepartures(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-b.looked:
+		case <-b.polled:
 		}
 		inv := b.last.Load().inv
 		if inv.Equal(recorded) {

@@ -1,22 +1,22 @@
-// Package helper answers, in a process of its own, what a host's VMs are, so
-// that a dead agent is not taken for a dead host.
+// Package helper implements haven-helper, a separate process that reports a host's VMs, so that a
+// crashed agent is not mistaken for a dead host. Its clients are Haven's agents and other helpers. The
+// wire format comes from a CloudStack pull request that was never merged, so no CloudStack release
+// calls it.
 //
-// Haven's agents and other helpers are its clients. Its wire format comes from a
-// pull request for CloudStack that was never merged: no CloudStack release calls it.
-// Every answer is one line of JSON:
+// Every response is one line of JSON:
 //
-//	GET /                            {"count":2,"virtualmachines":["a","b"]}
-//	GET /check-neighbour/HOST:PORT   {"status":"Up"} or {"status":"Down"}
-//	GET /healthz                     {"status":"ok"}, without a password
+//	GET /                           {"count":2,"virtualmachines":["a","b"]}
+//	GET /check-neighbour/HOST:PORT  {"status":"Up"} or {"status":"Down"}
+//	GET /agent                      the state of the agent's systemd [Unit]
+//	GET /healthz                    {"status":"ok"}, without a password
 //
-// The list names running and paused domains. When libvirtd does not say, the
-// answer to GET / is 503 within 2 s with the reason and a count of -1: the
-// proposed client reads the count without looking at the status first, and -1 is its own
-// word for "not known". Down is said of a neighbour only when its helper was
-// asked and gave no list.
+// The list has the running and paused domains. If libvirtd does not respond, GET / returns status 503
+// within 2 s, with the reason and a count of -1. The proposed CloudStack client reads the count
+// without checking the status, and treats -1 as unknown. A neighbour is reported as Down only if its
+// helper was queried and returned no list.
 //
-// A libvirtd that hangs costs one question at a time: requests share the answer
-// that is under way, or one that is at most half a second old.
+// At most one list query to libvirtd runs at a time, even if libvirtd hangs. Requests share the query
+// in progress, or a result that is at most half a second old.
 //
-// [Beats] tell the same on every store, for when the network does not.
+// [Beats] writes the host's VMs to every heartbeat store too, in case the network fails.
 package helper

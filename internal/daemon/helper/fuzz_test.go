@@ -17,8 +17,7 @@ func (a answering) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Status: "200 OK", Header: http.Header{}, Body: io.NopCloser(strings.NewReader(string(a)))}, nil
 }
 
-// FuzzList: whatever a neighbour answers, a list is taken only when it counts what it
-// names: no answer makes a host look up that gave none.
+// For any response body, List returns either a list or an error, and the error's reason is bounded.
 func FuzzList(f *testing.F) {
 	f.Add(`{"count":2,"virtualmachines":["a","b"]}`)
 	f.Add(`{"count":-1,"virtualmachines":[],"error":"libvirtd does not answer"}`)
@@ -42,8 +41,7 @@ func FuzzList(f *testing.F) {
 	})
 }
 
-// FuzzAddress: an address that was read is written as itself, whichever way
-// CloudStack's client wrote it.
+// Any address that parseAddr accepts survives formatting and parsing again.
 func FuzzAddress(f *testing.F) {
 	for _, s := range []string{"10.0.0.11:8443", "[fe80::1]:8443", "fe80::1:8443", "::ffff:10.0.0.1:80", "fe80::1%eth0:80", ":", "host:1"} {
 		f.Add(s)
@@ -59,7 +57,7 @@ func FuzzAddress(f *testing.F) {
 	})
 }
 
-// FuzzUnit: whatever systemctl prints, a unit has a state, and its words are short.
+// For any output of systemctl, parseUnit returns either a state or an error, and the description is short.
 func FuzzUnit(f *testing.F) {
 	f.Add("Id=havend.service\nLoadState=loaded\nActiveState=failed\nSubState=failed\nResult=signal\nStateChangeTimestamp=@1700000000\nMainPID=0\n")
 	f.Add("ActiveState=unknown\nStateChangeTimestamp=@9223372036854775807\nMainPID=-4")

@@ -9,43 +9,40 @@ import (
 	"time"
 )
 
-// Lister lists the names of the running and paused VMs. It must come back soon
-// after its context ends.
+// Lister lists the names of the running and paused VMs. It must return soon after its context ends.
 type Lister interface {
 	Running(ctx context.Context) ([]string, error)
 }
 
 const (
-	// listLimit bounds a question to libvirtd. The answer to a request is due
-	// within 2 s.
-	listLimit = 1500 * time.Millisecond
-	// listAge is how long an answer may serve other requests, counted from
-	// when its question began.
-	listAge = 500 * time.Millisecond
+	// listTimeout bounds a query to libvirtd, so that a request is answered within 2 s.
+	listTimeout = 1500 * time.Millisecond
+	// listMaxAge is how long a result is reused, counted from the start of its query.
+	listMaxAge = 500 * time.Millisecond
 )
 
-// lists turns many requests into one question at a time.
-type lists struct {
+// listCache lets concurrent requests share one query to libvirtd.
+type listCache struct {
 	from Lister
 	log  *slog.Logger
 
 	mu      sync.Mutex
-	flight  *flight // the last one, ended or not
-	failing bool    // whether the last one that ended failed
+	query   *listQuery // the latest query, which may still be running
+	failing bool       // whether the last finished query failed
 }
 
-// flight is one question. Its fields are set before done is closed.
-type flight struct {
+// listQuery is one query to libvirtd. Its result is set before done is closed.
+type listQuery struct {
 	begun time.Time
 	done  chan struct{}
 	names []string
 	err   error
 }
 
-// get returns a list whose question began at most listLimit ago.
-func (l *lists) get(ctx context.Context) ([]string, error) {
+// get returns the VM names from a running or recent query. It waits little longer than listTimeout.
+func (l *listCache) get(ctx context.Context) ([]string, error) {
 	f := l.join()
-	limit := time.NewTimer(listLimit + 200*time.Millisecond)
+	limit := time.NewTimer(listTimeout + 200*time.Millisecond)
 	defer limit.Stop()
 	select {
 	case <-f.done:
@@ -57,39 +54,38 @@ func (l *lists) get(ctx context.Context) ([]string, error) {
 	}
 }
 
-// join returns the question that is under way, or one answered just now, or
-// begins a new one.
-func (l *lists) join() *flight {
+// join returns the running query or a recent successful one, or else starts a new query.
+func (l *listCache) join() *listQuery {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if f := l.flight; f != nil {
+	if f := l.query; f != nil {
 		select {
 		case <-f.done:
-			if f.err == nil && time.Since(f.begun) <= listAge {
+			if f.err == nil && time.Since(f.begun) <= listMaxAge {
 				return f
 			}
 		default:
 			return f
 		}
 	}
-	f := &flight{begun: time.Now(), done: make(chan struct{})}
-	l.flight = f
+	f := &listQuery{begun: time.Now(), done: make(chan struct{})}
+	l.query = f
 	go func() {
 		defer close(f.done)
-		// No request's context: the answer is for all that wait.
-		ctx, cancel := context.WithTimeout(context.Background(), listLimit)
+		// The query is shared, so it must not end with one request's context.
+		ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 		defer cancel()
 		f.names, f.err = l.from.Running(ctx)
 		if f.err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			f.err = fmt.Errorf("libvirtd did not answer within %v: %w", listLimit, f.err)
+			f.err = fmt.Errorf("libvirtd did not answer within %v: %w", listTimeout, f.err)
 		}
-		l.tell(f.err)
+		l.logChange(f.err)
 	}()
 	return f
 }
 
-// tell logs when the list is lost and when it is back.
-func (l *lists) tell(err error) {
+// logChange logs when queries start to fail and when they succeed again.
+func (l *listCache) logChange(err error) {
 	l.mu.Lock()
 	was := l.failing
 	l.failing = err != nil
@@ -102,10 +98,10 @@ func (l *lists) tell(err error) {
 	}
 }
 
-// wait waits for the question under way, until ctx ends.
-func (l *lists) wait(ctx context.Context) {
+// wait blocks until the running query has finished or ctx ends.
+func (l *listCache) wait(ctx context.Context) {
 	l.mu.Lock()
-	f := l.flight
+	f := l.query
 	l.mu.Unlock()
 	if f == nil {
 		return

@@ -22,7 +22,7 @@ import (
 // quarter of it.
 const maxList = 1 << 20
 
-// Client asks helpers on other hosts for their lists.
+// Client fetches VM lists from the helpers on other hosts.
 type Client struct {
 	http     *http.Client
 	scheme   string
@@ -30,9 +30,9 @@ type Client struct {
 	password atomic.Pointer[string]
 }
 
-// NewClient makes a client. Without roots it speaks HTTP without TLS; otherwise they are
-// the authorities from which helpers' certificates must come, at each connection. With an
-// empty user name no credentials are sent.
+// NewClient returns a client. roots is called for each connection, and returns the CAs that helpers'
+// certificates are verified against. If roots is nil, the client uses plain HTTP. If username is
+// empty, it sends no credentials.
 func NewClient(stack netx.Stack, roots func() *x509.CertPool, username, password string) *Client {
 	c := &Client{scheme: "http", username: username}
 	c.password.Store(&password)
@@ -47,21 +47,20 @@ func NewClient(stack netx.Stack, roots func() *x509.CertPool, username, password
 	}
 	c.http = &http.Client{
 		Transport: netx.WithConnectTimeout(transport),
-		// A helper has no reason to send us elsewhere, with our password.
+		// Following a redirect could leak the password.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return c
 }
 
-// http1 switches HTTP/2 off: one connection, one request, one bound.
+// http1 disables HTTP/2, so that the limit on connections also limits concurrent requests.
 func http1() *http.Protocols {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	return p
 }
 
-// List returns the names that the helper at addr gives. Any error means that
-// it gave no list before ctx ended.
+// List returns the VM names that the helper at addr reports.
 func (c *Client) List(ctx context.Context, addr netip.AddrPort) ([]string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.scheme+"://"+addr.String()+"/", nil)
 	if err != nil {
@@ -80,7 +79,7 @@ func (c *Client) List(ctx context.Context, addr netip.AddrPort) ([]string, error
 		return nil, fmt.Errorf("read helper's answer: %w", err)
 	}
 	if resp.StatusCode == http.StatusTooManyRequests {
-		return nil, errGuesses
+		return nil, errRateLimited
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("helper answered %s%s", resp.Status, reason(body))
@@ -95,7 +94,7 @@ func (c *Client) List(ctx context.Context, addr netip.AddrPort) ([]string, error
 	return list.VMs, nil
 }
 
-// reason finds the words of an error body.
+// reason returns the message of a JSON error body, prefixed with ": ", or "" if there is none.
 func reason(body []byte) string {
 	var e struct {
 		Error string `json:"error"`
@@ -106,33 +105,33 @@ func reason(body []byte) string {
 	return ": " + e.Error[:min(len(e.Error), 200)]
 }
 
-// neighbours answers for other hosts, and for no others than are configured.
+// neighbours checks other hosts' helpers on behalf of a client. It contacts only configured addresses.
 type neighbours struct {
 	client  *Client
 	allowed atomic.Pointer[map[netip.AddrPort]bool]
 	slots   chan struct{}
 }
 
-// errGuesses is the word of a helper that lives, and has had too many wrong passwords from
-// this host.
-var errGuesses = errors.New("the helper refuses this host after too many wrong passwords")
+// errRateLimited means that the helper is alive, but has received too many wrong passwords from this host.
+var errRateLimited = errors.New("the helper refuses this host after too many wrong passwords")
 
 var (
-	errStranger = errors.New("not a configured neighbour")
-	errBusy     = errors.New("too many neighbours are being checked")
+	errUnknownNeighbour = errors.New("not a configured neighbour")
+	errBusy             = errors.New("too many neighbours are being checked")
 )
 
 const (
-	// checkLimit bounds the check of one neighbour.
-	checkLimit = 2 * time.Second
-	maxChecks  = 8
+	// checkTimeout bounds the check of one neighbour.
+	checkTimeout = 2 * time.Second
+	maxChecks    = 8
 )
 
-// check says whether the helper at HOST:PORT gives its list.
+// check reports whether the helper at HOST:PORT is up. why is the error of the request to that helper,
+// while err means that no request was made.
 func (n *neighbours) check(ctx context.Context, hostPort string) (up bool, why, err error) {
 	addr, err := parseAddr(hostPort)
 	if err != nil || !(*n.allowed.Load())[addr] {
-		return false, nil, errStranger
+		return false, nil, errUnknownNeighbour
 	}
 	select {
 	case n.slots <- struct{}{}:
@@ -140,10 +139,10 @@ func (n *neighbours) check(ctx context.Context, hostPort string) (up bool, why, 
 	default:
 		return false, nil, errBusy
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	_, why = n.client.List(ctx, addr)
-	return why == nil || errors.Is(why, errGuesses), why, nil
+	return why == nil || errors.Is(why, errRateLimited), why, nil
 }
 
 // parseAddr reads HOST:PORT with a literal address. A client may write

@@ -20,20 +20,18 @@ import (
 	"github.com/haven-ha/haven/internal/netx/ratelimit"
 )
 
-// Options are what a Server needs.
+// Options configures a Server.
 type Options struct {
 	Address string      // where to listen: host:port, with a literal or empty host
 	TLS     *tls.Config // nil means HTTP without TLS
-	// Username and Password are what clients must give. An empty user name
-	// means that everybody may ask.
+	// Username and Password are the credentials that clients must send. An empty Username turns authentication off.
 	Username, Password string
-	// Neighbours are the helpers that may be checked on request, and Client
-	// asks them. All others are refused, or the helper would ask any address
-	// for anybody.
+	// Neighbours are the helpers that may be checked on request, using Client. Other addresses are
+	// refused, so that callers cannot make the helper connect to arbitrary hosts.
 	Neighbours []netip.AddrPort
 	Client     *Client
 	VMs        Lister
-	// Unit asks how the agent's unit is; nil: nothing is known of it.
+	// Unit reads the state of the agent's systemd unit. If it is nil, the state is reported as unknown.
 	Unit UnitReader
 	Net  netx.Stack
 	Log  *slog.Logger
@@ -41,19 +39,19 @@ type Options struct {
 
 // Server is the helper's web server.
 type Server struct {
-	opts       Options
-	lists      lists
-	neighbours neighbours
-	units      units
-	wrong      *ratelimit.ByAddress              // passwords
-	want       atomic.Pointer[[sha256.Size]byte] // of the credentials
+	opts         Options
+	lists        listCache
+	neighbours   neighbours
+	units        unitCache
+	failedLogins *ratelimit.ByAddress              // limits wrong passwords
+	want         atomic.Pointer[[sha256.Size]byte] // digest of the expected user name and password
 
 	mu       sync.Mutex
-	refusals int       // since the last line in the log
-	toldAt   time.Time // when that was
+	refusals int       // rejected requests since the last log line
+	loggedAt time.Time // time of that log line
 }
 
-// New makes a server; Run serves.
+// New validates the options and returns a server. Call Run to start it.
 func New(o Options) (*Server, error) {
 	if o.Username != "" && o.Password == "" {
 		return nil, errors.New("helper: a user name without a password")
@@ -68,7 +66,7 @@ func New(o Options) (*Server, error) {
 		return nil, errors.New("helper: options are missing")
 	}
 	s := &Server{
-		opts: o, lists: lists{from: o.VMs, log: o.Log}, units: units{read: o.Unit}, wrong: ratelimit.New(wrongEvery, wrongAtOnce, maxGuessers),
+		opts: o, lists: listCache{from: o.VMs, log: o.Log}, units: unitCache{read: o.Unit}, failedLogins: ratelimit.New(failedLoginInterval, failedLoginBurst, maxTrackedClients),
 		neighbours: neighbours{client: o.Client, slots: make(chan struct{}, maxChecks)},
 	}
 	s.SetNeighbours(o.Neighbours)
@@ -86,11 +84,11 @@ func (s *Server) SetNeighbours(all []netip.AddrPort) {
 	s.neighbours.allowed.Store(&allowed)
 }
 
-// Protected says whether clients must give a password.
+// Protected reports whether clients must send a password.
 func (s *Server) Protected() bool { return s.opts.Username != "" }
 
-// SetPassword takes another password for the same user, from clients and for the
-// neighbours' helpers. An empty one changes nothing.
+// SetPassword replaces the password that clients must send and that is sent to neighbours. An empty
+// password is ignored.
 func (s *Server) SetPassword(password string) {
 	if s.opts.Username == "" || password == "" {
 		return
@@ -100,40 +98,39 @@ func (s *Server) SetPassword(password string) {
 	s.opts.Client.password.Store(&password)
 }
 
-// Limits of one connection. A neighbour's check, the longest answer, takes
-// checkLimit.
+// Limits of one connection. The slowest request is the check of a neighbour, which takes up to checkTimeout.
 const (
-	headerLimit  = 2 * time.Second
-	requestLimit = 3 * time.Second
-	answerLimit  = 6 * time.Second
-	idleLimit    = 15 * time.Second
-	maxHeader    = 8 << 10
-	stopLimit    = 3 * time.Second
+	headerTimeout = 2 * time.Second
+	readTimeout   = 3 * time.Second
+	writeTimeout  = 6 * time.Second
+	idleTimeout   = 15 * time.Second
+	maxHeader     = 8 << 10
+	stopTimeout   = 3 * time.Second
 )
 
-// How many wrong passwords one address may try: some at once, for clients that were not
-// told of a new one, and then one every other second. While it has none left, its right
-// ones are not looked at either. It always gets an answer, which says that the host lives.
+// The rate limit on wrong passwords from one address. The burst allows for clients that still use an
+// old password. An address over the limit is refused even with the right password, but still gets a
+// response, which shows that this host is alive.
 const (
-	wrongAtOnce = 20
-	wrongEvery  = 2 * time.Second
-	maxGuessers = 1024
+	failedLoginBurst    = 20
+	failedLoginInterval = 2 * time.Second
+	maxTrackedClients   = 1024
 )
 
-// Run listens and serves until ctx ends. It calls ready, if not nil, once it
-// listens. An error means that it could not listen, or not any longer.
+// Run serves until ctx ends. It calls ready, if not nil, once it listens. It returns an error if
+// listening or accepting connections fails.
 func (s *Server) Run(ctx context.Context, ready func(addr string)) error {
 	ln, err := s.opts.Net.Listen("tcp", s.opts.Address)
 	if err != nil {
 		return fmt.Errorf("listen for helper requests: %w", err)
 	}
-	crowd := newCrowd(ln)
+	limited := newLimitListener(ln)
 	srv := &http.Server{
 		Handler:           s,
-		ReadHeaderTimeout: headerLimit, // of the TLS handshake too
-		ReadTimeout:       requestLimit,
-		WriteTimeout:      answerLimit,
-		IdleTimeout:       idleLimit,
+		ReadHeaderTimeout: headerTimeout, // also bounds the TLS handshake
+		ReadTimeout:       readTimeout,
+		WriteTimeout:      writeTimeout,
+		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeader,
 		Protocols:         http1(),
 		ErrorLog:          slog.NewLogLogger(s.opts.Log.Handler(), slog.LevelDebug),
@@ -142,10 +139,10 @@ func (s *Server) Run(ctx context.Context, ready func(addr string)) error {
 	go func() {
 		if s.opts.TLS != nil {
 			srv.TLSConfig = s.opts.TLS.Clone()
-			served <- srv.ServeTLS(crowd, "", "")
+			served <- srv.ServeTLS(limited, "", "")
 			return
 		}
-		served <- srv.Serve(crowd)
+		served <- srv.Serve(limited)
 	}()
 	if ready != nil {
 		ready(ln.Addr().String())
@@ -153,7 +150,7 @@ func (s *Server) Run(ctx context.Context, ready func(addr string)) error {
 	select {
 	case err = <-served:
 	case <-ctx.Done():
-		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopLimit)
+		stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 		defer cancel()
 		_ = srv.Shutdown(stop)
 		_ = srv.Close()
@@ -182,14 +179,14 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Allow", "GET, HEAD")
 		s.refuse(w, r, http.StatusMethodNotAllowed, "only GET is allowed")
 	case r.URL.Path == "/healthz":
-		answer(w, http.StatusOK, map[string]string{"status": "ok"})
-	case !s.wrong.Left(netx.IPOf(r.RemoteAddr), time.Now()):
+		writeJSON(w, http.StatusOK, map[string]string{"status": "ok"})
+	case !s.failedLogins.Left(netx.IPOf(r.RemoteAddr), time.Now()):
 		s.refuse(w, r, http.StatusTooManyRequests, "too many wrong passwords from this address")
 	case !s.allowed(r):
-		if r.Header.Get("Authorization") != "" { // who asks without one first is told to give it
-			s.wrong.Take(netx.IPOf(r.RemoteAddr), 1, time.Now())
+		if r.Header.Get("Authorization") != "" { // A request without credentials does not count as a wrong password.
+			s.failedLogins.Take(netx.IPOf(r.RemoteAddr), 1, time.Now())
 		}
-		s.tellRefusal(r.RemoteAddr)
+		s.logRefusal(r.RemoteAddr)
 		w.Header().Set("WWW-Authenticate", `Basic realm="haven-helper", charset="UTF-8"`)
 		s.refuse(w, r, http.StatusUnauthorized, "wrong user name or password")
 	case r.URL.Path == "/":
@@ -212,26 +209,26 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 	if names == nil {
 		names = []string{}
 	}
-	answer(w, http.StatusOK, vmList{Count: len(names), VMs: names})
+	writeJSON(w, http.StatusOK, vmList{Count: len(names), VMs: names})
 }
 
 func (s *Server) check(w http.ResponseWriter, r *http.Request, neighbour string) {
 	up, why, err := s.neighbours.check(r.Context(), neighbour)
 	switch {
-	case errors.Is(err, errStranger):
+	case errors.Is(err, errUnknownNeighbour):
 		s.refuse(w, r, http.StatusForbidden, err.Error())
 	case err != nil:
 		s.refuse(w, r, http.StatusServiceUnavailable, err.Error())
 	case up:
-		answer(w, http.StatusOK, map[string]string{"status": "Up"})
+		writeJSON(w, http.StatusOK, map[string]string{"status": "Up"})
 	default:
 		s.opts.Log.Info("the neighbour's helper did not return its VMs", "neighbour", neighbour, "error", why)
-		answer(w, http.StatusOK, map[string]string{"status": "Down"})
+		writeJSON(w, http.StatusOK, map[string]string{"status": "Down"})
 	}
 }
 
-// allowed compares digests, so that the time it takes tells nothing about the
-// credentials, not even their length.
+// allowed reports whether the request has the right credentials. It compares digests in constant time,
+// so that timing does not reveal even their length.
 func (s *Server) allowed(r *http.Request) bool {
 	if s.opts.Username == "" {
 		return true
@@ -245,32 +242,32 @@ func digest(user, password string) [sha256.Size]byte {
 	return sha256.Sum256([]byte(user + ":" + password))
 }
 
-// tellRefusal logs wrong credentials, ten seconds' worth in one line.
-func (s *Server) tellRefusal(remote string) {
+// logRefusal logs requests with wrong credentials, at most once in ten seconds.
+func (s *Server) logRefusal(remote string) {
 	s.mu.Lock()
 	s.refusals++
 	n, now := s.refusals, time.Now()
-	tell := s.toldAt.IsZero() || now.Sub(s.toldAt) >= 10*time.Second
-	if tell {
-		s.refusals, s.toldAt = 0, now
+	due := s.loggedAt.IsZero() || now.Sub(s.loggedAt) >= 10*time.Second
+	if due {
+		s.refusals, s.loggedAt = 0, now
 	}
 	s.mu.Unlock()
-	if tell {
+	if due {
 		s.opts.Log.Warn("requests with wrong credentials", "count", n, "last_from", remote)
 	}
 }
 
-// refuse answers with an error. Asked for the list, it has the list's form.
+// refuse sends an error response. For the path "/", the body is a vmList with a count of -1.
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, code int, why string) {
 	if r.URL.Path == "/" {
-		answer(w, code, vmList{Count: -1, VMs: []string{}, Error: why})
+		writeJSON(w, code, vmList{Count: -1, VMs: []string{}, Error: why})
 		return
 	}
-	answer(w, code, map[string]string{"error": why})
+	writeJSON(w, code, map[string]string{"error": why})
 }
 
-// answer writes one line of JSON. The client reads one line and no more.
-func answer(w http.ResponseWriter, code int, v any) {
+// writeJSON sends v as a single line of JSON, because the proposed CloudStack client reads only one line.
+func writeJSON(w http.ResponseWriter, code int, v any) {
 	line, err := json.Marshal(v)
 	if err != nil {
 		code, line = http.StatusInternalServerError, []byte(`{"error":"internal error"}`)

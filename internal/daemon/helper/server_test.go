@@ -27,16 +27,16 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// vms is a Lister that says what it is told to, and counts.
+// vms is a fake Lister that counts its calls.
 type vms struct {
-	mu     sync.Mutex
-	names  []string
-	err    error
-	hang   chan struct{} // not nil: wait for this, or for the context
-	deaf   bool          // hang on, whatever the context says
-	asked  atomic.Int32
-	at     atomic.Int32 // questions under way
-	atMost atomic.Int32
+	mu           sync.Mutex
+	names        []string
+	err          error
+	hang         chan struct{} // not nil: wait for this, or for the context
+	ignoreCancel bool          // keep hanging after the context ends
+	asked        atomic.Int32
+	at           atomic.Int32 // calls in progress
+	atMost       atomic.Int32
 }
 
 func (v *vms) Running(ctx context.Context) ([]string, error) {
@@ -44,11 +44,11 @@ func (v *vms) Running(ctx context.Context) ([]string, error) {
 	v.atMost.Store(max(v.atMost.Load(), v.at.Add(1)))
 	defer v.at.Add(-1)
 	v.mu.Lock()
-	names, err, hang, deaf := v.names, v.err, v.hang, v.deaf
+	names, err, hang, ignoreCancel := v.names, v.err, v.hang, v.ignoreCancel
 	v.mu.Unlock()
 	if hang != nil {
 		done := ctx.Done()
-		if deaf {
+		if ignoreCancel {
 			done = nil
 		}
 		select {
@@ -170,8 +170,8 @@ func cloudStack(t *testing.T, c *http.Client, url, user, password string) (count
 	return count
 }
 
-// The client that was proposed for CloudStack works unchanged, over TLS with a password and in the
-// clear without, and every failure is its own -1.
+// The client that was proposed for CloudStack works unchanged, with and without TLS, and reads every
+// failure as a count of -1.
 func TestCloudStackClient(t *testing.T) {
 	cert, pool := certificate(t)
 	v := &vms{names: []string{"r-123-VM", "v-134-VM", "s-111-VM"}}
@@ -234,8 +234,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Only what is configured is ever asked (no address is reached on anybody's
-// word), and Up means that a list came.
+// Only configured neighbours are contacted, and an invalid or missing list is reported as Down.
 func TestCheckNeighbour(t *testing.T) {
 	reply := func(code int, body string) netip.AddrPort {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -301,8 +300,8 @@ func TestParseAddr(t *testing.T) {
 	}
 }
 
-// The password goes to a neighbour that proves who it is, and to nobody else.
-func TestNeighbourMustBeGenuine(t *testing.T) {
+// The client sends its password only to a neighbour with a trusted certificate.
+func TestClientVerifiesNeighbourCertificate(t *testing.T) {
 	cert, pool := certificate(t)
 	_, otherPool := certificate(t)
 	addr := serve(t, options(&vms{}, func(o *Options) {
@@ -324,12 +323,11 @@ func TestNeighbourMustBeGenuine(t *testing.T) {
 	}
 }
 
-// P8: while libvirtd hangs, every request is answered within 2 s, and there is
-// one question to libvirtd, however many ask.
+// P8: while libvirtd hangs, every request is answered within 2 s, and all requests share one query.
 func TestHungLibvirtd(t *testing.T) {
-	for _, deaf := range []bool{false, true} {
+	for _, ignoreCancel := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			v := &vms{hang: make(chan struct{}), deaf: deaf, names: []string{"a"}}
+			v := &vms{hang: make(chan struct{}), ignoreCancel: ignoreCancel, names: []string{"a"}}
 			s, err := New(options(v))
 			if err != nil {
 				t.Fatal(err)
@@ -354,7 +352,7 @@ func TestHungLibvirtd(t *testing.T) {
 			if n := v.atMost.Load(); n != 1 {
 				t.Errorf("%d questions at once, want 1", n)
 			}
-			if n := v.asked.Load(); deaf && n != 1 || n > 3 {
+			if n := v.asked.Load(); ignoreCancel && n != 1 || n > 3 {
 				t.Errorf("%d questions", n)
 			}
 			close(v.hang)
@@ -366,12 +364,11 @@ func TestHungLibvirtd(t *testing.T) {
 	}
 }
 
-// An answer serves for half a second from when its question began; an error
-// serves nobody else.
-func TestListAge(t *testing.T) {
+// A result is reused for half a second from the start of its query. An error is not reused.
+func TestRecentListIsReused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &vms{names: []string{"a"}}
-		l := &lists{from: v, log: quietLog()}
+		l := &listCache{from: v, log: quietLog()}
 		get := func(want int32) {
 			t.Helper()
 			if _, err := l.get(t.Context()); (err != nil) != (v.err != nil) {
@@ -383,23 +380,22 @@ func TestListAge(t *testing.T) {
 		}
 		get(1)
 		get(1)
-		time.Sleep(listAge)
+		time.Sleep(listMaxAge)
 		get(1)
 		time.Sleep(time.Millisecond)
 		get(2)
 		v.err = errors.New("no")
-		time.Sleep(listAge + 1)
+		time.Sleep(listMaxAge + 1)
 		get(3)
 		get(4)
 	})
 }
 
-// The list is lost and found in the log once each, not at every request.
-func TestLogIsQuiet(t *testing.T) {
+func TestListFailureAndRecoveryAreLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		v := &vms{err: errors.New("no socket")}
-		l := &lists{from: v, log: slog.New(slog.NewTextHandler(&log, nil))}
+		l := &listCache{from: v, log: slog.New(slog.NewTextHandler(&log, nil))}
 		for range 10 {
 			_, _ = l.get(t.Context())
 		}
@@ -430,7 +426,7 @@ func TestSlowClients(t *testing.T) {
 	}
 	for _, c := range conns {
 		// Each one is closed by the server: most at once, the rest at the limit.
-		_ = c.SetReadDeadline(time.Now().Add(4 * headerLimit))
+		_ = c.SetReadDeadline(time.Now().Add(4 * headerTimeout))
 		if _, err := io.Copy(io.Discard, c); err != nil && errors.Is(err, context.DeadlineExceeded) {
 			t.Error("a silent client was kept")
 		}
@@ -451,24 +447,24 @@ func TestSlowClients(t *testing.T) {
 	}
 }
 
-func TestCrowd(t *testing.T) {
-	c := newCrowd(nil)
+func TestListenerLimitsConnections(t *testing.T) {
+	c := newLimitListener(nil)
 	for range maxConnsPerHost {
-		if !c.enter("a") {
+		if !c.acquire("a") {
 			t.Fatal("no room for one host")
 		}
 	}
-	if c.enter("a") || !c.enter("b") {
+	if c.acquire("a") || !c.acquire("b") {
 		t.Error("one host took the place of another")
 	}
-	c.leave("a")
-	if !c.enter("a") {
+	c.release("a")
+	if !c.acquire("a") {
 		t.Error("no room after one has left")
 	}
 	for i := range 2 * maxConns {
-		c.enter(fmt.Sprint(i))
+		c.acquire(fmt.Sprint(i))
 	}
-	if c.all != maxConns || c.enter("z") {
+	if c.all != maxConns || c.acquire("z") {
 		t.Errorf("%d connections, want at most %d", c.all, maxConns)
 	}
 }
@@ -502,9 +498,9 @@ func TestChecksAreBounded(t *testing.T) {
 	}
 }
 
-// TestGuesses: who has tried too many wrong passwords is refused with the right one, too. To
-// a neighbour that is a sign of life all the same; to ask without a password is no guess.
-func TestGuesses(t *testing.T) {
+// After too many wrong passwords, a client is refused even with the right one. Requests without a
+// password do not count. A neighbour that refuses in this way is still reported as up.
+func TestWrongPasswordsAreRateLimited(t *testing.T) {
 	s, err := New(options(&vms{}, func(o *Options) { o.Username, o.Password = "u", "right" }))
 	if err != nil {
 		t.Fatal(err)
@@ -518,13 +514,13 @@ func TestGuesses(t *testing.T) {
 		s.ServeHTTP(w, r)
 		return w.Code
 	}
-	for range 2 * wrongAtOnce {
+	for range 2 * failedLoginBurst {
 		try("")
 	}
 	if code := try("right"); code != http.StatusOK {
 		t.Errorf("after many questions without a password the right one gets %d", code)
 	}
-	for range 2 * wrongAtOnce {
+	for range 2 * failedLoginBurst {
 		try("wrong")
 	}
 	if code := try("right"); code != http.StatusTooManyRequests {

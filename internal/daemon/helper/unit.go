@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// AgentUnit is the unit that the agent runs as.
+// AgentUnit is the name of the agent's systemd unit.
 const AgentUnit = "havend.service"
 
-// Unit is how the service manager sees the agent. It is what GET /agent answers.
+// Unit is the state of the agent's systemd unit, as GET /agent returns it.
 type Unit struct {
 	Unit   string `json:"unit"`
 	Active string `json:"active"` // active, failed, inactive, activating …; unknown
 	Sub    string `json:"sub,omitempty"`
-	// Result says how it ended, as in exit-code, signal, oom-kill or watchdog;
-	// success as long as nothing went wrong.
+	// Result is the cause of the unit's failure, such as exit-code, signal, oom-kill or watchdog. It is
+	// "success" if there was none.
 	Result  string    `json:"result,omitempty"`
-	Since   time.Time `json:"since,omitzero"` // of the active state
+	Since   time.Time `json:"since,omitzero"` // time of the last state change
 	MainPID int       `json:"main_pid,omitempty"`
-	Error   string    `json:"error,omitempty"` // why nothing is known
+	Error   string    `json:"error,omitempty"` // why the state is unknown
 }
 
 // String is the state in a few words, such as
@@ -47,11 +47,10 @@ func (u Unit) String() string {
 
 func clip(s string, n int) string { return s[:min(len(s), n)] }
 
-// UnitReader asks the service manager for the agent's unit. It must come back
-// soon after its context ends.
+// UnitReader returns the state of the agent's unit. It must return soon after its context ends.
 type UnitReader func(ctx context.Context) (Unit, error)
 
-// ShowUnit asks systemd.
+// ShowUnit is a UnitReader that runs "systemctl show".
 func ShowUnit(ctx context.Context) (Unit, error) {
 	cmd := exec.CommandContext(ctx, "systemctl", "show", AgentUnit, "--timestamp=unix",
 		"--property=Id,LoadState,ActiveState,SubState,Result,StateChangeTimestamp,MainPID")
@@ -88,32 +87,32 @@ func parseUnit(text string) (Unit, error) {
 }
 
 const (
-	// unitLimit bounds one question to systemd; a probe of this helper waits for it.
-	unitLimit = 700 * time.Millisecond
-	// unitAge is how long an answer, or the lack of one, serves other requests.
-	unitAge = 500 * time.Millisecond
+	// unitTimeout bounds a query to systemd. It is short because a probe of this helper waits for it.
+	unitTimeout = 700 * time.Millisecond
+	// unitMaxAge is how long a result, including a failure, is reused.
+	unitMaxAge = 500 * time.Millisecond
 )
 
-// units turns many requests into one question at a time.
-type units struct {
+// unitCache lets concurrent requests share one query to systemd.
+type unitCache struct {
 	read UnitReader
 
-	mu     sync.Mutex
-	flight *unitFlight // the last one, ended or not
+	mu    sync.Mutex
+	query *unitQuery // the latest query, which may still be running
 }
 
-// unitFlight is one question. Its answer is set before done is closed.
-type unitFlight struct {
+// unitQuery is one query to systemd. Its result is set before done is closed.
+type unitQuery struct {
 	begun time.Time
 	done  chan struct{}
 	unit  Unit
 }
 
-// get never fails: what is not known is unknown (P5). It takes a little longer
-// than unitLimit at most.
-func (u *units) get(ctx context.Context) Unit {
+// get returns the unit's state, which is "unknown" after any failure (P5). It waits little longer than
+// unitTimeout.
+func (u *unitCache) get(ctx context.Context) Unit {
 	f := u.join()
-	limit := time.NewTimer(unitLimit + 300*time.Millisecond)
+	limit := time.NewTimer(unitTimeout + 300*time.Millisecond)
 	defer limit.Stop()
 	select {
 	case <-f.done:
@@ -127,31 +126,30 @@ func (u *units) get(ctx context.Context) Unit {
 
 func unknownUnit(why string) Unit { return Unit{Unit: AgentUnit, Active: "unknown", Error: why} }
 
-// join returns the question that is under way, or one answered just now, or
-// begins a new one.
-func (u *units) join() *unitFlight {
+// join returns the running query or a recent one, or else starts a new query.
+func (u *unitCache) join() *unitQuery {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if f := u.flight; f != nil {
+	if f := u.query; f != nil {
 		select {
 		case <-f.done:
-			if time.Since(f.begun) < unitAge {
+			if time.Since(f.begun) < unitMaxAge {
 				return f
 			}
 		default:
 			return f
 		}
 	}
-	f := &unitFlight{begun: time.Now(), done: make(chan struct{})}
-	u.flight = f
+	f := &unitQuery{begun: time.Now(), done: make(chan struct{})}
+	u.query = f
 	go func() {
 		defer close(f.done)
 		if u.read == nil {
 			f.unit = unknownUnit("the helper cannot query systemd")
 			return
 		}
-		// No request's context: the answer is for all that wait.
-		ctx, cancel := context.WithTimeout(context.Background(), unitLimit)
+		// The query is shared, so it must not end with one request's context.
+		ctx, cancel := context.WithTimeout(context.Background(), unitTimeout)
 		defer cancel()
 		unit, err := u.read(ctx)
 		if err != nil {
@@ -162,10 +160,10 @@ func (u *units) join() *unitFlight {
 	return f
 }
 
-// wait waits for the question under way, until ctx ends.
-func (u *units) wait(ctx context.Context) {
+// wait blocks until the running query has finished or ctx ends.
+func (u *unitCache) wait(ctx context.Context) {
 	u.mu.Lock()
-	f := u.flight
+	f := u.query
 	u.mu.Unlock()
 	if f == nil {
 		return
@@ -177,5 +175,5 @@ func (u *units) wait(ctx context.Context) {
 }
 
 func (s *Server) agent(w http.ResponseWriter, r *http.Request) {
-	answer(w, http.StatusOK, s.units.get(r.Context()))
+	writeJSON(w, http.StatusOK, s.units.get(r.Context()))
 }

@@ -56,9 +56,7 @@ func TestParseUnit(t *testing.T) {
 	}
 }
 
-// TestAgentPath: the state of the agent's unit is told beside the list, whose form
-// stays CloudStack's, and also while the VM manager hangs.
-func TestAgentPath(t *testing.T) {
+func TestAgentPathReturnsUnitState(t *testing.T) {
 	o := options(&vms{})
 	o.Unit = func(context.Context) (Unit, error) {
 		return Unit{Unit: AgentUnit, Active: "failed", Sub: "failed", Result: "signal"}, nil
@@ -75,8 +73,7 @@ func TestAgentPath(t *testing.T) {
 	}
 }
 
-// TestUnitIsUnknown (P5, P8): a service manager that fails or hangs costs one question
-// at a time, and what is not known is said to be unknown.
+// P5, P8: if systemd fails or hangs, requests share one query and get the state "unknown".
 func TestUnitIsUnknown(t *testing.T) {
 	tests := []struct {
 		name string
@@ -93,7 +90,7 @@ func TestUnitIsUnknown(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				begun := time.Now()
 				var asked atomic.Int32
-				u := units{}
+				u := unitCache{}
 				if tt.read != nil {
 					u.read = func(ctx context.Context) (Unit, error) { asked.Add(1); return tt.read(ctx) }
 				}

@@ -42,7 +42,7 @@ ID:       {{.ID}}
 `
 )
 
-// Fields are what templates may use. All are text, empty for nothing.
+// Fields returns the values that templates may use. A field that does not apply is empty.
 func Fields(m notify.Message) map[string]string {
 	f := map[string]string{
 		"ID": m.ID, "Kind": m.Kind, "Severity": m.Severity.String(), "Cluster": m.Cluster, "By": string(m.By),
@@ -90,14 +90,14 @@ func parse(name, text, preset string) (*template.Template, error) {
 	return t, nil
 }
 
-// Bounds of a mail, in bytes. A line of a header has 998 at most.
+// Size limits of a mail, in bytes. An encoded header line may have at most 998.
 const (
 	maxSubject = 250
 	maxBody    = 64 << 10
 )
 
-// compose writes the whole mail. Nothing of an event can add a header: values
-// have no line breaks, and the subject is cut and encoded.
+// compose returns the complete mail. An event cannot inject a header, because line breaks are removed
+// from header values, and the subject is truncated and encoded.
 func (s *Sender) compose(m notify.Message) ([]byte, error) {
 	var subject, body bytes.Buffer
 	if err := s.subject.Execute(&subject, Fields(m)); err != nil {
@@ -108,10 +108,10 @@ func (s *Sender) compose(m notify.Message) ([]byte, error) {
 	}
 	thread := s.id(m.Cluster, m.Thread())
 	var out bytes.Buffer
-	header := func(name, value string) { fmt.Fprintf(&out, "%s: %s\r\n", name, line(value)) }
+	header := func(name, value string) { fmt.Fprintf(&out, "%s: %s\r\n", name, singleLine(value)) }
 	header("From", s.cfg.From)
 	fmt.Fprintf(&out, "To: %s\r\n", strings.Join(s.cfg.To, ",\r\n "))
-	header("Subject", mime.QEncoding.Encode("utf-8", plain.Abbreviate(line(subject.String()), maxSubject)))
+	header("Subject", mime.QEncoding.Encode("utf-8", plain.Abbreviate(singleLine(subject.String()), maxSubject)))
 	header("Date", m.Time.UTC().Format(time.RFC1123Z))
 	header("Message-ID", s.messageID(m))
 	header("In-Reply-To", thread)
@@ -134,8 +134,8 @@ func (s *Sender) compose(m notify.Message) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// line makes one line of what may be several.
-func line(s string) string {
+// singleLine replaces line breaks and other ASCII control characters with spaces.
+func singleLine(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' || r == 0x7f {
 			return ' '
@@ -144,7 +144,7 @@ func line(s string) string {
 	}, s)
 }
 
-// bareAddress says whether a is an address as SMTP's commands want it, in ASCII.
+// bareAddress reports whether a is an ASCII address without a display name, as SMTP commands require.
 func bareAddress(a string) bool {
 	got, err := mail.ParseAddress(a)
 	return err == nil && got.Name == "" && got.Address == a && !strings.ContainsFunc(a, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune("<>\"", r) })

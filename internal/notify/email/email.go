@@ -1,4 +1,4 @@
-// Package email sends notifications as mail, to one server that passes them on.
+// Package email sends notifications through an SMTP relay.
 package email
 
 import (
@@ -22,12 +22,12 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-// Dialer opens connections; netx.Stack is one.
+// Dialer opens connections. netx.Stack implements it.
 type Dialer interface {
 	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Mode says how the connection is protected.
+// Mode selects how the connection uses TLS.
 type Mode string
 
 // The modes.
@@ -37,29 +37,28 @@ const (
 	Plain    Mode = "none"     // no protection; no password is ever sent
 )
 
-// Auth is how the user name and password are told.
+// Auth is an SMTP authentication mechanism.
 type Auth string
 
-// The ways to authenticate.
+// The supported mechanisms.
 const (
 	AuthAuto  Auth = "auto" // PLAIN when the server offers it, else LOGIN
 	AuthPlain Auth = "plain"
 	AuthLogin Auth = "login"
 )
 
-// Config is one mail server.
+// Config configures a Sender.
 type Config struct {
 	Net  Dialer
 	Addr string // host:port
-	// ServerName is what the server's certificate must be for; empty for the host
-	// of Addr.
+	// ServerName is the name that the server's certificate must have. The default is the host of Addr.
 	ServerName string
 	Mode       Mode
 	Roots      *x509.CertPool // nil for the system's
 	Auth       Auth
 	Username   string                 // empty: no authentication
 	Password   func() (string, error) // read for each mail
-	// Self is the name by which this host greets the server.
+	// Self is the name that this host sends in EHLO.
 	Self string
 	From string   // a bare address
 	To   []string // bare addresses, at least one
@@ -68,15 +67,14 @@ type Config struct {
 	Log           *slog.Logger
 }
 
-// Sender sends mails. It keeps no connection.
+// Sender sends each mail over a new connection.
 type Sender struct {
 	cfg           Config
 	host          string
 	subject, body *template.Template
 }
 
-// ErrNoTLS is returned when the connection cannot be protected as configured:
-// nothing was sent then.
+// ErrNoTLS is returned in mode StartTLS if the server does not offer STARTTLS. The mail was not sent.
 var ErrNoTLS = errors.New("the server offers no STARTTLS")
 
 // New checks the configuration. It does not connect.
@@ -111,12 +109,12 @@ func New(cfg Config) (*Sender, error) {
 	return s, nil
 }
 
-// Send sends one mail to all recipients. It is a success when the server took
-// responsibility for at least one of them: sending again would tell those twice.
+// Send sends one mail to all recipients. It succeeds if the server accepts the mail for at least one
+// of them, because a retry would send duplicates to those.
 func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	text, err := s.compose(m)
 	if err != nil {
-		return &notify.Error{Err: fmt.Errorf("write mail: %w", err), ForGood: true}
+		return &notify.Error{Err: fmt.Errorf("write mail: %w", err), Permanent: true}
 	}
 	password := ""
 	if s.cfg.Username != "" {
@@ -128,22 +126,22 @@ func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w (%w)", err, ctx.Err())
 	}
-	return blotted(err, password)
+	return redactError(err, password)
 }
 
-// deliver has one conversation with the server, bounded by the context.
+// deliver runs one SMTP session, bounded by ctx.
 func (s *Sender) deliver(ctx context.Context, password string, text []byte) error {
 	conn, err := s.cfg.Net.DialContext(ctx, "tcp", s.cfg.Addr)
 	if err != nil {
 		return fmt.Errorf("connect: %w", err)
 	}
-	defer func() { _ = conn.Close() }() // what matters was said before
+	defer func() { _ = conn.Close() }() // The result is already known.
 	if deadline, ok := ctx.Deadline(); ok {
 		if err := conn.SetDeadline(deadline); err != nil {
 			return fmt.Errorf("connect: %w", err)
 		}
 	}
-	raw := conn // TLS goes around it below.
+	raw := conn // conn may be wrapped in TLS below.
 	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
 	if s.cfg.Mode == TLS {
 		secure := tls.Client(conn, s.tls())
@@ -178,7 +176,7 @@ func (s *Sender) deliver(ctx context.Context, password string, text []byte) erro
 	if err := data(c, text); err != nil {
 		return err
 	}
-	_ = c.Quit() // The server has the mail; how it says good-bye changes nothing.
+	_ = c.Quit() // The server has accepted the mail, so an error here does not matter.
 	return nil
 }
 
@@ -186,7 +184,7 @@ func (s *Sender) tls() *tls.Config {
 	return &tls.Config{ServerName: s.host, RootCAs: s.cfg.Roots, MinVersion: tls.VersionTLS12}
 }
 
-// authenticate gives the password to a server that has proved who it is.
+// authenticate logs in. It refuses to send the password without TLS.
 func (s *Sender) authenticate(c *smtp.Client, password string) error {
 	if _, secure := c.TLSConnectionState(); !secure {
 		return errors.New("authenticate: a password is not sent without TLS")
@@ -204,8 +202,8 @@ func (s *Sender) authenticate(c *smtp.Client, password string) error {
 	return nil
 }
 
-// envelope says from whom and to whom. A refusal here is about addresses and
-// not about this mail: the next one would fare no better, so it is tried again.
+// envelope sends MAIL FROM and RCPT TO. A refusal concerns the configured addresses and would hit any
+// other mail too, so it is not marked as permanent, and this mail is retried.
 func (s *Sender) envelope(c *smtp.Client) error {
 	if err := c.Mail(s.cfg.From); err != nil {
 		return fmt.Errorf("MAIL FROM %s: %w", s.cfg.From, err)
@@ -239,10 +237,10 @@ func data(c *smtp.Client, text []byte) error {
 		return nil
 	}
 	answer, _ := errors.AsType[*textproto.Error](err)
-	return &notify.Error{Err: fmt.Errorf("DATA: %w", err), ForGood: answer != nil && answer.Code >= 500}
+	return &notify.Error{Err: fmt.Errorf("DATA: %w", err), Permanent: answer != nil && answer.Code >= 500}
 }
 
-// plainAuth is RFC 4616.
+// plainAuth implements the PLAIN mechanism of RFC 4616.
 type plainAuth struct{ user, password string }
 
 func (a plainAuth) Start(server *smtp.ServerInfo) (string, []byte, error) {
@@ -259,7 +257,7 @@ func (plainAuth) Next(_ []byte, more bool) ([]byte, error) {
 	return nil, nil
 }
 
-// loginAuth is what old servers want: user name and password, one after the other.
+// loginAuth implements the older LOGIN mechanism, which sends the user name and then the password.
 type loginAuth struct {
 	user, password string
 	asked          int
@@ -286,9 +284,8 @@ func (a *loginAuth) Next(_ []byte, more bool) ([]byte, error) {
 	return nil, errors.New("the server asks for more than LOGIN has")
 }
 
-// blotted takes the password out of an error, in any form in which a server could
-// send it back.
-func blotted(err error, password string) error {
+// redactError removes the password from an error, including encoded forms that a server could echo.
+func redactError(err error, password string) error {
 	if err == nil || password == "" {
 		return err
 	}
@@ -300,11 +297,11 @@ func blotted(err error, password string) error {
 	if e == nil {
 		e = &notify.Error{}
 	}
-	return &notify.Error{Err: errors.New(text), After: e.After, ForGood: e.ForGood}
+	return &notify.Error{Err: errors.New(text), After: e.After, Permanent: e.Permanent}
 }
 
-// messageID names one mail. The same event gets the same one from whichever
-// agent, so that mail systems can drop what they have; a reminder is another mail.
+// messageID returns the Message-ID. Every agent derives the same ID for the same event, so that mail
+// systems can drop duplicates. A reminder gets a new ID.
 func (s *Sender) messageID(m notify.Message) string {
 	return s.id(m.Cluster, m.ID, fmt.Sprint(m.Number))
 }

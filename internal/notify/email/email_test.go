@@ -88,15 +88,15 @@ func sender(t *testing.T, c Config) *Sender {
 	return s
 }
 
-// taken is what the real server prints.
-type taken struct {
+// receivedMail is a mail as the real server reports it.
+type receivedMail struct {
 	From, Data, User, Helo string
 	To                     []string
 	TLS                    bool
 }
 
 // realServer starts Debian's aiosmtpd.
-func realServer(t *testing.T, mode string) (addr string, roots *x509.CertPool, mails <-chan taken) {
+func realServer(t *testing.T, mode string) (addr string, roots *x509.CertPool, mails <-chan receivedMail) {
 	t.Helper()
 	const python = "/usr/bin/python3"
 	if exec.CommandContext(t.Context(), python, "-c", "import aiosmtpd").Run() != nil {
@@ -141,16 +141,16 @@ func realServer(t *testing.T, mode string) (addr string, roots *x509.CertPool, m
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)
 	t.Cleanup(func() {
-		_ = in.Close() // It ends when nobody talks to it any more.
+		_ = in.Close() // The server exits when its standard input is closed.
 		_ = cmd.Wait()
 	})
 	if !lines.Scan() || lines.Text() != "ready" {
 		t.Fatalf("the server says %q %s", lines.Text(), complaints.String())
 	}
-	got := make(chan taken, 10)
+	got := make(chan receivedMail, 10)
 	go func() {
 		for lines.Scan() {
-			var m taken
+			var m receivedMail
 			if json.Unmarshal(lines.Bytes(), &m) == nil {
 				got <- m
 			}
@@ -160,8 +160,7 @@ func realServer(t *testing.T, mode string) (addr string, roots *x509.CertPool, m
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), roots, got
 }
 
-// A real server takes mails over TLS in each way, and refuses a wrong password
-// (row 19).
+// A real server accepts mail in each TLS and authentication mode, and refuses a wrong password.
 func TestRealServer(t *testing.T) {
 	for _, tt := range []struct {
 		name, server string
@@ -225,12 +224,11 @@ func parsed(t interface{ Fatal(...any) }, text []byte) read {
 	return read{m.Header, subject, string(body)}
 }
 
-// script is a strict server on one connection: it hangs, or answers something
-// else, at one step.
+// script is a fake SMTP server that hangs or gives a different reply at one step.
 type script struct {
 	cert  tls.Certificate
 	at    string // the step: greeting, EHLO, STARTTLS, handshake, AUTH, MAIL, RCPT, DATA, end
-	say   string // instead of the usual; empty: nothing, for ever
+	say   string // the reply at that step; if empty, the server hangs
 	noTLS bool   // do not offer STARTTLS
 
 	heard []string // commands, in order
@@ -325,8 +323,7 @@ func (s *script) serve(c net.Conn) {
 	}
 }
 
-// A server that hangs at any step is left when the time is over (P8): the error
-// says where, and nothing that follows was sent.
+// P8: Send fails at its deadline, at whichever step the server hangs.
 func TestServerHangs(t *testing.T) {
 	for _, step := range []string{"greeting", "EHLO", "STARTTLS", "handshake", "AUTH", "MAIL", "RCPT", "DATA", "end"} {
 		t.Run(step, func(t *testing.T) {
@@ -346,7 +343,7 @@ func TestServerHangs(t *testing.T) {
 			})
 		})
 	}
-	t.Run("QUIT", func(t *testing.T) { // The mail is with the server: how it says good-bye changes nothing.
+	t.Run("QUIT", func(t *testing.T) { // The server has accepted the mail, so a hang at QUIT is not an error.
 		synctest.Test(t, func(t *testing.T) {
 			cert, roots := authority(t)
 			c := config("127.0.0.1:25", roots)
@@ -360,16 +357,15 @@ func TestServerHangs(t *testing.T) {
 	})
 }
 
-// What a server refuses is told apart, and after a refusal nothing more is sent.
-// A password leaves only over TLS.
+// Each refusal yields its own error and ends the session. A password is sent only over TLS.
 func TestServerRefuses(t *testing.T) {
 	for _, tt := range []struct {
-		name    string
-		server  script
-		change  func(*Config)
-		want    string // in the error; empty for success
-		forGood bool
-		last    string // the last command that the server heard, but for QUIT
+		name      string
+		server    script
+		change    func(*Config)
+		want      string // in the error; empty for success
+		permanent bool
+		last      string // the last command that the server heard, but for QUIT
 	}{
 		{"no STARTTLS", script{noTLS: true}, nil, "no STARTTLS", false, "EHLO kvm-01.test"},
 		{"STARTTLS refused", script{at: "STARTTLS", say: "454 not now"}, nil, "STARTTLS: 454", false, "STARTTLS"},
@@ -397,7 +393,7 @@ func TestServerRefuses(t *testing.T) {
 			if err != nil && strings.Contains(err.Error(), password) {
 				t.Errorf("the password is in %v", err)
 			}
-			if e, _ := errors.AsType[*notify.Error](err); (e != nil && e.ForGood) != tt.forGood {
+			if e, _ := errors.AsType[*notify.Error](err); (e != nil && e.Permanent) != tt.permanent {
 				t.Errorf("for good: %#v", err)
 			}
 			heard := slices.DeleteFunc(tt.server.heard, func(l string) bool { return l == "QUIT" })
@@ -414,7 +410,7 @@ func TestServerRefuses(t *testing.T) {
 	}
 }
 
-// Nothing of an event can become a header, a command or the end of a mail.
+// No field of an event can inject a header or a bare line break.
 func TestInjectionIsImpossible(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		evil := func(label string) string {
@@ -453,8 +449,8 @@ func TestInjectionIsImpossible(t *testing.T) {
 	})
 }
 
-// An incident is one thread; the same event is the same mail from whichever agent,
-// and a reminder another.
+// The mails of an incident share a thread. An event has the same Message-ID from any agent, and a
+// reminder has a new one.
 func TestThreads(t *testing.T) {
 	s := sender(t, config("127.0.0.1:25", nil))
 	ids := func(change func(*notify.Message)) (id, thread string) {

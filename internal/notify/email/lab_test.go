@@ -2,5 +2,5 @@
 
 package email
 
-// inLab says whether what is missing is a failure: in the lab, real parts are there.
+// inLab makes a missing program fail the test instead of skipping it.
 const inLab = true

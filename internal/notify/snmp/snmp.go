@@ -25,7 +25,7 @@ import (
 // an enterprise number is assigned.
 const Base = ".1.3.6.1.3.7463"
 
-// Version is that of the protocol.
+// Version is an SNMP protocol version.
 type Version string
 
 // The versions.
@@ -34,29 +34,28 @@ const (
 	V3  Version = "v3" // with authentication and privacy, always
 )
 
-// Config is one manager.
+// Config configures a Sender for one SNMP manager.
 type Config struct {
 	Addr    string // host:port
 	Version Version
-	// Inform says to send informs, which the manager acknowledges. A trap is sent
-	// and never heard of again.
+	// Inform selects informs, which the manager acknowledges, instead of unacknowledged traps.
 	Inform bool
 	// Community is read for each message of version 2c.
 	Community func() (string, error)
-	// Username, Auth and Privacy are of version 3. Auth is sha256, sha384 or
-	// sha512; Privacy aes128, aes192 or aes256.
+	// Username, Auth and Privacy are for version 3. Auth is sha256, sha384 or sha512, and Privacy is
+	// aes128, aes192 or aes256.
 	Username                string
 	Auth, Privacy           string
 	AuthSecret, PrivacyPass func() (string, error)
-	// Host names this agent's engine, and Boots counts its starts: a manager takes
-	// no trap of version 3 from an engine whose time seems to run backwards.
+	// Host determines the SNMP engine ID, and Boots counts the agent's starts. A manager rejects version 3
+	// traps from an engine whose time appears to run backwards.
 	Host  haven.HostID
 	Boots uint32
 	// Started is when this agent started.
 	Started time.Time
 }
 
-// Sender sends traps. It keeps no socket.
+// Sender sends each trap or inform from a new socket.
 type Sender struct {
 	cfg   Config
 	host  string
@@ -105,8 +104,8 @@ func privacyProtocol(word string) (gosnmp.SnmpV3PrivProtocol, bool) {
 	return p, ok
 }
 
-// EngineID is that of a host's agent (RFC 3411): of no enterprise, in the form of
-// text the host's name, or bytes of its hash when that is longer than 27.
+// EngineID returns a host's SNMP engine ID (RFC 3411), with enterprise number 0. It contains the host
+// name as text, or a hash of the name if that is longer than 27 bytes.
 func EngineID(host haven.HostID) []byte {
 	if len(host) <= 27 {
 		return append([]byte{0x80, 0, 0, 0, 4}, host...)
@@ -115,12 +114,11 @@ func EngineID(host haven.HostID) []byte {
 	return append([]byte{0x80, 0, 0, 0, 5}, sum[:16]...)
 }
 
-// answerTimeout bounds the wait for one answer to an inform. An inform of version
-// 3 asks three times: for the engine, for its time, and the question itself.
+// answerTimeout bounds one round trip. A version 3 inform takes three: engine discovery, time
+// synchronisation and the inform itself.
 const answerTimeout = 3 * time.Second
 
-// Send sends one notification. A trap that left this host is a success; an inform
-// is one when it was acknowledged.
+// Send sends one notification. A trap succeeds once it is sent, and an inform once it is acknowledged.
 func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	g := &gosnmp.GoSNMP{
 		Target: s.host, Port: s.port, Transport: "udp", Timeout: answerTimeout, Retries: 0, MaxOids: gosnmp.MaxOids, Context: ctx,
@@ -145,15 +143,15 @@ func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	if err != nil {
 		return err
 	}
-	return blotted(s.exchange(ctx, g, m), secrets)
+	return redactError(s.exchange(ctx, g, m), secrets)
 }
 
 func (s *Sender) exchange(ctx context.Context, g *gosnmp.GoSNMP, m notify.Message) error {
 	if err := g.Connect(); err != nil {
 		return fmt.Errorf("open SNMP session with %s: %w", s.cfg.Addr, err)
 	}
-	defer func() { _ = g.Conn.Close() }() // A socket of ours; nothing was to come any more.
-	// The library looks at its context between packets only.
+	defer func() { _ = g.Conn.Close() }() // The result is already known.
+	// gosnmp checks its context only between packets.
 	defer context.AfterFunc(ctx, func() { _ = g.Conn.SetDeadline(time.Unix(1, 0)) })()
 	answer, err := g.SendTrap(gosnmp.SnmpTrap{Variables: s.variables(m), IsInform: s.cfg.Inform})
 	switch {
@@ -165,8 +163,8 @@ func (s *Sender) exchange(ctx context.Context, g *gosnmp.GoSNMP, m notify.Messag
 	return nil
 }
 
-// version3 sets up the user. The engine of a trap is this agent; that of an inform
-// is the manager, which the library asks.
+// version3 sets up user-based security. The authoritative engine is this agent for a trap. For an
+// inform it is the manager, whose engine gosnmp discovers.
 func (s *Sender) version3(g *gosnmp.GoSNMP, read func(string, func() (string, error)) (string, error)) error {
 	auth, err := read("authentication password", s.cfg.AuthSecret)
 	if err != nil {
@@ -176,7 +174,7 @@ func (s *Sender) version3(g *gosnmp.GoSNMP, read func(string, func() (string, er
 	if err != nil {
 		return err
 	}
-	// RFC 3414 section 11.2: shorter ones are refused by every manager.
+	// Managers refuse shorter passwords (RFC 3414, section 11.2).
 	if len(auth) < 8 || len(privacy) < 8 {
 		return errors.New("SNMP v3 passwords have at least 8 characters")
 	}
@@ -202,11 +200,11 @@ const (
 	maxText  = 500
 )
 
-// variables are what the MIB's notification types carry, in its order.
+// variables returns the variable bindings of a notification, in the order of the MIB.
 func (s *Sender) variables(m notify.Message) []gosnmp.SnmpPDU {
 	class := slices.Index(notify.Classes(), s.kinds.Lookup(m.Kind).Class) + 1
 	vars := []gosnmp.SnmpPDU{
-		// In hundredths of a second; it wraps after 497 days, as it must.
+		// sysUpTime is in hundredths of a second, and is meant to wrap after 497 days.
 		{Name: ".1.3.6.1.2.1.1.3.0", Type: gosnmp.TimeTicks, Value: uint32(time.Since(s.cfg.Started) / (10 * time.Millisecond))},
 		{Name: ".1.3.6.1.6.3.1.1.4.1.0", Type: gosnmp.ObjectIdentifier, Value: Base + ".0." + strconv.Itoa(class)},
 	}
@@ -230,8 +228,8 @@ func (s *Sender) variables(m notify.Message) []gosnmp.SnmpPDU {
 	return vars
 }
 
-// blotted takes secrets out of an error; the library's are not known to hold any.
-func blotted(err error, secrets []string) error {
+// redactError removes secrets from an error. This is a precaution: no gosnmp error is known to contain one.
+func redactError(err error, secrets []string) error {
 	if err == nil {
 		return nil
 	}

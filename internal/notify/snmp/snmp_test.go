@@ -156,8 +156,7 @@ func user(engine string) string {
 
 func engine(host haven.HostID) string { return "-e 0x" + hex.EncodeToString(EngineID(host)) }
 
-// A real snmptrapd takes what is sent in each of the ways, and decodes it with
-// our MIB (row 19). What is not authenticated, it does not even show.
+// A real snmptrapd authenticates each kind of trap and inform, and decodes it with Haven's MIB.
 func TestRealTrapdDecodes(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -211,8 +210,8 @@ func TestRealTrapdDecodes(t *testing.T) {
 	}
 }
 
-// A manager that remembers an engine takes the traps of an agent that was
-// restarted: its time began anew, and its boots grew.
+// A manager accepts the traps of a restarted agent, whose engine time is reset but whose boot count
+// has increased.
 func TestTrapsAfterARestart(t *testing.T) {
 	d := startTrapd(t, user(engine("kvm-01")))
 	for boots := uint32(7); boots < 9; boots++ {
@@ -231,21 +230,20 @@ func TestTrapsAfterARestart(t *testing.T) {
 	}
 }
 
-// An inform that nobody can have understood is a failure: wrong secrets, nobody
-// there. No secret is in the error.
+// An inform fails with wrong credentials or without a response, and the error contains no secret.
 func TestInformsFail(t *testing.T) {
 	d := startTrapd(t, user("")+"authCommunity log "+community+"\n")
 	wrong := v3(d.addr, true)
 	wrong.AuthSecret = secret("this-is-not-it-9")
-	stranger := v3(d.addr, true)
-	stranger.Username = "nobody"
+	unknownUser := v3(d.addr, true)
+	unknownUser.Username = "nobody"
 	deaf, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = deaf.Close() }()
 	for name, c := range map[string]Config{
-		"wrong password": wrong, "unknown user": stranger,
+		"wrong password": wrong, "unknown user": unknownUser,
 		"wrong community": {Addr: d.addr, Version: V2c, Inform: true, Community: secret("guessed"), Started: time.Now()},
 		"no answer":       {Addr: deaf.LocalAddr().String(), Version: V2c, Inform: true, Community: secret(community), Started: time.Now()},
 		"short password":  func() Config { c := v3(d.addr, true); c.PrivacyPass = secret("short"); return c }(),
@@ -292,7 +290,7 @@ func TestEndsWithItsContext(t *testing.T) {
 	}
 }
 
-// The longest notification still fits a datagram of an Ethernet.
+// A notification with long fields fits into one Ethernet frame.
 func TestFitsADatagram(t *testing.T) {
 	there, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -316,8 +314,7 @@ func TestFitsADatagram(t *testing.T) {
 	}
 }
 
-// The MIB is what its language wants, to a checker that is not ours, and has the
-// numbers that the code sends.
+// The MIB passes smilint, and has the OIDs that the code sends.
 func TestMIB(t *testing.T) {
 	lint := tool(t, "smilint")
 	conf := filepath.Join(t.TempDir(), "smi.conf")
@@ -331,7 +328,7 @@ func TestMIB(t *testing.T) {
 	translate := tool(t, "snmptranslate")
 	for i, class := range notify.Classes() {
 		oid := fmt.Sprintf("%s.0.%d", Base, i+1)
-		out, err := exec.CommandContext(t.Context(), translate, "-M", mibs(t), "-m", "HAVEN-MIB", oid).Output() // its first run tells on the standard error what it made
+		out, err := exec.CommandContext(t.Context(), translate, "-M", mibs(t), "-m", "HAVEN-MIB", oid).Output() // Ignore stderr, where the first run lists what it created.
 		want := fmt.Sprintf("HAVEN-MIB::haven%sEvent", name(class))
 		if got := strings.TrimSpace(string(out)); err != nil || got != want {
 			t.Errorf("%s is %s (%v), want %s", oid, got, err, want)

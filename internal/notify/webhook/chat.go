@@ -12,9 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// chatLines returns a message for people: the title, what happened, what to do, and the sender. With
-// line breaks, it has at most limit bytes. A name can be anywhere in an event, so every word passes
-// through escape, and each line begins with a word of Haven's.
+// chatLines returns the lines of a chat message: the title, what happened, what to do, and the sender.
+// They total at most limit bytes, including line breaks. Untrusted names can appear anywhere in an
+// event, so every word is escaped and each line begins with fixed text.
 func chatLines(m notify.Message, limit int, escape func(word string) string) []string {
 	title := fmt.Sprintf("%s in %s: %s", strings.ToUpper(m.Severity.String()), m.Cluster, cmp.Or(m.Title, m.Kind))
 	if m.Reminder {
@@ -51,7 +51,7 @@ func footer(m notify.Message) string {
 }
 
 // fitWords returns the escaped words of text that fit into limit bytes. It cuts only between words, so
-// that no escape is left open and no name becomes another.
+// that no escape is left open and no truncated name is mistaken for another.
 func fitWords(text string, limit int, escape func(string) string) string {
 	const more = "…"
 	separates := func(r rune) bool { return unicode.IsSpace(r) || unicode.In(r, unicode.Cc, unicode.Bidi_Control) }

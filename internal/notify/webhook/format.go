@@ -30,7 +30,7 @@ const ChatGap = time.Second
 const (
 	maxMarkdown     = 2000 // Discord refuses more characters.
 	maxSlackSection = 3000
-	maxTeamsText    = 2000 // Teams takes 28 KB. A byte can take six characters in JSON, and each two bytes in UTF-16.
+	maxTeamsText    = 2000 // Teams accepts 28 KB. One byte can become six JSON characters of two bytes each in UTF-16.
 	maxPlainText    = 4000 // From 4096 bytes, ntfy makes an attachment.
 )
 
@@ -62,8 +62,8 @@ func (f Format) encode(m notify.Message) ([]byte, http.Header, error) {
 	return body, http.Header{"Content-Type": {"application/json"}}, err
 }
 
-// slackMessage has the message twice. Slack shows the block, in which it interprets nothing.
-// Mattermost and Discord show the text, and always read it as Markdown.
+// slackMessage returns a payload with the message in two forms. Slack shows the plain-text block.
+// Mattermost and Discord show the text field, which they always parse as Markdown.
 func slackMessage(m notify.Message) object {
 	entities := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 	section := object{"type": "plain_text", "emoji": false, "text": strings.Join(chatLines(m, maxSlackSection, entities.Replace), "\n")}
@@ -83,8 +83,9 @@ var (
 	discordWebhook = regexp.MustCompile(`^(\w+\.)?discord(app)?\.com/api(/v\d+)?/webhooks/\d+/[^/]+/?$`)
 )
 
-// quoteMarkdown makes a code span of a word that could be interpreted, since the three services have
-// no escape character in common. The characters that can act even there become similar ones.
+// quoteMarkdown wraps a word that could be markup in a code span, because Slack, Mattermost and
+// Discord have no escape character in common. Characters that are special even inside a code span are
+// replaced with look-alikes.
 func quoteMarkdown(word string) string {
 	if ordinaryWord.MatchString(word) {
 		return word
@@ -97,7 +98,7 @@ func breakLinks(word string) string {
 	return linkPart.ReplaceAllStringFunc(word, func(part string) string { return part[:1] + zeroWidthSpace + part[1:] })
 }
 
-// slackEndpoint returns where a webhook takes Slack's format. For Discord, that is below the URL that it shows.
+// slackEndpoint returns the URL that accepts Slack's format. Discord needs "/slack" appended to its webhook URL.
 func slackEndpoint(u *url.URL) *url.URL {
 	if discordWebhook.MatchString(u.Host + u.Path) {
 		return u.JoinPath("slack")

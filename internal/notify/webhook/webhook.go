@@ -24,19 +24,18 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-// Dialer opens connections; netx.Stack is one.
+// Dialer opens connections. netx.Stack implements it.
 type Dialer interface {
 	DialContext(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
-// Config is one web hook.
+// Config configures a Sender for one webhook.
 type Config struct {
 	Net    Dialer
 	Format Format // empty for JSON
-	// URL is where to post to, https or http. It may hold a secret, and is read
-	// for each message.
+	// URL returns the HTTP or HTTPS URL to post to, which may be a secret. It is called for each message.
 	URL func() (string, error)
-	// Secret is the key of the signature, read for each message; nil for none.
+	// Secret returns the signing key, and is called for each message. If it is nil, requests are not signed.
 	Secret func() (string, error)
 	Roots  *x509.CertPool // nil for the system's
 	// Now is the clock of the signature; nil for time.Now.
@@ -51,13 +50,12 @@ const (
 	HeaderEvent     = "Haven-Event" // the event's id
 )
 
-// Document is what is posted. Fields are only ever added to a version.
+// Document is the request body in the format JSON. Within a version, fields are only ever added.
 type Document struct {
 	Version int `json:"version"` // 1
 	notify.Event
 	Severity string `json:"severity"`
-	// Number tells sendings of one event apart; Count is how often it was told
-	// since the last; Dropped is how many events were not sent.
+	// The remaining fields are those of [notify.Message].
 	Number  int                `json:"number"`
 	Count   int                `json:"count"`
 	Dropped int                `json:"dropped,omitempty"`
@@ -71,7 +69,7 @@ type Named struct {
 	Severity string `json:"severity"`
 }
 
-// Sender posts messages. It keeps no connection.
+// Sender posts each message over a new connection.
 type Sender struct {
 	cfg    Config
 	client *http.Client
@@ -92,19 +90,19 @@ func New(cfg Config) *Sender {
 	}}
 }
 
-// maxAfter bounds how long a server may ask to be left alone.
-const maxAfter = 10 * time.Minute
+// maxRetryAfter caps the delay that a server can request with Retry-After.
+const maxRetryAfter = 10 * time.Minute
 
 // Send posts one message. Any status of 2xx is a success.
 func (s *Sender) Send(ctx context.Context, m notify.Message) error {
 	req, secrets, err := s.request(ctx, m)
 	if err != nil {
-		return blotted(err, secrets)
+		return redactError(err, secrets)
 	}
-	return blotted(s.post(req), secrets)
+	return redactError(s.post(req), secrets)
 }
 
-// post sends the request and judges the answer.
+// post sends the request, and converts any status other than 2xx into an error.
 func (s *Sender) post(req *http.Request) error {
 	answer, err := s.client.Do(req)
 	if err != nil {
@@ -114,15 +112,15 @@ func (s *Sender) post(req *http.Request) error {
 		}
 		return fmt.Errorf("post to %s: %w", req.URL.Host, err)
 	}
-	defer func() { _ = answer.Body.Close() }()                      // nothing more is wanted of it
-	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // the status says it all
+	defer func() { _ = answer.Body.Close() }()                      // The result is already known.
+	_, _ = io.Copy(io.Discard, io.LimitReader(answer.Body, 64<<10)) // Only the status matters.
 	if answer.StatusCode/100 == 2 {
 		return nil
 	}
 	e := &notify.Error{Err: fmt.Errorf("post to %s: the server answers %d %s", req.URL.Host, answer.StatusCode, http.StatusText(answer.StatusCode))}
 	switch answer.StatusCode {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
-		e.ForGood = true // It is about this message.
+		e.Permanent = true // The server rejects this particular message.
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		e.After = retryAfter(answer.Header.Get("Retry-After"), s.cfg.Now())
 	}
@@ -137,8 +135,8 @@ func (s *Sender) post(req *http.Request) error {
 	return e
 }
 
-// request makes the request, and lists what no error may tell: the URL, where it
-// leads on the server, and the key.
+// request builds the HTTP request. It also returns the strings to redact from errors: the URL, its
+// path and the signing key.
 func (s *Sender) request(ctx context.Context, m notify.Message) (req *http.Request, secrets []string, err error) {
 	where, err := s.cfg.URL()
 	if err != nil {
@@ -150,7 +148,7 @@ func (s *Sender) request(ctx context.Context, m notify.Message) (req *http.Reque
 	}
 	body, header, err := s.cfg.Format.encode(m)
 	if err != nil {
-		return nil, secrets, &notify.Error{Err: fmt.Errorf("encode event: %w", err), ForGood: true}
+		return nil, secrets, &notify.Error{Err: fmt.Errorf("encode event: %w", err), Permanent: true}
 	}
 	if req, err = http.NewRequestWithContext(ctx, http.MethodPost, where, bytes.NewReader(body)); err != nil {
 		return nil, secrets, errors.New("the URL cannot be used")
@@ -177,9 +175,9 @@ func (s *Sender) request(ctx context.Context, m notify.Message) (req *http.Reque
 	return req, secrets, nil
 }
 
-// blotted takes secrets out of an error. What is known of them to be in one is
-// taken out before; this is for what is not known.
-func blotted(err error, secrets []string) error {
+// redactError removes secrets from an error. This is a safety net: errors that are known to contain
+// the URL are unwrapped earlier.
+func redactError(err error, secrets []string) error {
 	if err == nil || !redact.Holds(err.Error(), secrets...) {
 		return err
 	}
@@ -187,7 +185,7 @@ func blotted(err error, secrets []string) error {
 	if e == nil {
 		e = &notify.Error{}
 	}
-	return &notify.Error{Err: errors.New(redact.Text(err.Error(), secrets...)), After: e.After, ForGood: e.ForGood}
+	return &notify.Error{Err: errors.New(redact.Text(err.Error(), secrets...)), After: e.After, Permanent: e.Permanent}
 }
 
 func document(m notify.Message) Document {
@@ -198,7 +196,7 @@ func document(m notify.Message) Document {
 	return d
 }
 
-// Sign makes a signature.
+// Sign returns the value of HeaderSignature for a request.
 func Sign(secret, stamp string, body []byte) string {
 	mac := hmac.New(sha256.New, []byte(secret))
 	mac.Write([]byte(stamp + "."))
@@ -206,7 +204,7 @@ func Sign(secret, stamp string, body []byte) string {
 	return "v1=" + hex.EncodeToString(mac.Sum(nil))
 }
 
-// CheckURL says whether a URL can be posted to. Its error does not repeat it.
+// CheckURL returns an error if text is not a usable webhook URL. The error does not quote the URL.
 func CheckURL(text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.User != nil || u.Fragment != "" {
@@ -215,13 +213,13 @@ func CheckURL(text string) error {
 	return nil
 }
 
-// retryAfter reads the header in both its forms, and bounds it.
+// retryAfter parses a Retry-After header, in seconds or as a date, and caps the delay at maxRetryAfter.
 func retryAfter(text string, now time.Time) time.Duration {
 	var d time.Duration
 	if n, err := strconv.Atoi(text); err == nil {
-		d = time.Duration(min(n, int(maxAfter/time.Second))) * time.Second
+		d = time.Duration(min(n, int(maxRetryAfter/time.Second))) * time.Second
 	} else if at, err := http.ParseTime(text); err == nil {
 		d = at.Sub(now)
 	}
-	return max(0, min(d, maxAfter))
+	return max(0, min(d, maxRetryAfter))
 }

@@ -38,9 +38,8 @@ func to(url string) *Sender {
 	})
 }
 
-// What is posted is signed over time and body, as a receiver that follows the
-// documentation checks it.
-func TestPosted(t *testing.T) {
+// The signature covers the timestamp and the body, as documented for receivers.
+func TestPostsSignedDocument(t *testing.T) {
 	var req *http.Request
 	var body []byte
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,13 +75,13 @@ func TestPosted(t *testing.T) {
 	}
 }
 
-func TestAnswers(t *testing.T) {
+func TestStatusDeterminesRetry(t *testing.T) {
 	for _, tt := range []struct {
-		name    string
-		status  int
-		after   string
-		want    time.Duration
-		forGood bool
+		name      string
+		status    int
+		after     string
+		want      time.Duration
+		permanent bool
 	}{
 		{"broken", 500, "", 0, false},
 		{"busy", 503, "120", 2 * time.Minute, false},
@@ -103,7 +102,7 @@ func TestAnswers(t *testing.T) {
 			defer srv.Close()
 			err := to(srv.URL).Send(t.Context(), blocked())
 			e, ok := errors.AsType[*notify.Error](err)
-			if !ok || e.After != tt.want || e.ForGood != tt.forGood {
+			if !ok || e.After != tt.want || e.Permanent != tt.permanent {
 				t.Errorf("%#v", err)
 			}
 		})
@@ -137,9 +136,8 @@ func TestCertificates(t *testing.T) {
 	}
 }
 
-// A server that takes the request and never answers, or answers for ever, is left
-// when the context ends (P8). No secret is in any error: the URL's neither.
-func TestHangs(t *testing.T) {
+// P8: Send returns when its context ends, even if the server stalls. No error contains the URL's secret path.
+func TestSendEndsWithItsContext(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		serve func(net.Conn)
