@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Tri is a three-valued truth. Its zero value is Unknown, so that what nobody
-// filled in is never taken for an answer (P5).
+// Tri is a three-valued boolean. Its zero value is Unknown, so that an unset field is never mistaken
+// for an answer (P5).
 type Tri uint8
 
 // The three values.
@@ -17,7 +17,7 @@ const (
 	Yes
 )
 
-// TriOf turns an answer that was really given into a Tri.
+// TriOf converts a known answer to Yes or No.
 func TriOf(b bool) Tri {
 	if b {
 		return Yes
@@ -55,7 +55,7 @@ func (t *Tri) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// EvidenceKind names a path on which something was observed.
+// EvidenceKind identifies the source of an observation about a host.
 type EvidenceKind string
 
 // The kinds of evidence. The value of each is an answer to the question beside it.
@@ -79,7 +79,7 @@ type Evidence struct {
 	Kind     EvidenceKind  `json:"kind"`
 	Subject  HostID        `json:"subject"`
 	Observer HostID        `json:"observer"`
-	Store    string        `json:"store,omitempty"` // of a heartbeat: where it was read
+	Store    string        `json:"store,omitempty"` // for a heartbeat, the store from which it was read
 	Value    Tri           `json:"value"`
 	Age      time.Duration `json:"-"` // by the observer's own monotonic clock
 	Detail   string        `json:"detail,omitempty"`
@@ -125,17 +125,17 @@ type Verdict string
 // The verdicts, as in the table of docs/reference/concepts.md.
 const (
 	VerdictUnknown     Verdict = "unknown"      // no conclusion; the reason is given beside it
-	VerdictHealthy     Verdict = "healthy"      // both paths alive
+	VerdictHealthy     Verdict = "healthy"      // reachable, and its storage heartbeat advances
 	VerdictSuspect     Verdict = "suspect"      // silent, and being probed
 	VerdictStorageLost Verdict = "storage-lost" // agent answers, its heartbeats stopped
 	VerdictStopped     Verdict = "stopped"      // agent was stopped on purpose
-	VerdictShutdown    Verdict = "shutdown"     // host is shutting down in good order
+	VerdictShutdown    Verdict = "shutdown"     // host is shutting down cleanly
 	VerdictIsolated    Verdict = "isolated"     // no network; its storage heartbeat reports isolation
 	VerdictPartitioned Verdict = "partitioned"  // no network to us, but its storage heartbeat advances
 	VerdictAgentDown   Verdict = "agent-down"   // the helper runs, the agent does not
 	VerdictUnreachable Verdict = "unreachable"  // no network, no heartbeat, but its VMs write
 	VerdictFailed      Verdict = "failed"       // all paths silent, long enough: fence it
-	VerdictDead        Verdict = "dead"         // proved, by its devices, its watchdog, a newer boot or a person
+	VerdictDead        Verdict = "dead"         // confirmed off by its fence devices, its watchdog, a newer boot or an operator
 )
 
 // Actionable reports whether the verdict alone may lead to fencing or restart.

@@ -19,7 +19,7 @@ func ParseHostID(s string) (HostID, error) {
 	return HostID(s), nil
 }
 
-// isHostID is called for every heartbeat that is read, and so does without a regular expression.
+// isHostID avoids a regular expression, because it runs for every heartbeat that is read.
 func isHostID(s string) bool {
 	if len(s) == 0 || len(s) > 63 {
 		return false
@@ -34,18 +34,18 @@ func isHostID(s string) bool {
 	return true
 }
 
-// BootID names one boot of one host's kernel (/proc/sys/kernel/random/boot_id).
-// A proof of death is bound to a boot: it says nothing about the next one.
+// BootID identifies one boot of a host's kernel (/proc/sys/kernel/random/boot_id). A Proof applies to
+// one boot only.
 type BootID string
 
-// StateID is drawn at random when an agent's data directory is created. An
-// agent that lost its directory comes back with another one and is an unknown member.
+// StateID is a random ID that is generated with an agent's data directory. An agent that has lost its
+// directory returns with a new StateID, and counts as an unknown member.
 type StateID string
 
 // Incarnation counts the starts of an agent process on one data directory.
 type Incarnation uint64
 
-// Role says what a host is for.
+// Role is a host's function in the cluster.
 type Role string
 
 // The roles of a host.
@@ -54,8 +54,8 @@ const (
 	RoleWitness    Role = "witness"    // runs no VMs; votes and observes
 )
 
-// Term orders masters. Raft terms compare within a generation; a generation is
-// raised only by a named operator who bootstraps or restores the ledger.
+// Term orders successive masters: first by generation, then by Raft term. The generation increases
+// only when an operator bootstraps or restores the ledger.
 type Term struct {
 	Generation uint64 `json:"generation"`
 	Term       uint64 `json:"term"`
@@ -78,67 +78,68 @@ func (t Term) Compare(u Term) int {
 	return 0
 }
 
-// Older says whether t was superseded by u.
+// Older reports whether t precedes u.
 func (t Term) Older(u Term) bool { return t.Compare(u) < 0 }
 
-// IsZero says whether t is no term at all.
+// IsZero reports whether t is unset.
 func (t Term) IsZero() bool { return t == Term{} }
 
 // String is generation and term, as in "1.7".
 func (t Term) String() string { return fmt.Sprintf("%d.%d", t.Generation, t.Term) }
 
-// LeaveReason is what an agent said when it left on purpose.
+// LeaveReason is the reason that an agent announces when it stops on purpose.
 type LeaveReason string
 
 // The reasons to leave.
 const (
-	LeaveNone      LeaveReason = ""              // it did not say; perhaps it did not leave
-	LeaveStopped   LeaveReason = "agent-stopped" // the agent was stopped; the host and its VMs run on
-	LeaveShutdown  LeaveReason = "host-shutdown" // the whole host is going down in good order
+	LeaveNone      LeaveReason = ""              // no departure was announced
+	LeaveStopped   LeaveReason = "agent-stopped" // the agent was stopped; the host and its VMs keep running
+	LeaveShutdown  LeaveReason = "host-shutdown" // the host is shutting down cleanly
 	LeaveUninstall LeaveReason = "uninstalled"   // the agent was removed from the host
 )
 
-// HostLoad is what a host has and uses, for placement.
+// HostLoad is a host's capacity and usage, for placing VMs.
 type HostLoad struct {
 	MemoryMiB     uint64 `json:"memory_mib"`      // physical memory
-	MemoryFreeMiB uint64 `json:"memory_free_mib"` // not promised to any VM that is there
+	MemoryFreeMiB uint64 `json:"memory_free_mib"` // not allocated to any active VM
 	CPUs          int    `json:"cpus"`            // logical processors
-	VCPUsRunning  int    `json:"vcpus_running"`   // virtual processors of the VMs that are there
-	// BusyPercent is the load of the last minute for each processor, up to 100; 0 when it is not known.
+	VCPUsRunning  int    `json:"vcpus_running"`   // virtual processors of the active VMs
+	// BusyPercent is the one-minute load per processor, capped at 100. It is 0 if unknown.
 	BusyPercent int `json:"busy_percent,omitempty"`
 }
 
-// Watchdog is what a host promises about its armed watchdog: when it has shown
-// no life for Bound, the watchdog has reset it. Life is a report that a verified
-// master acknowledged, counted from its sending, or a completed write of a heartbeat to
-// one of Stores, counted from its start. The zero value promises nothing.
+// Watchdog is the guarantee that a host gives about its armed watchdog: the host is reset at most
+// Bound after its last liveness event. The zero value guarantees nothing.
+//
+// A liveness event is either a report acknowledged by a master that has verified its leadership, or a
+// completed heartbeat write to one of Stores. It is dated at the start of the send or write.
 type Watchdog struct {
-	// Bound spans everything from the last life to the reset, the watchdog's own
-	// timeout included. 0: no watchdog is armed.
+	// Bound is the maximum time from the last liveness event to the reset, including the device's own
+	// timeout. It is 0 if no watchdog is armed.
 	Bound time.Duration `json:"bound_ns,omitempty"`
 	// Stores are the identities of the stores whose writes count, sorted.
 	Stores []string `json:"stores,omitempty"`
 }
 
-// Armed says whether anything is promised.
+// Armed reports whether the host guarantees a reset.
 func (w Watchdog) Armed() bool { return w.Bound > 0 }
 
-// Equal says whether two promises are the same.
+// Equal reports whether w and o give the same guarantee.
 func (w Watchdog) Equal(o Watchdog) bool {
 	return w.Bound == o.Bound && slices.Equal(w.Stores, o.Stores)
 }
 
-// Departures name the VMs that a migration took off a host last, or is taking, the latest
-// first. A host that is cut off reports them in its heartbeats: they may run outside the cluster when
-// it dies (P1). There is little room in a heartbeat, so each is a CRC-32 of its id; 0 is none.
+// Departures lists the VMs that recently migrated away from a host or are doing so, newest first. A
+// host that is cut off reports them in its heartbeats, because they may be running outside the cluster
+// when it fails (P1). To save space, each entry is the CRC-32 of a VM's ID; 0 marks a free entry.
 type Departures [8]uint32
 
 func departureOf(id VMID) uint32 { return max(1, crc32.ChecksumIEEE([]byte(id))) }
 
-// Has says whether a VM is among them. It errs about one in 500 million, to the side of yes.
+// Has reports whether the VM is listed. The rate of false positives is about one in 500 million.
 func (d Departures) Has(id VMID) bool { return d[0] != 0 && slices.Contains(d[:], departureOf(id)) }
 
-// Without leaves VMs out.
+// Without returns d with the given VMs removed.
 func (d Departures) Without(ids ...VMID) Departures {
 	for _, id := range ids {
 		if d.Has(id) {
@@ -150,9 +151,9 @@ func (d Departures) Without(ids ...VMID) Departures {
 	return d
 }
 
-// After are the departures once a host's inventory went from one to another. A VM stays
-// among them until it is there again or was stopped there: a migration may take its
-// definition along, and a VM manager that is restarted forgets why it is off.
+// After returns d updated for a change of the host's inventory. A VM stays listed until it is active
+// on this host again or was stopped here. The inventory alone would not do: a migration may remove the
+// definition, and a restarted libvirt forgets why a VM is off.
 func (d Departures) After(before, now Inventory) Departures {
 	for i := range now.VMs {
 		vm := &now.VMs[i]
@@ -160,7 +161,7 @@ func (d Departures) After(before, now Inventory) Departures {
 		leaves, left := vm.leaves(), standing == StandingMoved
 		switch {
 		case leaves || left:
-			// One that left at some time does not push out one that is known to have just left.
+			// A VM that left at an unknown time must not evict a recent departure.
 			if !d.Has(vm.ID) && (leaves || d[len(d)-1] == 0 || before.Has(vm.ID) == Yes) {
 				copy(d[1:], d[:])
 				d[0] = departureOf(vm.ID)
@@ -172,8 +173,8 @@ func (d Departures) After(before, now Inventory) Departures {
 	return d
 }
 
-// Misses says whether a VM of an inventory may be leaving and is not among them: there was no
-// room, or the VM manager does not report its state.
+// Misses reports whether inv has a VM that may be migrating away but is not listed, because the list
+// is full or the VM's state is unknown.
 func (d Departures) Misses(inv Inventory) bool {
 	return slices.ContainsFunc(inv.VMs, func(vm VMInfo) bool {
 		return (vm.leaves() || vm.Standing() == StandingUnknown) && !d.Has(vm.ID)

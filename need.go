@@ -9,32 +9,31 @@ import (
 // VMFacts has a VM's policy and requirements, as read from its definition by the agent of its host. The
 // ledger stores them beside the definition, so that planning needs no XML.
 type VMFacts struct {
-	// Version is that of the reader, FactsVersion or an older one; 0 when nobody has
-	// read the definition.
+	// Version is the FactsVersion of the agent that read the definition, or 0 if it has not been read.
 	Version int `json:"version,omitempty"`
-	// HasPolicy is set if its metadata has a haven element, and Policy is the content. If the element is
-	// invalid, PolicyError gives the reason and Policy is empty.
+	// HasPolicy is set if the VM's metadata has a haven element, and Policy is its content. If the element
+	// is invalid, PolicyError gives the reason and Policy is empty.
 	HasPolicy   bool   `json:"has_policy,omitempty"`
 	Policy      Policy `json:"policy,omitzero"`
 	PolicyError string `json:"policy_error,omitempty"`
-	// Needs is what a host must have to run it.
+	// Needs lists the VM's requirements on a host.
 	Needs VMNeeds `json:"needs,omitzero"`
-	// Obstacles are the reasons why it can run on its host only.
+	// Obstacles are the reasons why the VM can run only on its current host.
 	Obstacles []Obstacle `json:"obstacles,omitempty"`
 	// Source is what the definition was made from.
 	Source DefinitionSource `json:"source,omitzero" level:"4"`
 }
 
-// FactsVersion grows when more is read out of definitions: what an older reader
-// read is read again.
+// FactsVersion increases when a release extracts more from definitions. Definitions that were read
+// with an older version are then read again.
 const FactsVersion = 2
 
-// VMNeeds is what a host must have to run a VM. An empty field needs nothing.
+// VMNeeds lists what a host must provide to run a VM. An empty field imposes no requirement.
 type VMNeeds struct {
 	MachineType string   `json:"machine_type,omitempty"`
-	CPUModel    string   `json:"cpu_model,omitempty"` // a model by name that the guest must see
+	CPUModel    string   `json:"cpu_model,omitempty"` // the named CPU model that the guest requires
 	Networks    []string `json:"networks,omitempty"`  // "network:NAME" of libvirt, "bridge:NAME" of the host
-	Disks       []string `json:"disks,omitempty"`     // paths that a start must read
+	Disks       []string `json:"disks,omitempty"`     // paths that must be readable for a start
 	// Host lists everything that a host must provide beyond the fields above, and the disks
 	// again with their identities. Listed is false when that list could not be made.
 	Host   []Need `json:"host,omitempty" level:"3"`
@@ -83,7 +82,7 @@ const (
 	NeedMedium NeedKind = "medium"
 	// NeedGuestCPU is the CPU that a running guest has. Only a live migration needs it.
 	NeedGuestCPU NeedKind = "guest-cpu"
-	// NeedWayBack is met by a host from which a running VM could migrate back. It may go to others too.
+	// NeedWayBack is met by a host from which a running VM could migrate back. It is only a preference.
 	NeedWayBack NeedKind = "way-back"
 )
 
@@ -107,7 +106,7 @@ type NeedCheck struct {
 	// Problem says what is missing or could not be checked, without naming the host or the
 	// VM: "libvirt secret 5b1d… is not defined". It is empty when Met is Yes.
 	Problem string `json:"problem,omitempty"`
-	// Remedy tells an operator what to do about it.
+	// Remedy is advice on how to fix the problem.
 	Remedy string `json:"remedy,omitempty"`
 	// Unmounted is set if the need is not met because nothing is mounted where its file should be.
 	Unmounted bool `json:"unmounted,omitempty"`
@@ -170,7 +169,7 @@ func (n *VMNeeds) GuestNetworks() (all []GuestNetwork) {
 	return all
 }
 
-// NetworkLostPolicy says what is done with a VM whose host has lost one of the VM's networks.
+// NetworkLostPolicy selects the response when a VM's host has lost one of the VM's networks.
 type NetworkLostPolicy string
 
 // The responses to a lost network. Without one, the cluster's configuration decides.

@@ -12,20 +12,19 @@ import (
 	"unicode/utf8"
 )
 
-// Policy says how one VM is treated. A field with its zero value says nothing:
-// what counts then is the other source, and at last the default, see
-// MergePolicies. A list that is empty but not nil says "none", and so takes back
-// what a source of lower precedence said.
+// Policy holds the high-availability settings of one VM. A zero field is unset, and inherits its value
+// as MergePolicies describes. An empty but non-nil list is set, and so overrides a list from a source
+// of lower precedence.
 type Policy struct {
 	Priority Priority `json:"priority,omitempty"`
-	// AllowedHosts are the only hosts it may run on; none means all.
+	// AllowedHosts are the only hosts on which the VM may run. An empty list allows all.
 	AllowedHosts []HostID `json:"allowed_hosts,omitzero"`
-	// PreferredHosts are tried before others, all alike.
+	// PreferredHosts are tried before other hosts. Their order does not matter.
 	PreferredHosts []HostID     `json:"preferred_hosts,omitzero"`
 	Groups         []Group      `json:"groups,omitzero"`
 	StartAfter     []StartAfter `json:"start_after,omitzero"`
-	// RestartsInPlace is how often in an hour it is started again where it
-	// failed, before another host is tried: 0 to 100.
+	// RestartsInPlace is how many times per hour a failed VM is restarted on the same host before another
+	// host is tried, from 0 to 100.
 	RestartsInPlace *int              `json:"restarts_in_place,omitzero"`
 	StorageLost     StorageLostPolicy `json:"storage_lost,omitempty"`
 	Isolation       IsolationPolicy   `json:"isolation,omitempty"`
@@ -48,13 +47,12 @@ const (
 	PriorityOff     Priority = "off" // Haven does not start it
 )
 
-// Priorities lists all priorities, the first to start first.
+// Priorities returns all priorities in start order.
 func Priorities() []Priority {
 	return []Priority{PriorityHighest, PriorityHigh, PriorityMedium, PriorityLow, PriorityLowest, PriorityOff}
 }
 
-// Rank is the place of a priority among Priorities, from 0. No word ranks as the
-// default, a word that is not known last.
+// Rank returns the index of p in Priorities. An empty priority ranks as the default, and an unknown one last.
 func (p Priority) Rank() int {
 	if i := slices.Index(Priorities(), cmp.Or(p, DefaultPriority)); i >= 0 {
 		return i
@@ -62,7 +60,7 @@ func (p Priority) Rank() int {
 	return len(Priorities())
 }
 
-// GroupRule says what holds among the VMs of a group.
+// GroupRule is the placement rule for the VMs of a group.
 type GroupRule string
 
 // The rules of groups.
@@ -71,17 +69,16 @@ const (
 	KeepApart    GroupRule = "keep-apart"    // no two on one host
 )
 
-// GroupStrength says what a group's rule is worth.
+// GroupStrength selects whether a group's rule may be broken to start a VM.
 type GroupStrength string
 
 // The strengths of rules.
 const (
-	GroupStrict    GroupStrength = "strict"    // a VM rather stays down than that the rule is broken
-	GroupPreferred GroupStrength = "preferred" // a VM rather runs than that the rule is kept
+	GroupStrict    GroupStrength = "strict"    // the VM stays down if the rule cannot be met
+	GroupPreferred GroupStrength = "preferred" // the VM starts even if the rule cannot be met
 )
 
-// Group is a VM's membership in a group. All VMs that name a group must say the
-// same of it.
+// Group is a VM's membership in a placement group. All members must give the same rule and strength.
 type Group struct {
 	Name     string        `json:"name"` // 1 to 63 of A-Z a-z 0-9 . _ -
 	Rule     GroupRule     `json:"rule"`
@@ -92,12 +89,12 @@ type Group struct {
 type StartAfter struct {
 	VM    string    `json:"vm"`              // name or UUID
 	Ready Readiness `json:"ready,omitempty"` // empty: running
-	// TimeoutS is for how many seconds it is waited at most, from when the other
-	// VM may start: 1 to 86400; 0 is DefaultStartTimeoutS.
+	// TimeoutS is the maximum wait in seconds, from 1 to 86400, counted from when the other VM may start.
+	// 0 selects DefaultStartTimeoutS.
 	TimeoutS int `json:"timeout_s,omitempty"`
 }
 
-// Timeout is TimeoutS with the default in place.
+// Timeout returns TimeoutS, or the default if that is 0.
 func (a StartAfter) Timeout() int { return cmp.Or(a.TimeoutS, DefaultStartTimeoutS) }
 
 // Readiness is the condition under which a VM that others wait for counts as
@@ -108,7 +105,7 @@ type Readiness string
 const (
 	ReadyRunning Readiness = "running"     // it executes
 	ReadyAgent   Readiness = "guest-agent" // its guest agent answers
-	ReadyTCP     Readiness = "tcp"         // a TCP port of it takes connections; followed by ":" and the port
+	ReadyTCP     Readiness = "tcp"         // a TCP port accepts connections; followed by ":" and the port
 	ReadyDelay   Readiness = "delay"       // it has run for a while; followed by ":" and seconds
 )
 
@@ -117,8 +114,8 @@ func ReadinessKinds() []Readiness {
 	return []Readiness{ReadyRunning, ReadyAgent, ReadyTCP, ReadyDelay}
 }
 
-// Parse splits the condition into its kind and its number, which is the port of
-// ReadyTCP, the seconds of ReadyDelay, and 0 otherwise. No word is ReadyRunning.
+// Parse splits the condition into its kind and its number: the port for ReadyTCP, the seconds for
+// ReadyDelay, and otherwise 0. An empty condition means ReadyRunning.
 func (r Readiness) Parse() (kind Readiness, n int, err error) {
 	name, number, has := strings.Cut(string(cmp.Or(r, ReadyRunning)), ":")
 	limit := map[Readiness]int{ReadyTCP: 65535, ReadyDelay: maxDelayS}[Readiness(name)]
@@ -134,46 +131,46 @@ func (r Readiness) Parse() (kind Readiness, n int, err error) {
 	return kind, n, nil
 }
 
-// StorageLostPolicy says what is done with a VM whose host lost its storage.
+// StorageLostPolicy selects what happens to a VM whose host has lost its storage.
 type StorageLostPolicy string
 
-// The answers to lost storage. No word leaves it to the host's configuration.
+// The responses to lost storage. If none is set, the host's configuration applies.
 const (
 	StorageLostReport  StorageLostPolicy = "report"
 	StorageLostRestart StorageLostPolicy = "restart-elsewhere"
 )
 
-// IsolationPolicy says what an isolated host does with a VM.
+// IsolationPolicy selects what an isolated host does with a VM.
 type IsolationPolicy string
 
-// The answers to isolation. No word leaves it to the host's configuration.
+// The responses to isolation. If none is set, the host's configuration applies.
 const (
 	IsolationLeave    IsolationPolicy = "leave"
 	IsolationShutdown IsolationPolicy = "shutdown"
 	IsolationPowerOff IsolationPolicy = "power-off"
 )
 
-// IOErrorPolicy says what is done with a VM that is paused on an I/O error.
+// IOErrorPolicy selects what happens to a VM that is paused after an I/O error.
 type IOErrorPolicy string
 
-// The answers to a pause on an I/O error.
+// The responses to such a pause.
 const (
-	IOErrorReport  IOErrorPolicy = "report"  // only that
-	IOErrorResume  IOErrorPolicy = "resume"  // when its storage is back
-	IOErrorRestart IOErrorPolicy = "restart" // elsewhere, after the old one is proved gone
+	IOErrorReport  IOErrorPolicy = "report"  // only report it
+	IOErrorResume  IOErrorPolicy = "resume"  // resume the VM when its storage is back
+	IOErrorRestart IOErrorPolicy = "restart" // restart the VM elsewhere, once it is confirmed stopped
 )
 
-// HeartbeatPolicy says what is done with a VM whose guest hangs.
+// HeartbeatPolicy selects what happens to a VM whose guest hangs.
 type HeartbeatPolicy string
 
-// The answers to a guest that hangs.
+// The responses to a hung guest.
 const (
-	HeartbeatOff     HeartbeatPolicy = "off"     // nothing
-	HeartbeatReset   HeartbeatPolicy = "reset"   // as its reset button would
-	HeartbeatRestart HeartbeatPolicy = "restart" // after the old one is proved gone
+	HeartbeatOff     HeartbeatPolicy = "off"     // do nothing
+	HeartbeatReset   HeartbeatPolicy = "reset"   // reset the VM, as a reset button would
+	HeartbeatRestart HeartbeatPolicy = "restart" // stop the VM, and start it again once it is confirmed stopped
 )
 
-// FailbackPolicy says whether a VM that a host failure displaced migrates back.
+// FailbackPolicy selects whether a VM that a host failure displaced migrates back.
 type FailbackPolicy string
 
 // The failback policies. Without one, the cluster's configuration decides.
@@ -182,7 +179,7 @@ const (
 	FailbackOff FailbackPolicy = "off"
 )
 
-// What holds when no source says anything.
+// The defaults for fields that no source sets.
 const (
 	DefaultPriority        = PriorityMedium
 	DefaultRestartsInPlace = 3
@@ -206,43 +203,43 @@ const (
 
 var groupPattern = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
-// Validate returns all that is wrong with the policy, each error with the place
-// as it is written in JSON, such as start_after[0].ready.
+// Validate returns all errors in the policy, joined. Each begins with the JSON path of its field, such
+// as start_after[0].ready.
 func (p Policy) Validate() error {
 	var errs []error
-	wrong := func(place, format string, args ...any) {
-		errs = append(errs, fmt.Errorf("%s: %w", place, fmt.Errorf(format, args...)))
+	report := func(field, format string, args ...any) {
+		errs = append(errs, fmt.Errorf("%s: %w", field, fmt.Errorf(format, args...)))
 	}
-	word(wrong, "priority", p.Priority, Priorities()...)
-	word(wrong, "storage_lost", p.StorageLost, StorageLostReport, StorageLostRestart)
-	word(wrong, "isolation", p.Isolation, IsolationLeave, IsolationShutdown, IsolationPowerOff)
-	word(wrong, "io_error", p.IOError, IOErrorReport, IOErrorResume, IOErrorRestart)
-	word(wrong, "heartbeat", p.Heartbeat, HeartbeatOff, HeartbeatReset, HeartbeatRestart)
-	word(wrong, "failback", p.Failback, FailbackOn, FailbackOff)
-	word(wrong, "network_lost", p.NetworkLost, NetworkLostReport, NetworkLostMigrate, NetworkLostIgnore)
+	checkEnum(report, "priority", p.Priority, Priorities()...)
+	checkEnum(report, "storage_lost", p.StorageLost, StorageLostReport, StorageLostRestart)
+	checkEnum(report, "isolation", p.Isolation, IsolationLeave, IsolationShutdown, IsolationPowerOff)
+	checkEnum(report, "io_error", p.IOError, IOErrorReport, IOErrorResume, IOErrorRestart)
+	checkEnum(report, "heartbeat", p.Heartbeat, HeartbeatOff, HeartbeatReset, HeartbeatRestart)
+	checkEnum(report, "failback", p.Failback, FailbackOn, FailbackOff)
+	checkEnum(report, "network_lost", p.NetworkLost, NetworkLostReport, NetworkLostMigrate, NetworkLostIgnore)
 	if n := p.RestartsInPlace; n != nil && (*n < 0 || *n > maxRestartsInPlace) {
-		wrong("restarts_in_place", "%d is not from 0 to %d", *n, maxRestartsInPlace)
+		report("restarts_in_place", "%d is not from 0 to %d", *n, maxRestartsInPlace)
 	}
-	checkHosts(wrong, "allowed_hosts", p.AllowedHosts)
-	checkHosts(wrong, "preferred_hosts", p.PreferredHosts)
+	checkHosts(report, "allowed_hosts", p.AllowedHosts)
+	checkHosts(report, "preferred_hosts", p.PreferredHosts)
 	for i, h := range p.PreferredHosts {
 		if len(p.AllowedHosts) > 0 && !slices.Contains(p.AllowedHosts, h) {
-			wrong(fmt.Sprintf("preferred_hosts[%d]", i), "%s is not among the allowed hosts", h)
+			report(fmt.Sprintf("preferred_hosts[%d]", i), "%s is not among the allowed hosts", h)
 		}
 	}
-	p.checkGroups(wrong)
-	p.checkStartAfter(wrong)
+	p.checkGroups(report)
+	p.checkStartAfter(report)
 	return errors.Join(errs...)
 }
 
 // policyField is one field of a policy.
 type policyField struct {
-	name string // in JSON
-	says bool
-	take func(from Policy)
+	name     string // in JSON
+	isSet    bool
+	copyFrom func(from Policy)
 }
 
-// fields lists them all, in their order.
+// fields returns accessors for all fields of p, in declaration order.
 func (p *Policy) fields() []policyField {
 	return []policyField{
 		{"priority", p.Priority != "", func(o Policy) { p.Priority = o.Priority }},
@@ -269,18 +266,18 @@ func PolicyFields() []string {
 	return names
 }
 
-// With returns the policy with all that the other one says in its place.
+// With returns p overridden by the fields that are set in o.
 func (p Policy) With(o Policy) Policy {
 	mine := p.fields()
 	for i, f := range o.fields() {
-		if f.says {
-			mine[i].take(o)
+		if f.isSet {
+			mine[i].copyFrom(o)
 		}
 	}
 	return p
 }
 
-// Without returns the policy without what it says in the named fields.
+// Without returns p with the named fields unset.
 func (p Policy) Without(names ...string) (Policy, error) {
 	mine := p.fields()
 	for _, name := range names {
@@ -288,14 +285,14 @@ func (p Policy) Without(names ...string) (Policy, error) {
 		if i < 0 {
 			return Policy{}, fmt.Errorf("%q is not one of %s", name, strings.Join(PolicyFields(), ", "))
 		}
-		mine[i].take(Policy{})
+		mine[i].copyFrom(Policy{})
 	}
 	return p, nil
 }
 
-type complain func(place, format string, args ...any)
+type reportFunc func(field, format string, args ...any)
 
-func word[T ~string](wrong complain, place string, got T, known ...T) {
+func checkEnum[T ~string](report reportFunc, field string, got T, known ...T) {
 	if got == "" || slices.Contains(known, got) {
 		return
 	}
@@ -303,70 +300,70 @@ func word[T ~string](wrong complain, place string, got T, known ...T) {
 	for i, k := range known {
 		names[i] = string(k)
 	}
-	wrong(place, "%q is not one of %s", string(got), strings.Join(names, ", "))
+	report(field, "%q is not one of %s", string(got), strings.Join(names, ", "))
 }
 
-func checkHosts(wrong complain, place string, hosts []HostID) {
+func checkHosts(report reportFunc, field string, hosts []HostID) {
 	if len(hosts) > MaxPolicyHosts {
-		wrong(place, "%d hosts, at most %d are taken", len(hosts), MaxPolicyHosts)
+		report(field, "%d hosts, at most %d are taken", len(hosts), MaxPolicyHosts)
 		return
 	}
 	for i, h := range hosts {
-		at := fmt.Sprintf("%s[%d]", place, i)
+		at := fmt.Sprintf("%s[%d]", field, i)
 		if _, err := ParseHostID(string(h)); err != nil {
-			wrong(at, "%w", err)
+			report(at, "%w", err)
 		} else if slices.Contains(hosts[:i], h) {
-			wrong(at, "%s is named twice", h)
+			report(at, "%s is named twice", h)
 		}
 	}
 }
 
-func (p Policy) checkGroups(wrong complain) {
+func (p Policy) checkGroups(report reportFunc) {
 	if len(p.Groups) > MaxPolicyGroups {
-		wrong("groups", "%d groups, at most %d are taken", len(p.Groups), MaxPolicyGroups)
+		report("groups", "%d groups, at most %d are taken", len(p.Groups), MaxPolicyGroups)
 		return
 	}
 	for i, g := range p.Groups {
 		at := fmt.Sprintf("groups[%d]", i)
 		if len(g.Name) > 63 || !groupPattern.MatchString(g.Name) {
-			wrong(at+".name", "%q: want 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'", g.Name)
+			report(at+".name", "%q: want 1 to 63 of A-Z, a-z, 0-9, '.', '_' and '-'", g.Name)
 		} else if slices.ContainsFunc(p.Groups[:i], func(o Group) bool { return o.Name == g.Name }) {
-			wrong(at+".name", "%s is named twice", g.Name)
+			report(at+".name", "%s is named twice", g.Name)
 		}
 		if g.Rule == "" {
-			wrong(at+".rule", "is missing: %s or %s", KeepTogether, KeepApart)
+			report(at+".rule", "is missing: %s or %s", KeepTogether, KeepApart)
 		}
-		word(wrong, at+".rule", g.Rule, KeepTogether, KeepApart)
-		word(wrong, at+".strength", g.Strength, GroupStrict, GroupPreferred)
+		checkEnum(report, at+".rule", g.Rule, KeepTogether, KeepApart)
+		checkEnum(report, at+".strength", g.Strength, GroupStrict, GroupPreferred)
 	}
 }
 
-func (p Policy) checkStartAfter(wrong complain) {
+func (p Policy) checkStartAfter(report reportFunc) {
 	if len(p.StartAfter) > MaxPolicyStartAfter {
-		wrong("start_after", "%d VMs, at most %d are taken", len(p.StartAfter), MaxPolicyStartAfter)
+		report("start_after", "%d VMs, at most %d are taken", len(p.StartAfter), MaxPolicyStartAfter)
 		return
 	}
 	for i, a := range p.StartAfter {
 		at := fmt.Sprintf("start_after[%d]", i)
-		if complaint := vmNameComplaint(a.VM); complaint != "" {
-			wrong(at+".vm", "%q %s", a.VM, complaint)
+		if problem := vmNameProblem(a.VM); problem != "" {
+			report(at+".vm", "%q %s", a.VM, problem)
 		} else if slices.ContainsFunc(p.StartAfter[:i], func(o StartAfter) bool { return o.VM == a.VM }) {
-			wrong(at+".vm", "%s is named twice", a.VM)
+			report(at+".vm", "%s is named twice", a.VM)
 		}
 		kind, n, err := a.Ready.Parse()
 		if err != nil {
-			wrong(at+".ready", "%w", err)
+			report(at+".ready", "%w", err)
 		}
 		if a.TimeoutS < 0 || a.TimeoutS > maxStartTimeoutS {
-			wrong(at+".timeout_s", "%d is not from 1 to %d", a.TimeoutS, maxStartTimeoutS)
+			report(at+".timeout_s", "%d is not from 1 to %d", a.TimeoutS, maxStartTimeoutS)
 		} else if kind == ReadyDelay && n > a.Timeout() {
-			wrong(at+".timeout_s", "%d s are over before the delay of %d s is", a.Timeout(), n)
+			report(at+".timeout_s", "%d s are over before the delay of %d s is", a.Timeout(), n)
 		}
 	}
 }
 
-// vmNameComplaint says what is wrong with the name or UUID of a VM.
-func vmNameComplaint(s string) string {
+// vmNameProblem returns why s is not a valid VM name or UUID, or "" if it is valid.
+func vmNameProblem(s string) string {
 	switch {
 	case s == "":
 		return "is empty"
@@ -383,33 +380,35 @@ func vmNameComplaint(s string) string {
 // PolicySource is where a value of a VM's policy comes from.
 type PolicySource string
 
-// The sources of a policy, the weakest first.
+// The sources of a policy, in ascending order of precedence.
 const (
 	PolicyDefault  PolicySource = "default"
 	PolicyMetadata PolicySource = "metadata" // the haven element in the VM's definition
 	PolicyLedger   PolicySource = "ledger"   // what an operator set through Haven
-	PolicyObstacle PolicySource = "obstacle" // what ties the VM to its host, whatever anybody said
+	PolicyObstacle PolicySource = "obstacle" // an Obstacle ties the VM to its host, regardless of other sources
 )
 
-// EffectivePolicy is what counts for a VM, and why.
+// EffectivePolicy is a VM's merged policy, with the source of each field.
 type EffectivePolicy struct {
 	Policy
-	// From says for each field, by its name in JSON, where it comes from.
+	// From maps each field's JSON name to its source.
 	From map[string]PolicySource `json:"from"`
 }
 
-// MergePolicies takes each field from the ledger if that says something about
-// it, else from the metadata, else the default. Lists are taken whole. A
-// preferred host that the other source does not allow is left out: a preference
-// is no reason to refuse a policy. The result shares no memory with either. For
-// Isolation, StorageLost, Failback and NetworkLost the default is empty: the configuration counts.
+// MergePolicies takes each field from the ledger if it is set there, or else from the metadata, or
+// else from the defaults. Lists are replaced, not combined. A preferred host that the other source
+// does not allow is dropped instead of invalidating the policy. The result shares no memory with the
+// arguments.
+//
+// Isolation, StorageLost, Failback and NetworkLost stay empty by default, which means that the
+// cluster's configuration applies.
 func MergePolicies(metadata, ledger Policy) EffectivePolicy {
 	from := make(map[string]PolicySource, 10)
 	return EffectivePolicy{merge(metadata, ledger, func(field string, src PolicySource) { from[field] = src }), from}
 }
 
-// MergedPolicy is [MergePolicies] for who decides about thousands of VMs, and does not ask
-// where each field comes from.
+// MergedPolicy is a cheaper [MergePolicies] that does not record the sources, for callers that process
+// thousands of VMs.
 func MergedPolicy(metadata, ledger Policy) Policy {
 	return merge(metadata, ledger, func(string, PolicySource) {})
 }

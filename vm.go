@@ -18,8 +18,7 @@ func ParseVMID(s string) (VMID, error) {
 	return VMID(l), nil
 }
 
-// isVMID is called for every VM in every heartbeat that is read, and so does without a regular
-// expression.
+// isVMID avoids a regular expression, because it runs for every VM in every heartbeat that is read.
 func isVMID(s string) bool {
 	if len(s) != 36 {
 		return false
@@ -43,23 +42,23 @@ func isVMID(s string) bool {
 // Epoch counts the changes of a VM's owner. Every start has a new epoch.
 type Epoch uint64
 
-// VMState is the state of a VM as its host's VM manager reports it.
+// VMState is the state of a VM as its host's VM manager (libvirt) reports it.
 type VMState string
 
 // The states of a VM.
 const (
-	VMUnknown   VMState = "unknown"   // the VM manager did not say
+	VMUnknown   VMState = "unknown"   // the VM manager reported no state
 	VMRunning   VMState = "running"   //
 	VMPaused    VMState = "paused"    // in memory, not executing; the reason is in VMInfo.Reason
 	VMIncoming  VMState = "incoming"  // being migrated to this host
 	VMMigrating VMState = "migrating" // being migrated away from this host
-	VMStopping  VMState = "stopping"  // asked to shut down, still there
+	VMStopping  VMState = "stopping"  // shutting down, but still active
 	VMShutOff   VMState = "shutoff"   // not active; VMInfo.Reason says why
-	VMCrashed   VMState = "crashed"   // not there, because it failed
+	VMCrashed   VMState = "crashed"   // not active, because it failed
 )
 
-// Present says whether a VM in this state has, or may have, a process that
-// can write to its disks. Unknown counts as present (P5).
+// Present reports whether a VM in this state has, or may have, a process that can write to its disks.
+// Unknown counts as present (P5).
 func (s VMState) Present() bool {
 	return s != VMShutOff && s != VMCrashed
 }
@@ -69,8 +68,8 @@ type VMInfo struct {
 	ID         VMID    `json:"id"`
 	Name       string  `json:"name"`
 	State      VMState `json:"state"`
-	Reason     string  `json:"reason,omitempty"` // the VM manager's word, e.g. "destroyed", "shutdown", "io-error"
-	Persistent bool    `json:"persistent"`       // its definition outlives it
+	Reason     string  `json:"reason,omitempty"` // the reason for State, such as "destroyed", "shutdown" or "io-error"
+	Persistent bool    `json:"persistent"`       // it stays defined after it stops
 	Autostart  bool    `json:"autostart,omitempty"`
 	MemoryMiB  uint64  `json:"memory_mib"`
 	VCPUs      int     `json:"vcpus"`
@@ -83,11 +82,11 @@ type VMInfo struct {
 	// SourceSHA changes with an active VM's persistent definition and backing chains, which can happen
 	// while DefinitionSHA stays the same. It is empty for an inactive VM.
 	SourceSHA string `json:"source_sha,omitempty"`
-	// HasPolicy says that its definition has a haven element, right or wrong.
+	// HasPolicy is set if the definition has a haven element, even an invalid one.
 	HasPolicy bool `json:"has_policy,omitempty"`
 	// Manager is the cloud manager that owns it, if any.
 	Manager Manager `json:"manager,omitempty"`
-	// ManagedSave says that a managed-save image exists for it.
+	// ManagedSave is set if the VM has a managed-save image.
 	ManagedSave bool `json:"managed_save,omitempty"`
 	// Signal names, for people, the signal that ended a crashed VM's process and its sender, if they are known.
 	Signal string `json:"signal,omitempty"`
@@ -96,7 +95,7 @@ type VMInfo struct {
 	MACs string `json:"macs,omitempty"`
 }
 
-// Inventory is what one host says about all VMs on it at one moment.
+// Inventory is a snapshot of all VMs on one host.
 type Inventory struct {
 	Host HostID   `json:"host"`
 	Boot BootID   `json:"boot"`
@@ -105,13 +104,13 @@ type Inventory struct {
 	// whether or not the VM manager knows them. A VM is gone only when its
 	// state is shut off and its UUID is not here (P1).
 	Processes []VMID `json:"processes"`
-	// Complete says that both the VM manager and the process table were read
-	// whole. An incomplete inventory is never evidence that a VM is gone.
+	// Complete is set if both the VM manager's list and the process table were read in full. An incomplete
+	// inventory is never evidence that a VM is gone.
 	Complete bool `json:"complete"`
-	// Why says what is missing when Complete is false.
+	// Why explains what is missing if Complete is false.
 	Why string `json:"why,omitempty"`
-	// Dormant says of an incomplete inventory that the VM manager does not run at all, and
-	// that the host has neither a process nor a definition of any VM but those in Known.
+	// Dormant is set on an incomplete inventory if the VM manager is not running at all. Known then lists
+	// every VM that has a process or a definition on the host.
 	Dormant bool   `json:"dormant,omitempty"`
 	Known   []VMID `json:"known,omitempty"`
 	// Writers are the writable disks of the active VMs, as far as they have been identified.
@@ -160,23 +159,22 @@ func (inv Inventory) Has(id VMID) Tri {
 // master sends it to each host.
 type VMStanding struct {
 	VM VMID `json:"vm"`
-	// Here says that the VM is this host's to run. It is false for a VM of another
-	// host, and for one that was last seen on its way from one to another.
+	// Here is set if this host owns the VM. It is false for another host's VM, and for a VM that was last
+	// seen migrating.
 	Here bool `json:"here,omitempty"`
-	// Autostart says that its users want it started with its host. Haven does that
-	// while it protects the VM.
+	// Autostart is set if the VM should start with its host. Haven does that in place of libvirt while it
+	// protects the VM.
 	Autostart bool `json:"autostart,omitempty"`
-	// Isolation and StorageLost are the VM's policy; empty leaves it to the host's
-	// configuration.
+	// Isolation and StorageLost come from the VM's policy. If they are empty, the host's configuration applies.
 	Isolation   IsolationPolicy   `json:"isolation,omitempty"`
 	StorageLost StorageLostPolicy `json:"storage_lost,omitempty"`
-	// Heartbeat says that the host is to find out whether the VM's guest hangs.
+	// Heartbeat asks the host to monitor the guest for hangs.
 	Heartbeat bool `json:"heartbeat,omitempty"`
-	// Define says that the VM arrived without its definition, which a migration left where
-	// it came from. The host is to make one, or nothing would be left when the VM ends.
+	// Define asks the host to make the VM persistent. A migration left its definition at the source, so
+	// the VM would disappear when it stops.
 	Define bool `json:"define,omitempty"`
-	// Stays says that nothing takes the VM off its host when that shuts down: it can run
-	// nowhere else, or recovery is disarmed. Nobody waits for it to leave.
+	// Stays is set if the VM is not moved when its host shuts down, because it can run nowhere else or
+	// recovery is disarmed. The shutdown does not wait for it.
 	Stays bool `json:"stays,omitempty"`
 	// Firmware asks the host to replicate the VM's UEFI variables and TPM state.
 	// FirmwareDigest identifies the copy in the ledger; it is empty without a current one.
@@ -186,26 +184,25 @@ type VMStanding struct {
 	RestoreFirmware bool `json:"restore_firmware,omitempty"`
 }
 
-// Standing is what Haven makes of a VM's state and of the reason that its VM
-// manager gives for it.
+// Standing classifies a VM's state and state reason by how Haven must respond.
 type Standing string
 
-// The standings of a VM.
+// The values of Standing.
 const (
-	StandingRuns    Standing = "runs"     // it executes, or is on its way up or down
-	StandingPaused  Standing = "paused"   // by somebody, by its guest, or for a moment: left alone
-	StandingStuck   Standing = "stuck"    // paused by the VM manager or for a look, and nothing ends that by itself
-	StandingIOError Standing = "io-error" // paused, because a disk failed it
+	StandingRuns    Standing = "runs"     // running, starting or shutting down
+	StandingPaused  Standing = "paused"   // paused by a user or the guest, or only briefly; left alone
+	StandingStuck   Standing = "stuck"    // paused after a crash or an internal error; does not resume by itself
+	StandingIOError Standing = "io-error" // paused after a disk I/O error
 	StandingHung    Standing = "hung"     // paused, because the watchdog of its guest fired
-	StandingMoving  Standing = "moving"   // one end of a migration: started by nobody until both ends are known
-	StandingMoved   Standing = "moved"    // not here: it was handed to another host
-	StandingStopped Standing = "stopped"  // not here, by the will of its user or of its guest: it stays so
-	StandingFailed  Standing = "failed"   // not here, though nobody wanted that: it is started again
-	StandingUnknown Standing = "unknown"  // nobody can tell: it counts as there (P5)
+	StandingMoving  Standing = "moving"   // one end of a migration; not started until both ends are known
+	StandingMoved   Standing = "moved"    // migrated to another host
+	StandingStopped Standing = "stopped"  // stopped by its user or its guest; not restarted
+	StandingFailed  Standing = "failed"   // stopped unexpectedly; restarted
+	StandingUnknown Standing = "unknown"  // unknown, so it counts as present (P5)
 )
 
-// Standing reads the state and its reason. What its user wants follows from it: a
-// VM that fails is wanted, one that its user or its guest stopped is not.
+// Standing classifies the VM by its state and reason. This also determines whether the VM should run:
+// a failed VM should, and one that its user or its guest stopped should not.
 func (i VMInfo) Standing() Standing {
 	switch i.State {
 	case VMRunning:
@@ -282,23 +279,23 @@ func (m Manager) Title() string {
 // another host.
 type Obstacle struct {
 	Reason ObstacleReason `json:"reason"`
-	Device string         `json:"device,omitempty"` // which one, as the definition names it
+	Device string         `json:"device,omitempty"` // the device, as the definition names it
 	Why    string         `json:"why"`              // for people
 }
 
-// EmulatedTPM is the Device of a TPM whose memory libvirt keeps.
+// EmulatedTPM is the Device of a TPM whose state libvirt keeps.
 const EmulatedTPM = "tpm emulator"
 
-// Travels says whether a live migration takes along what ties the VM to its host. After a
-// failure of the host it is lost all the same.
+// Travels reports whether a live migration transfers the resource that ties the VM to its host. The
+// obstacle still applies after a host failure.
 func (o Obstacle) Travels() bool { return o.Reason == ObstacleTPMState && o.Device == EmulatedTPM }
 
-// ObstacleReason is why a VM cannot be moved, in one word.
+// ObstacleReason is the code for why a VM cannot be moved.
 type ObstacleReason string
 
 // The reasons why a VM cannot be moved.
 const (
 	ObstacleHostDevice ObstacleReason = "host-device" // it uses hardware of its host
 	ObstacleLocalDisk  ObstacleReason = "local-disk"  // a disk that can only be on its host
-	ObstacleTPMState   ObstacleReason = "tpm-state"   // its TPM's memory is on its host
+	ObstacleTPMState   ObstacleReason = "tpm-state"   // its TPM state is on its host
 )

@@ -1,5 +1,5 @@
-// Package web is the page that people look at. Its files are part of the binary.
-// It asks the API of whoever serves it, and nobody else.
+// Package web serves the dashboard from files that are embedded in the binary. The dashboard calls
+// only the API of the agent that served it.
 package web
 
 import (
@@ -17,21 +17,21 @@ import (
 //go:embed static
 var embedded embed.FS
 
-// policy lets the page load its own script and style, ask its own server, and
-// nothing else: not even what a VM's name may bring with it.
+// policy is the Content-Security-Policy. It allows only same-origin resources, so that markup injected
+// through data such as a VM's name cannot load or run anything.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// file is one file of the page.
+// file is one static file with its content type and ETag.
 type file struct {
 	name, kind, tag string
 	body            []byte
 }
 
-// Handler serves the page at / and its files at /web/NAME. Whatever else it is
-// asked for is not found; there are no directories to list.
+// Handler serves the dashboard at / and its files at /web/NAME. Other paths return 404, and there are
+// no directory listings.
 func Handler() http.Handler {
-	files := sync.OnceValue(func() map[string]file { // Most agents are never asked for them.
+	files := sync.OnceValue(func() map[string]file { // Load lazily: most agents never serve the dashboard.
 		all := map[string]file{}
 		for _, f := range load() {
 			all["/web/"+f.name] = f
@@ -61,8 +61,8 @@ func Handler() http.Handler {
 	})
 }
 
-// load reads the files of the page. They are in the binary, so an error is a
-// mistake of the build, and a test finds it.
+// load reads the embedded files. It ignores errors, which can only come from a broken build and are
+// caught by a test.
 func load() []file {
 	entries, err := fs.ReadDir(embedded, "static")
 	if err != nil {
@@ -76,14 +76,14 @@ func load() []file {
 		}
 		sum := sha256.Sum256(body)
 		all = append(all, file{
-			name: e.Name(), kind: kindOf(e.Name()), tag: `"` + hex.EncodeToString(sum[:16]) + `"`, body: body,
+			name: e.Name(), kind: contentType(e.Name()), tag: `"` + hex.EncodeToString(sum[:16]) + `"`, body: body,
 		})
 	}
 	return all
 }
 
-// kindOf does not ask the machine's own table of types, which may say anything.
-func kindOf(name string) string {
+// contentType returns a file's media type. It avoids the system's MIME table, which may be wrong.
+func contentType(name string) string {
 	switch path.Ext(name) {
 	case ".html":
 		return "text/html; charset=utf-8"

@@ -1,5 +1,5 @@
-// Haven-helper reports which VMs run on its host, beside the agent and without
-// it, over HTTP and in a beat of its own on every store.
+// Haven-helper reports which VMs run on its host, independently of the agent. It does so over HTTP and
+// in its own heartbeat on every store.
 package main
 
 import (
@@ -63,7 +63,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		fmt.Fprintln(stdout, buildversion.Of(version))
 		return exitOK
 	case *check:
-		return checkStart(*path, place{name: *name, bootFile: *bootID, uri: *uri, checkOnly: true}, stdout)
+		return checkStart(*path, hostFlags{name: *name, bootFile: *bootID, uri: *uri, checkOnly: true}, stdout)
 	}
 	cfg, err := config.Load(*path, service.ConfigOptions()...)
 	if err != nil {
@@ -72,7 +72,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	}
 	service.Economize(1)
 	log := service.NewLog(cfg.Log, stderr)
-	// A reload that is asked for too early waits; by default the signal would kill.
+	// Catch SIGHUP now, so that an early reload request is queued instead of killing the process.
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, syscall.SIGHUP)
 	defer signal.Stop(reloads)
@@ -80,7 +80,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 	defer stop()
 	ctx, unwatch := service.UntilRemoved(ctx, cfg.DataDir)
 	defer unwatch()
-	if err := serve(ctx, cfg, place{name: *name, bootFile: *bootID, uri: *uri}, reloads, log); err != nil {
+	if err := serve(ctx, cfg, hostFlags{name: *name, bootFile: *bootID, uri: *uri}, reloads, log); err != nil {
 		log.Error("haven-helper failed", "error", err)
 		return exitFailed
 	}
@@ -91,14 +91,14 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return exitOK
 }
 
-// place is what the command line says about the host.
-type place struct {
+// hostFlags holds the command-line flags that describe this host.
+type hostFlags struct {
 	name, bootFile, uri string
 	checkOnly           bool // stop before anything is opened or written
 }
 
 // checkStart checks the configuration and sets the helper up without running it.
-func checkStart(path string, at place, stdout io.Writer) int {
+func checkStart(path string, at hostFlags, stdout io.Writer) int {
 	report, err := config.Inspect(path, func(cfg *config.Config) error {
 		return serve(context.Background(), cfg, at, nil, slog.New(slog.DiscardHandler))
 	}, service.ConfigOptions()...)
@@ -109,9 +109,8 @@ func checkStart(path string, at place, stdout io.Writer) int {
 	return report.Print(stdout)
 }
 
-// serve runs the web server and the beats until ctx ends, or until the web
-// server fails.
-func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.Signal, log *slog.Logger) error {
+// serve runs the web server, the heartbeats and the watchdog backup until ctx ends or the web server fails.
+func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan os.Signal, log *slog.Logger) error {
 	if err := cfg.NeedsCredentials(); err != nil {
 		return err
 	}
@@ -148,7 +147,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	}
 	beats.Wrote = backup.Wrote
 
-	// Parts have a context of their own, so that beats can say farewell first.
+	// These tasks outlive ctx, so that the last heartbeats can be marked as a clean stop first.
 	parts, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -156,8 +155,8 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	running.Go(func() { certs.renew(parts) })
 	running.Go(func() { beats.Run(parts) })
 	running.Go(func() { backup.Run(parts) })
-	go reloadAt(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
-	go followCache(parts, live, web, beats, log)           // Likewise.
+	go reloadOnSignal(parts, reloads, web, password, certs, log) // It is not waited for: the file system may hang.
+	go followCache(parts, live, web, beats, log)                 // Likewise.
 	ended := make(chan error, 1)
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {
@@ -177,7 +176,7 @@ func serve(ctx context.Context, cfg *config.Config, at place, reloads <-chan os.
 	}
 }
 
-// self finds out which host of the configuration this is.
+// self returns this machine's host ID. It fails on a witness, which needs no helper.
 func self(cfg *config.Config, name string) (haven.HostID, error) {
 	id, err := service.Self(cfg, name)
 	if err != nil {
@@ -189,8 +188,7 @@ func self(cfg *config.Config, name string) (haven.HostID, error) {
 	return id, nil
 }
 
-// newWeb makes the web server. Its neighbours are the helpers of the configured
-// hosts and nobody else.
+// newWeb creates the web server. It may contact only the helpers of the configured hosts.
 func newWeb(cfg *config.Config, certs *certificates, vms helper.Lister, password *config.SecretFile, log *slog.Logger) (*helper.Server, error) {
 	o := helper.Options{
 		Address: fmt.Sprintf(":%d", cfg.Helper.Port), Username: cfg.Helper.Username,

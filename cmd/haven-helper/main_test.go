@@ -154,7 +154,7 @@ func (s *site) start(uri string) (stop func()) {
 	over := make(chan error, 1)
 	log := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	go func() {
-		over <- serve(ctx, cfg, place{name: "h1", bootFile: filepath.Join(s.dir, "boot"), uri: uri}, s.hup, log)
+		over <- serve(ctx, cfg, hostFlags{name: "h1", bootFile: filepath.Join(s.dir, "boot"), uri: uri}, s.hup, log)
 	}()
 	stop = sync.OnceFunc(func() {
 		cancel()

@@ -10,10 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
-// reloadAt reads the password and the certificate again at each signal, until the
-// context ends. What cannot be read stays as it was; everything else wants a
-// restart, which costs a helper a second.
-func reloadAt(ctx context.Context, signals <-chan os.Signal, web *helper.Server, password *config.SecretFile, certs *certificates, log *slog.Logger) {
+// reloadOnSignal reloads the password and the certificates at each signal, until ctx ends. If a file
+// cannot be read, its previous content stays in use. Other local keys need a restart of the helper.
+func reloadOnSignal(ctx context.Context, signals <-chan os.Signal, web *helper.Server, password *config.SecretFile, certs *certificates, log *slog.Logger) {
 	for {
 		select {
 		case <-ctx.Done():

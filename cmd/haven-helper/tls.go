@@ -16,11 +16,11 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// certAge is how often the certificate's files are looked at for a new one.
-const certAge = time.Minute
+// certCheckInterval is how often the certificate files are checked for a renewal.
+const certCheckInterval = time.Minute
 
-// certificates are what both sides of TLS need. Handshakes take them from
-// memory, so that a file system that hangs stops no handshake.
+// certificates holds the helper's server certificate and the CAs that it trusts as a client. They are
+// kept in memory, so that a hung file system cannot block a handshake.
 type certificates struct {
 	plain             bool // there is no TLS
 	certFile, keyFile string
@@ -30,10 +30,9 @@ type certificates struct {
 	log               *slog.Logger
 }
 
-// loadCertificates reads the files. A neighbour is genuine when its certificate
-// comes from the cluster's CA, or from a certificate that stands in
-// helper.cert_file: that is how helpers trust each other whose certificates
-// come from elsewhere.
+// loadCertificates reads the certificate files. Another helper is trusted if its certificate chains to
+// the cluster's CA or to a certificate in helper.cert_file. The latter supports helper certificates
+// from an external CA.
 func loadCertificates(cfg *config.Config, log *slog.Logger) (*certificates, error) {
 	c := &certificates{plain: cfg.Helper.Plain, certFile: cfg.Helper.CertFile, keyFile: cfg.Helper.KeyFile, caFile: cfg.API.CAFile, log: log}
 	if c.plain {
@@ -50,7 +49,7 @@ func loadCertificates(cfg *config.Config, log *slog.Logger) (*certificates, erro
 	return c, nil
 }
 
-// readRoots reads from whom neighbours' certificates may come.
+// readRoots loads the CAs against which other helpers are verified.
 func (c *certificates) readRoots() error {
 	roots, err := pki.Roots(c.caFile)
 	if err != nil {
@@ -82,7 +81,7 @@ func (c *certificates) server() *tls.Config {
 	}
 }
 
-// authorities are those of neighbours; nil without TLS.
+// authorities returns a function that yields the currently trusted CAs, or nil without TLS.
 func (c *certificates) authorities() func() *x509.CertPool {
 	if c.plain {
 		return nil
@@ -90,12 +89,12 @@ func (c *certificates) authorities() func() *x509.CertPool {
 	return c.roots.Load
 }
 
-// renew takes up renewed certificates, its own and the authorities', until ctx ends.
+// renew periodically reloads the helper's certificate and the CAs, until ctx ends.
 func (c *certificates) renew(ctx context.Context) {
 	if c.plain {
 		return
 	}
-	tick := time.NewTicker(certAge)
+	tick := time.NewTicker(certCheckInterval)
 	defer tick.Stop()
 	for {
 		select {

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
 
-// newWatchdogBackup returns what feeds an armed watchdog while the agent does not.
+// newWatchdogBackup returns the task that feeds an armed watchdog while the agent does not.
 func newWatchdogBackup(boot haven.BootID, log *slog.Logger) (*feeding.Backup, error) {
 	pid, started, err := watchdog.Process()
 	if err != nil {

@@ -21,14 +21,15 @@ const imageChild = "image-child"
 // destroyTimeout bounds --destroy-copy.
 const destroyTimeout = 3 * time.Minute
 
-// destroyCopy destroys this host's copy of a VM without taking its disks from another copy.
+// destroyCopy destroys this host's copy of a VM that runs twice, without revoking the other copy's
+// access to the disks.
 func destroyCopy(path, vm string, stdout io.Writer) error {
 	cfg, err := config.LoadLocal(path)
-	if err != nil { // Two writers must not wait for the repair of a file.
+	if err != nil { // A VM that runs twice is too urgent to wait for the file to be fixed.
 		cfg = config.Default(config.ProfileNormal)
 		fmt.Fprintf(stdout, "Cannot use %s; trying libvirt at %s.\n", path, cfg.Libvirt.Socket)
 	}
-	// libvirt goes on without this process, and would change the owners once the locks are gone.
+	// If this process died, its image locks would be released, and libvirt would go on to reset the disks' owners.
 	signal.Ignore(syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGPIPE)
 	ctx, cancel := context.WithTimeout(context.Background(), destroyTimeout)
 	defer cancel()

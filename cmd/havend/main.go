@@ -48,7 +48,7 @@ const about = "havend is Haven's agent. It runs on every host of the cluster, us
 // storeChild is the hidden argument of a store's child process.
 const storeChild = "store-child"
 
-// fenceLauncher is the hidden argument of what starts fence programs.
+// fenceLauncher is the hidden argument of the child process that starts fence programs.
 const fenceLauncher = "fence-program"
 
 // lockChild is the hidden argument of the child process that tests locks on shared storage.
@@ -162,13 +162,13 @@ func runFlags(args []string, stdout, stderr io.Writer) int {
 	return runAgent(cfg, *path, *name, *bootID, stderr)
 }
 
-// runAgent runs the agent, and returns what the process ends with.
+// runAgent runs the agent and returns the exit code.
 func runAgent(cfg *config.Config, path, name, bootID string, stderr io.Writer) int {
 	if err := service.CheckMember(cfg.DataDir); err != nil {
 		fmt.Fprintln(stderr, "havend:", err)
 		return service.ExitRemoved
 	}
-	service.Economize(4) // A plan for thousands of VMs, or a flood of handshakes, must not keep the judge waiting.
+	service.Economize(4) // Planning for thousands of VMs, or a flood of handshakes, must not delay failure detection.
 	log := service.NewLog(cfg.Log, stderr)
 	for _, w := range cfg.Warnings {
 		log.Warn("configuration", "warning", w.String())
@@ -212,7 +212,7 @@ func startAgain() error {
 	return fmt.Errorf("cannot restart the agent to rejoin the cluster: %w", err)
 }
 
-// exitCode tells of an error and returns what the process ends with.
+// exitCode prints err, if any, and returns the matching exit code.
 func exitCode(err error, stderr io.Writer) int {
 	if err != nil {
 		fmt.Fprintln(stderr, "havend:", err)
@@ -221,12 +221,12 @@ func exitCode(err error, stderr io.Writer) int {
 	return exitOK
 }
 
-// leaveTimeout bounds the good-byes.
+// leaveTimeout bounds notifying the other hosts that this agent is stopping.
 const leaveTimeout = 6 * time.Second
 
 // serve runs the agent until a signal asks it to stop.
 func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) error {
-	// A reload that is asked for too early waits; by default the signal would kill.
+	// Catch SIGHUP now, so that an early reload request is queued instead of killing the process.
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, syscall.SIGHUP)
 	defer signal.Stop(reloads)
@@ -266,7 +266,7 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 	case err := <-ended:
 		return err
 	case sig := <-signals:
-		signal.Stop(signals) // who asks twice does not want to wait
+		signal.Stop(signals) // A second signal terminates the process immediately.
 		service.Tell(log, service.Stopping)
 		reason := leaveReason(ctx, a, log)
 		unwatch()
@@ -277,9 +277,9 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 			leaveVMs(ctx, a, log)
 			noted.Wait()
 		}
-		bye, cancel := context.WithTimeout(ctx, leaveTimeout)
+		leaveCtx, cancel := context.WithTimeout(ctx, leaveTimeout)
 		defer cancel()
-		if err := a.Leave(bye, reason); err != nil {
+		if err := a.Leave(leaveCtx, reason); err != nil {
 			log.Warn("could not notify all hosts that this agent is stopping", "error", err)
 		}
 		stop()
@@ -290,8 +290,8 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 	return nil // It was asked to stop, so it rejoins at its next start.
 }
 
-// recoverQuorum goes on with this host's copy of the ledger alone. The log would stand
-// between what the operator has to read.
+// recoverQuorum makes this host the only voter, using its copy of the ledger. It logs only errors, so
+// that the log does not obscure the confirmation prompt.
 func recoverQuorum(cfg *config.Config, name, by string, stdout, stderr io.Writer) error {
 	if err := cfg.NeedsCredentials(); err != nil {
 		return err
@@ -360,8 +360,8 @@ func printBugReport(path string, stdout io.Writer) error {
 	return json.NewEncoder(stdout).Encode(parts.BugReport(path).Collect(context.Background()))
 }
 
-// printFacts looks at this host for the doctor. A configuration that cannot be used is
-// one of the facts.
+// printFacts inspects this host for "haven doctor" and prints the results as JSON. An invalid
+// configuration is part of the results, not an error.
 func printFacts(path, name string, stdout io.Writer) error {
 	parts, err := withoutAgent(path, name)
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
-// reloadable is what can read its secrets again.
+// reloadable is the part of the agent that reloads its secrets.
 type reloadable interface {
 	Reload(configuration error) (problems []error)
 }
 
-// reloader reads again what may change while the agent runs, when SIGHUP asks.
+// reloader handles SIGHUP.
 type reloader struct {
 	path    string
 	running *config.Config
@@ -39,9 +39,8 @@ func (r reloader) run(ctx context.Context, signals <-chan os.Signal) {
 	}
 }
 
-// compare checks the configuration file as it is now, and says which of its keys
-// want a restart: all that changed, for the agent runs on with what it was started
-// with.
+// compare validates the current configuration file, and logs the changed keys that take effect only
+// after a restart.
 func (r reloader) compare() error {
 	next, err := config.Load(r.path, service.ConfigOptions()...)
 	if err != nil {
@@ -52,17 +51,17 @@ func (r reloader) compare() error {
 	}
 	keys := slices.DeleteFunc(r.running.Changes(next), func(key string) bool { return next.Managed() && config.Within(key, "allowed_programs") })
 	if len(keys) > 0 {
-		r.log.Warn("the configuration has changed; restart this agent for these keys to take effect", "count", len(keys), "keys", some(keys))
+		r.log.Warn("the configuration has changed; restart this agent for these keys to take effect", "count", len(keys), "keys", formatKeys(keys))
 	}
 	return nil
 }
 
-// keysTold bounds the names in one line of the log.
-const keysTold = 20
+// maxLoggedKeys bounds the number of keys in one log line.
+const maxLoggedKeys = 20
 
-func some(keys []string) string {
-	if len(keys) <= keysTold {
+func formatKeys(keys []string) string {
+	if len(keys) <= maxLoggedKeys {
 		return strings.Join(keys, " ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(keys[:keysTold], " "), len(keys)-keysTold)
+	return fmt.Sprintf("%s and %d more", strings.Join(keys[:maxLoggedKeys], " "), len(keys)-maxLoggedKeys)
 }

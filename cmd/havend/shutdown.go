@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/systemd"
 )
 
-// leaveVMs keeps the shutdown of the host waiting until its VMs are where the
-// configuration wants them. What delays a shutdown before it begins has five seconds;
-// a service that is being stopped may ask for more time, again and again.
+// leaveVMs delays the host's shutdown until response.shutdown has been applied to its VMs. It runs
+// while the service stops, because a stopping service can repeatedly extend its timeout, whereas a
+// logind delay lock lasts only five seconds.
 func leaveVMs(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 	announced, cancel := context.WithTimeout(ctx, leaveTimeout)
 	err := a.Announce(announced, haven.LeaveShutdown)
@@ -30,8 +30,8 @@ func leaveVMs(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 	}
 }
 
-// watchShutdown has the cluster told as soon as this host begins to shut down,
-// before anything on it is stopped, and again should it be called off.
+// watchShutdown notifies the cluster as soon as this host begins to shut down, before any service is
+// stopped, and again if the shutdown is cancelled.
 func watchShutdown(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 	w := logind.Watcher{Log: log, Told: func(ctx context.Context, coming bool) {
 		reason := haven.LeaveNone

@@ -24,16 +24,16 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Need says who may use a route.
+// Need is the authorisation that a route requires.
 type Need int
 
-// The needs. The zero one is the least that anything worth knowing has.
+// The authorisation levels. The zero value still requires authentication.
 const (
 	NeedViewer   Need = iota // operators of any role, hosts, and root on this host
 	NeedOperator             // operators and admins
 	NeedAdmin                // admins
 	NeedHost                 // other hosts of the cluster only
-	NeedNobody               // everybody, also without a credential: to get one
+	NeedNobody               // no authentication; for routes that issue credentials
 )
 
 // credential names what meets the need, for an error message.
@@ -50,77 +50,76 @@ func (n Need) credential() string {
 	return "the viewer role"
 }
 
-// Route is one thing that can be asked.
+// Route is one API endpoint.
 type Route struct {
-	Pattern  string // as of http.ServeMux: "GET /v1/members"
+	Pattern  string // an http.ServeMux pattern, such as "GET /v1/members"
 	Need     Need
 	MaxBytes int64 // of the body; 0: no body
 	Serve    func(ctx context.Context, c *Call) (any, error)
-	// Stream, instead of Serve, answers with server-sent events: bit by bit, for as long as
-	// it runs. An error before the first bit is answered as any other.
+	// Stream replaces Serve for a route that responds with server-sent events. An error before the first
+	// send becomes an ordinary error response.
 	Stream func(ctx context.Context, c *Call, send func([]byte) error) error
 
-	// The rest describes the route to those who write programs against it. Routes
-	// between hosts need none of it.
+	// The remaining fields describe the route in the OpenAPI document. Routes between hosts do not need them.
 
-	Summary string  // what it answers or does, in one sentence
-	Query   []Param // what may follow the question mark
+	Summary string  // one sentence
+	Query   []Param // the query parameters
 	Body    any     // a zero value of the body's type
 	Answer  any     // a zero value of the answer's type
-	// Key names the field by which the entries of a list are told apart, a string. Every
-	// list has one, and can be had in pages.
+	// Key names the string field that identifies the entries of a list response. Every list has one, which
+	// enables pagination.
 	Key string
-	// Errors are the statuses of its own refusals, such as 404 and 409. Those that any
-	// route may answer with are not named.
+	// Errors lists the error statuses specific to this route, such as 404 and 409.
 	Errors []int
 }
 
 // Param is one parameter of a query.
 type Param struct {
 	Name     string
-	About    string // what it is, with unit and range
+	About    string // description, with unit and range
 	Example  string
 	Required bool
 }
 
 // Call is one request.
 type Call struct {
-	// From is the host that asks, on a NeedHost route.
+	// From is the calling host, if the caller is a host.
 	From haven.HostID
-	// By names who asks, for the record.
+	// By describes the caller for the audit log.
 	By string
-	// Name is the asker's own, Via how it was proved, and Remote the address that he
-	// asks from; empty on the local socket. Of a request that a host passes on they are
-	// as that host says.
+	// Name is the caller's name, Via the authentication method, and Remote the caller's address, which is
+	// empty on the local socket. For a request that a host forwards, Name is that host's, while Via and
+	// Remote describe the original caller as that host reports them.
 	Name   string
 	Via    Via
 	Remote string
 	At     time.Time // when the request came in
-	// Credential is what the asker authenticated with.
+	// Credential is the token or certificate that the caller authenticated with.
 	Credential Credential
-	// Act is what was signed, for the record; whoever decodes the body sets it.
+	// Act holds the request's details for the audit log. The handler that decodes the body sets it.
 	Act client.Act
-	// Role is what the asker may do.
+	// Role is the caller's role.
 	Role  pki.Role
 	Body  []byte
 	req   *http.Request
-	head  http.Header // of the answer
+	head  http.Header // of the response
 	paged bool
 }
 
-// Path returns a part of the path that the pattern names.
+// Path returns the value of a wildcard in the route's pattern.
 func (c *Call) Path(name string) string { return c.req.PathValue(name) }
 
-// What is the method and the path that were asked for.
+// What returns the request's method and path.
 func (c *Call) What() string { return c.req.Method + " " + c.req.URL.EscapedPath() }
 
 // Query returns a parameter of the query.
 func (c *Call) Query(name string) string { return c.req.URL.Query().Get(name) }
 
-// LastEvent is the id of the last event that a listener got before it came back.
+// LastEvent returns the ID of the last event that a reconnecting client received.
 func (c *Call) LastEvent() string { return c.req.Header.Get("Last-Event-ID") }
 
-// URI is what was asked for, to ask somebody else the same. Pages are cut here, not there.
+// URI returns the request's URI for forwarding to another agent. It omits the pagination parameters,
+// which this agent applies itself.
 func (c *Call) URI() string {
 	query := c.req.URL.Query()
 	if !c.paged || !query.Has(limitParam.Name) && !query.Has(afterParam.Name) {
@@ -131,15 +130,16 @@ func (c *Call) URI() string {
 	return (&url.URL{Path: c.req.URL.Path, RawQuery: query.Encode()}).RequestURI()
 }
 
-// Decode reads the body strictly: what is understood by half must not be done.
+// Decode decodes the JSON body and rejects unknown fields, so that a partly understood request is not
+// carried out.
 func (c *Call) Decode(into any) error { return c.decode(into, true) }
 
-// Hear reads a body that tells or asks something and has nothing done. Fields that
-// only a newer agent knows are passed over.
+// Hear decodes the JSON body and ignores unknown fields, which a newer agent may send. It is for
+// reports and queries that cause no action.
 func (c *Call) Hear(into any) error { return c.decode(into, false) }
 
 func (c *Call) decode(into any, strict bool) error {
-	// Reports come all the time, and a decoder copies them. It says better what is wrong.
+	// Fast path for the frequent reports. A json.Decoder copies the body, but gives better errors.
 	if !strict && json.Unmarshal(c.Body, into) == nil {
 		return nil
 	}
@@ -165,24 +165,23 @@ func (c *Call) decode(into any, strict bool) error {
 // requestTimeout bounds the answering of one request.
 const requestTimeout = 15 * time.Second
 
-// Config says what is served, and to whom.
+// Config configures the API handler.
 type Config struct {
 	Cluster string
 	Routes  []Route
-	// Guarded are served as they are to whoever may look (NeedViewer), such as
-	// metrics; Open to everybody, such as the files of the page, which hold nothing
-	// that is worth knowing.
+	// Guarded are plain handlers that require NeedViewer, such as the metrics. Open handlers require no
+	// authentication, and serve public content such as the dashboard's files.
 	Guarded, Open map[string]http.Handler
-	// Sessions let people in by a token; nil: certificates and the local socket only.
+	// Sessions authenticates tokens and cookies. If it is nil, only certificates and the local socket work.
 	Sessions *Sessions
 	Revoked  RevocationCheck
 	Log      *slog.Logger
-	// Refusals notes who is turned away; nil: a record of its own.
+	// Refusals logs refused requests. If it is nil, the handler creates its own.
 	Refusals *obs.Refusals
 }
 
-// Handler serves the routes. A browser's page of another origin cannot use what its
-// user may do here: its writes are refused, and no answer allows it to read.
+// Handler returns the HTTP handler for the routes. It refuses cross-origin writes from browsers, and
+// sends no CORS headers that would allow cross-origin reads.
 func Handler(c Config) http.Handler {
 	if c.Refusals == nil {
 		c.Refusals = obs.NewRefusals(c.Log, nil)
@@ -210,9 +209,9 @@ func Handler(c Config) http.Handler {
 			return
 		}
 		if _, pattern := mux.Handler(r); pattern == "" {
-			no := refusal{head: http.Header{}}
-			mux.ServeHTTP(&no, r)
-			s.notServed(w, r, no)
+			unmatched := statusRecorder{head: http.Header{}}
+			mux.ServeHTTP(&unmatched, r)
+			s.notServed(w, r, unmatched)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -298,7 +297,7 @@ func problem(status int, title, detail string) error {
 	return &client.Error{Problem: client.Problem{Title: title, Status: status, Detail: detail}}
 }
 
-// ErrorOf is an error as a client is told of it.
+// ErrorOf converts err to the error that a client receives.
 func ErrorOf(err error) *client.Error {
 	var e *client.Error
 	if !errors.As(err, &e) {
@@ -334,8 +333,7 @@ func statusOf(err error) int {
 	return http.StatusInternalServerError
 }
 
-// Serve runs an HTTP server on a listener until the context ends, then gives
-// open requests a moment.
+// Serve runs an HTTP server on l until ctx ends, and then gives open requests one second to finish.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, local bool, log *slog.Logger) error {
 	srv := &http.Server{
 		Handler:           h,
@@ -346,13 +344,13 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, local bool, log 
 		MaxHeaderBytes:    16 << 10,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		BaseContext:       func(net.Listener) context.Context { return ctx },
-		// Agents call one another over HTTP/2, where one connection carries all.
+		// Agents multiplex their calls to each other over one HTTP/2 connection.
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: 250, SendPingTimeout: 15 * time.Second, PingTimeout: 5 * time.Second},
 	}
 	if local {
 		srv.ConnContext = LocalContext
 	}
-	watchBeginnings(srv, log)
+	logUnfinishedRequests(srv, log)
 	ended := make(chan error, 1)
 	go func() { ended <- srv.Serve(l) }()
 	select {

@@ -22,7 +22,7 @@ func (c Credential) Header() string {
 	return string(data)
 }
 
-// behalfWith reads that header. An older agent sends none.
+// behalfWith parses the value of client.HeaderOnBehalfWith. An older agent does not send it.
 func behalfWith(header string) Credential {
 	var c Credential
 	if json.Unmarshal([]byte(header), &c) != nil {
@@ -39,7 +39,7 @@ func (revoked RevocationCheck) check(id pki.CertificateID) error {
 		return nil
 	}
 	if err := revoked(id); err != nil {
-		return notKnown(err.Error())
+		return unauthenticated(err.Error())
 	}
 	return nil
 }

@@ -8,19 +8,18 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Bounds of what one address may ask. Hosts and the local socket have none: the one are
-// bounded by their own loops, the other is root's.
+// Rate limits for each client address. Hosts are exempt because they pace their own requests, and the
+// local socket because only root can use it.
 const (
-	requestRate  = 200  // a second
-	requestBurst = 1000 // at once, after a pause
-	// failureCost is for how many requests one counts that showed no good credential.
+	requestRate  = 200 // per second
+	requestBurst = 1000
+	// failureCost is the number of extra requests that a failed authentication counts as.
 	failureCost = 10
-	// maxClients bounds the addresses that are remembered; when all are busy, new ones are
-	// refused.
+	// maxClients bounds the number of tracked addresses. While all are active, new ones are refused.
 	maxClients = 4096
 )
 
-// unlimited says whether a request is of a host or came over the local socket.
+// unlimited reports whether a request comes from a host of the cluster or through the local socket.
 func (s *server) unlimited(r *http.Request) bool {
 	if r.Context().Value(localKey{}) != nil {
 		return true
@@ -32,8 +31,8 @@ func (s *server) unlimited(r *http.Request) bool {
 	return err == nil && who.IsHost() && who.Cluster == s.cluster
 }
 
-// noteRefusal notes what a client was refused for who he is or how he asks. That goes to
-// the log and is counted, and never to the ledger: whoever reaches the port could fill it.
+// noteRefusal logs and counts a request that was refused for its credentials, term, size or rate.
+// Refusals never go into the ledger, because anyone who reaches the port could fill it.
 func (s *server) noteRefusal(w http.ResponseWriter, r *http.Request, e *client.Error) {
 	kind := ""
 	switch e.Status {
@@ -41,7 +40,7 @@ func (s *server) noteRefusal(w http.ResponseWriter, r *http.Request, e *client.E
 		kind = "credential"
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		if r.URL.Path == client.PathWhoAmI && r.Header.Get("Authorization") == "" && r.Header.Get("Cookie") == "" {
-			return // so the page finds out that it has to ask for a login
+			return // The dashboard uses this request to find out whether a login is needed.
 		}
 		if !s.unlimited(r) {
 			s.limiter.Take(remoteIP(r), failureCost, time.Now())
@@ -49,7 +48,7 @@ func (s *server) noteRefusal(w http.ResponseWriter, r *http.Request, e *client.E
 	case http.StatusForbidden:
 		kind = "right"
 	case http.StatusPreconditionFailed:
-		kind = "stale" // an order or a question of an earlier term
+		kind = "stale" // a request from an earlier master term
 	case http.StatusRequestEntityTooLarge:
 		kind = "body"
 	case http.StatusTooManyRequests:

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// linkLife is how long a login link works. It leaves time for a browser's certificate warning.
-	linkLife = 5 * time.Minute
-	// linkSessionLife ends a link's session even while it is in use: it may have no token to revoke.
-	linkSessionLife = 12 * time.Hour
-	maxLinkName     = 64
+	// linkLifetime is how long a login link works. It leaves time for a browser's certificate warning.
+	linkLifetime = 5 * time.Minute
+	// linkSessionLifetime ends a link's session even while it is in use: it may have no token to revoke.
+	linkSessionLifetime = 12 * time.Hour
+	maxLinkName         = 64
 	// viaLink is reported as ViaSession.
 	viaLink Via = "link"
 )
 
-// NewLink returns a login link for the caller to the dashboard at address. Links are this agent's
-// own, so they work without a master.
+// NewLink returns a link that logs the caller in to the dashboard at address. Links are local to this
+// agent, so they work without a master.
 func (s *Sessions) NewLink(c *Call, address string) (client.LoginLink, error) {
 	var q client.LinkRequest
 	if err := c.Decode(&q); err != nil {
@@ -33,7 +33,7 @@ func (s *Sessions) NewLink(c *Call, address string) (client.LoginLink, error) {
 	if err != nil {
 		return client.LoginLink{}, err
 	}
-	link := session{creator: c.By, who: caller{who, c.Credential}, pending: true, until: c.At.Add(linkSessionLife)}
+	link := session{creator: c.By, who: caller{who, c.Credential}, pending: true, until: c.At.Add(linkSessionLifetime)}
 	if c.Via == ViaToken {
 		_, secret, _ := strings.Cut(c.req.Header.Get("Authorization"), " ")
 		link.token = HashToken(secret)
@@ -43,7 +43,7 @@ func (s *Sessions) NewLink(c *Call, address string) (client.LoginLink, error) {
 	}
 	// Browsers do not send a fragment, so the code reaches no proxy's log and no link preview uses it up.
 	url := "https://" + address + "/#login=" + s.begin(link, c.At)
-	return client.LoginLink{URL: url, Name: who.Name, Role: string(who.Role), Until: c.At.Add(linkLife)}, nil
+	return client.LoginLink{URL: url, Name: who.Name, Role: string(who.Role), Until: c.At.Add(linkLifetime)}, nil
 }
 
 // linkIdentity returns whom a link logs in. It never has more rights than the caller.
@@ -70,7 +70,7 @@ func (s *Sessions) redeem(code string, now time.Time) (session, error) {
 	defer s.mu.Unlock()
 	link := s.all[HashToken(code)]
 	if link == nil || !link.pending || link.expired(now) {
-		return session{}, notKnown("this link was used already, has expired or is for another host; run 'haven dashboard' for a new one")
+		return session{}, unauthenticated("this link was used already, has expired or is for another host; run 'haven dashboard' for a new one")
 	}
 	delete(s.all, HashToken(code))
 	link.pending = false

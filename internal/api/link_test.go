@@ -96,14 +96,14 @@ func TestLinkAndItsSessionExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newLinkSite(t)
 		first, second := s.code("root", "{}"), s.code("root", "{}")
-		time.Sleep(linkLife)
+		time.Sleep(linkLifetime)
 		cookie := s.login(http.StatusOK, first)
 		time.Sleep(time.Second)
 		s.login(http.StatusUnauthorized, second)
-		time.Sleep(linkSessionLife / 2)
+		time.Sleep(linkSessionLifetime / 2)
 		s.post(http.StatusOK, cookie, "/by", "")
 		s.post(http.StatusForbidden, cookie, "/link", "{}")
-		time.Sleep(linkSessionLife / 2)
+		time.Sleep(linkSessionLifetime / 2)
 		s.post(http.StatusUnauthorized, cookie, "/by", "")
 	})
 }

@@ -21,7 +21,7 @@ const PathDocument = "/v1/openapi.json"
 // Described returns the routes with one more, which describes them all as an OpenAPI
 // 3.1 document. Routes between hosts are left out of it.
 func Described(version string, routes []Route) []Route {
-	doc := sync.OnceValue(func() json.RawMessage { return describe(version, routes) }) // Few ever ask.
+	doc := sync.OnceValue(func() json.RawMessage { return describe(version, routes) }) // built lazily, as it is rarely requested
 	self := Route{
 		Pattern: "GET " + PathDocument, Need: NeedViewer, Summary: "This description, as an OpenAPI 3.1 document.", Answer: map[string]any{},
 		Serve: func(context.Context, *Call) (any, error) { return doc(), nil },
@@ -35,7 +35,7 @@ cluster, writes are carried out by the master, whichever agent is asked. Fields 
 routes may be added within v1; none is taken away or changes its meaning. Ignore what
 you do not know in answers; a field that an agent does not know in a request is refused.`
 
-// object is a piece of the document.
+// object is a JSON object in the document.
 type object = map[string]any
 
 func describe(version string, routes []Route) json.RawMessage {
@@ -110,7 +110,7 @@ func (s *schemas) operation(r Route, path string) object {
 	return op
 }
 
-// role is the least that a route needs, for people.
+// role returns the name of the minimum role, for the document.
 func (n Need) role() string {
 	return map[Need]string{NeedViewer: "viewer", NeedOperator: "operator", NeedAdmin: "admin", NeedHost: "host", NeedNobody: "none"}[n]
 }
@@ -140,22 +140,22 @@ func operationID(pattern string) string {
 	return strings.Join(slices.DeleteFunc(words, func(w string) bool { return w == "v1" }), "_")
 }
 
-// refusal is what the mux says when it has no route.
-type refusal struct {
+// statusRecorder is a ResponseWriter that captures the mux's response to an unmatched request.
+type statusRecorder struct {
 	head   http.Header
 	status int
 }
 
-func (n *refusal) Header() http.Header         { return n.head }
-func (n *refusal) Write(b []byte) (int, error) { return len(b), nil }
-func (n *refusal) WriteHeader(status int)      { n.status = status }
+func (r *statusRecorder) Header() http.Header         { return r.head }
+func (r *statusRecorder) Write(b []byte) (int, error) { return len(b), nil }
+func (r *statusRecorder) WriteHeader(status int)      { r.status = status }
 
-// notServed answers what no route is for, as every other error. client.ExplainOlder reads its text.
-func (s *server) notServed(w http.ResponseWriter, r *http.Request, no refusal) {
-	if no.status == http.StatusMethodNotAllowed {
-		allow := no.head.Get("Allow")
+// notServed answers an unmatched request with a problem document. client.ExplainOlder depends on its text.
+func (s *server) notServed(w http.ResponseWriter, r *http.Request, unmatched statusRecorder) {
+	if unmatched.status == http.StatusMethodNotAllowed {
+		allow := unmatched.head.Get("Allow")
 		w.Header().Set("Allow", allow)
-		s.fail(w, r, problem(no.status, "method not allowed", fmt.Sprintf("%.200s takes %s", r.URL.Path, allow)))
+		s.fail(w, r, problem(unmatched.status, "method not allowed", fmt.Sprintf("%.200s takes %s", r.URL.Path, allow)))
 		return
 	}
 	s.fail(w, r, problem(http.StatusNotFound, "not found", fmt.Sprintf("there is no route %.200s; %s lists all routes", r.URL.Path, PathDocument)))

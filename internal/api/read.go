@@ -21,15 +21,16 @@ var (
 // maxPage bounds the entries of a page.
 const maxPage = 10000
 
-// paged says whether a route answers with a list that can be had in pages.
+// paged reports whether the route returns a list that supports pagination.
 func (r Route) paged() bool { return r.Key != "" }
 
-// tagged says whether answers of a route carry an ETag.
+// tagged reports whether the route's responses carry an ETag.
 func (r Route) tagged() bool {
 	return strings.HasPrefix(r.Pattern, http.MethodGet+" ") && r.Stream == nil
 }
 
-// page cuts a page out of a list, if one is asked for, and names the next one.
+// page returns the requested page of a list and sets the Link header to the next one. Without
+// pagination parameters, it returns the answer unchanged.
 func (r Route) page(answer any, c *Call) (any, error) {
 	query := c.req.URL.Query()
 	if !r.paged() || !query.Has(limitParam.Name) && !query.Has(afterParam.Name) {
@@ -61,7 +62,7 @@ func (r Route) page(answer any, c *Call) (any, error) {
 		return all, nil
 	}
 	for limit < len(all) && keys[limit] == keys[limit-1] {
-		limit++ // what has one key stays together
+		limit++ // Entries with the same key stay on one page.
 	}
 	if limit < len(all) {
 		query.Set(afterParam.Name, keys[limit-1])
@@ -71,7 +72,8 @@ func (r Route) page(answer any, c *Call) (any, error) {
 	return all[:limit], nil
 }
 
-// entries splits a list, which may be the master's own words, and reads the keys.
+// entries returns the JSON entries of a list and their keys. The list may be raw JSON that was relayed
+// from the master.
 func (r Route) entries(answer any) (all []json.RawMessage, keys []string, err error) {
 	data, err := json.Marshal(answer)
 	if err == nil {
@@ -93,12 +95,12 @@ func (r Route) entries(answer any) (all []json.RawMessage, keys []string, err er
 	return all, keys, nil
 }
 
-// unchanged tags an answer by its content and says whether the asker has it already.
+// unchanged sets an ETag derived from data, and reports whether it matches the request's If-None-Match.
 func unchanged(w http.ResponseWriter, r *http.Request, data []byte) bool {
 	sum := sha256.Sum256(data)
 	tag := `"` + hex.EncodeToString(sum[:12]) + `"`
 	w.Header().Set("ETag", tag)
-	w.Header().Set("Cache-Control", "no-store") // who keeps an answer by its tag does so knowingly
+	w.Header().Set("Cache-Control", "no-store") // Only clients that handle ETags explicitly should keep responses.
 	for known := range strings.SplitSeq(r.Header.Get("If-None-Match"), ",") {
 		if strings.TrimPrefix(strings.TrimSpace(known), "W/") == tag {
 			return true

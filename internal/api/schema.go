@@ -69,20 +69,20 @@ func (s *schemas) typ(t reflect.Type) object {
 	}
 }
 
-// named describes a struct, and returns the name under which that is.
+// named registers the schema of a struct type, and returns its component name.
 func (s *schemas) named(t reflect.Type) string {
 	if name, known := s.names[t]; known {
 		return name
 	}
 	name := t.Name()
-	if _, taken := s.all[name]; taken || name == "" { // of another package
+	if _, taken := s.all[name]; taken || name == "" { // Another package has a type of this name.
 		name = strings.ToUpper(t.PkgPath()[strings.LastIndexByte(t.PkgPath(), '/')+1:]) + name
 	}
 	s.names[t] = name
-	s.all[name] = nil // it may hold itself
+	s.all[name] = nil // Reserve the name, since the type may be recursive.
 	properties, required := object{}, []string{}
 	s.fields(t, properties, &required)
-	if t == evidenceType { // it writes its age itself
+	if t == evidenceType { // Its MarshalJSON adds age_ms.
 		properties["age_ms"], required = object{"type": "integer"}, append(required, "age_ms")
 	}
 	s.all[name] = object{"type": "object", "properties": properties, "required": required}

@@ -16,42 +16,40 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// TokenHash is the SHA-256 of a token's secret. Nothing else of it is kept anywhere.
+// TokenHash is the SHA-256 of a token's secret. The secret itself is never stored.
 type TokenHash [sha256.Size]byte
 
-// HashToken makes the hash of a secret.
+// HashToken returns the hash of a token's secret.
 func HashToken(secret string) TokenHash { return sha256.Sum256([]byte(secret)) }
 
-// Token is whom a token stands for.
+// Token is the identity that a bearer token grants.
 type Token struct {
 	Name string
 	Role pki.Role
 }
 
-// Tokens knows the tokens of the cluster.
+// Tokens looks up the cluster's bearer tokens.
 type Tokens interface {
-	// Token finds the token with this hash. haven.ErrNotFound means that there is
-	// none, or none any more; another error that this could not be found out.
+	// Token returns the token with this hash. The error is haven.ErrNotFound if the token is unknown,
+	// revoked or expired. Any other error means that the lookup failed.
 	Token(ctx context.Context, hash TokenHash) (Token, error)
 }
 
 const (
-	// sessionCookie has a prefix by which browsers take it over TLS and for this very
-	// host only.
+	// sessionCookie has the __Host- prefix, so browsers accept it only over TLS and only for this exact host.
 	sessionCookie = "__Host-haven"
-	// sessionIdle is after how long without a request a session ends. A page that is
-	// open asks all the time.
+	// sessionIdle is a session's idle timeout. An open dashboard polls, so it never reaches it.
 	sessionIdle = 12 * time.Hour
-	// maxSessions bounds the sessions of one token or one creator of links; the one that
-	// was used longest ago gives way.
+	// maxSessions limits the sessions of one token or one creator of links. The least recently used
+	// session is evicted.
 	maxSessions = 32
-	// maxTokenBytes bounds what is taken for a token.
+	// maxTokenBytes is the maximum accepted length of a token.
 	maxTokenBytes = 256
 )
 
-// Sessions let people in who have a token and no certificate: with the token itself,
-// or, so that no browser need keep it, with a cookie. They are this agent's own and end
-// with it; a token that is revoked or over ends its sessions at once.
+// Sessions authenticates callers without a client certificate: by a bearer token, or by a session
+// cookie, so that browsers need not store the token. Sessions are kept in this agent's memory. They
+// end immediately when their token is revoked or expires.
 type Sessions struct {
 	// Revoked ends the login links of revoked certificates, and their sessions. Set it before use.
 	Revoked RevocationCheck
@@ -70,20 +68,20 @@ type session struct {
 	creator string
 	who     caller
 	until   time.Time
-	pending bool // the link has not been opened; its code is no cookie
+	pending bool // the link has not been opened yet, and its code is not valid as a cookie
 }
 
 func (s *session) expired(now time.Time) bool {
 	idle := now.Sub(s.used)
-	return idle > sessionIdle || s.pending && idle > linkLife || !s.until.IsZero() && now.After(s.until)
+	return idle > sessionIdle || s.pending && idle > linkLifetime || !s.until.IsZero() && now.After(s.until)
 }
 
-// NewSessions makes the sessions of an agent.
+// NewSessions returns an empty session table.
 func NewSessions(tokens Tokens) *Sessions {
 	return &Sessions{tokens: tokens, all: map[TokenHash]*session{}}
 }
 
-// Routes are how a session begins and ends.
+// Routes returns the login and logout routes.
 func (s *Sessions) Routes() []Route {
 	return []Route{
 		{
@@ -98,63 +96,63 @@ func (s *Sessions) Routes() []Route {
 	}
 }
 
-// identify tells who asks with a token or a cookie.
+// identify authenticates a request by its bearer token or session cookie.
 func (s *Sessions) identify(r *http.Request) (caller, Via, error) {
 	if s == nil {
-		return caller{}, "", notKnown("no certificate")
+		return caller{}, "", unauthenticated("no certificate")
 	}
-	var one session
+	var sess session
 	via := ViaToken
 	if header := r.Header.Get("Authorization"); header != "" {
 		scheme, secret, _ := strings.Cut(header, " ")
 		if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > maxTokenBytes {
-			return caller{}, "", notKnown("the Authorization header must be: Bearer TOKEN")
+			return caller{}, "", unauthenticated("the Authorization header must be: Bearer TOKEN")
 		}
-		one.token = HashToken(secret)
+		sess.token = HashToken(secret)
 	} else {
 		cookie, err := r.Cookie(sessionCookie)
 		if err != nil {
-			return caller{}, "", notKnown("send a client certificate or a bearer token")
+			return caller{}, "", unauthenticated("send a client certificate or a bearer token")
 		}
 		var known bool
-		if one, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
-			return caller{}, "", notKnown("the session has expired; sign in again")
+		if sess, known = s.resume(HashToken(cookie.Value), time.Now()); !known {
+			return caller{}, "", unauthenticated("the session has expired; sign in again")
 		}
-		if via = ViaSession; one.creator != "" {
+		if via = ViaSession; sess.creator != "" {
 			via = viaLink
 		}
 	}
-	who, err := s.ask(r.Context(), one)
+	who, err := s.callerOf(r.Context(), sess)
 	return who, via, err
 }
 
-// ask returns a session's user, unless its token or certificate is no longer valid.
-func (s *Sessions) ask(ctx context.Context, one session) (caller, error) {
-	if one.creator != "" && one.token == (TokenHash{}) {
-		return one.who, s.Revoked.check(one.who.credential.Certificate)
+// callerOf returns a session's user, unless its token or certificate is no longer valid.
+func (s *Sessions) callerOf(ctx context.Context, sess session) (caller, error) {
+	if sess.creator != "" && sess.token == (TokenHash{}) {
+		return sess.who, s.Revoked.check(sess.who.credential.Certificate)
 	}
-	t, err := s.tokens.Token(ctx, one.token)
+	t, err := s.tokens.Token(ctx, sess.token)
 	switch {
 	case unknownToken(err):
-		return caller{}, notKnown("the token is unknown, revoked or expired")
+		return caller{}, unauthenticated("the token is unknown, revoked or expired")
 	case err != nil:
 		return caller{}, fmt.Errorf("cannot verify the token: %w", err)
-	case one.creator != "":
-		return one.who, nil
+	case sess.creator != "":
+		return sess.who, nil
 	}
 	return caller{pki.Identity{Role: t.Role, Name: t.Name}, Credential{Token: t.Name}}, nil
 }
 
-// login begins a session for whoever has a token or a login link.
+// login starts a session in exchange for a token or the code of a login link.
 func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 	var q client.Login
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	one := session{token: HashToken(q.Token)}
+	sess := session{token: HashToken(q.Token)}
 	if q.Link != "" { // An opened link is used up, also by a browser that does not need it.
 		var err error
-		if one, err = s.redeem(q.Link, c.At); err != nil {
+		if sess, err = s.redeem(q.Link, c.At); err != nil {
 			return nil, err
 		}
 	}
@@ -162,13 +160,13 @@ func (s *Sessions) login(ctx context.Context, c *Call) (any, error) {
 		return nil, problem(http.StatusConflict, "refused", "you are already authenticated by your "+string(c.Via)+", so a token would be ignored")
 	}
 	if q.Token == "" && q.Link == "" || len(q.Token) > maxTokenBytes {
-		return nil, notKnown("this is not a valid token")
+		return nil, unauthenticated("this is not a valid token")
 	}
-	who, err := s.ask(ctx, one)
+	who, err := s.callerOf(ctx, sess)
 	if err != nil {
 		return nil, err
 	}
-	c.setCookie(s.begin(one, time.Now()), 0)
+	c.setCookie(s.begin(sess, time.Now()), 0)
 	return client.WhoAmI{Name: who.Name, Role: string(who.Role), Via: string(ViaSession)}, nil
 }
 
@@ -181,17 +179,17 @@ func (s *Sessions) logout(_ context.Context, c *Call) (any, error) {
 	return client.Done{Status: "done"}, nil
 }
 
-// setCookie gives the browser a session, or with an age below 0 takes it away. A script
-// cannot read it, and a request that another site begins does not carry it.
+// setCookie sets the session cookie, or deletes it if age is negative. Scripts cannot read the cookie,
+// and cross-site requests do not carry it.
 func (c *Call) setCookie(value string, age int) {
 	cookie := http.Cookie{Name: sessionCookie, Value: value, Path: "/", MaxAge: age, Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode}
 	c.head.Add("Set-Cookie", cookie.String())
 }
 
-// begin makes a session and returns its cookie.
-func (s *Sessions) begin(one session, now time.Time) string {
+// begin stores a new session and returns its cookie value.
+func (s *Sessions) begin(sess session, now time.Time) string {
 	secret := make([]byte, 32)
-	_, _ = rand.Read(secret) // it never fails: without randomness the program ends
+	_, _ = rand.Read(secret) // rand.Read never returns an error.
 	cookie := base64.RawURLEncoding.EncodeToString(secret)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -200,28 +198,28 @@ func (s *Sessions) begin(one session, now time.Time) string {
 		switch {
 		case old.expired(now):
 			delete(s.all, id)
-		case old.token == one.token && old.creator == one.creator:
+		case old.token == sess.token && old.creator == sess.creator:
 			same = append(same, id)
 		}
 	}
 	if len(same) >= maxSessions {
 		delete(s.all, slices.MinFunc(same, func(a, b TokenHash) int { return s.all[a].used.Compare(s.all[b].used) }))
 	}
-	one.used = now
-	s.all[HashToken(cookie)] = &one
+	sess.used = now
+	s.all[HashToken(cookie)] = &sess
 	return cookie
 }
 
-// resume finds a session that goes on.
+// resume returns the active session with this ID, and resets its idle timer.
 func (s *Sessions) resume(id TokenHash, now time.Time) (session, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	one := s.all[id]
-	if one == nil || one.pending || one.expired(now) {
+	sess := s.all[id]
+	if sess == nil || sess.pending || sess.expired(now) {
 		return session{}, false
 	}
-	one.used = now
-	return *one, true
+	sess.used = now
+	return *sess, true
 }
 
 func (s *Sessions) end(id TokenHash) {

@@ -13,28 +13,27 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// beginnings notes who begins a request and does not end it: net/http cuts such a
-// connection, and says nothing.
-type beginnings struct {
+// connTracker logs clients that start a request but never finish it. net/http closes such connections silently.
+type connTracker struct {
 	refusals *obs.Refusals
 	mu       sync.Mutex
-	conns    map[net.Conn]*beginning
+	conns    map[net.Conn]*connProgress
 }
 
-type beginning struct {
-	active bool        // something was read
-	served atomic.Bool // a whole request was
+type connProgress struct {
+	active bool        // some data was read
+	served atomic.Bool // a request reached the handler
 }
 
-type beginningKey struct{}
+type connProgressKey struct{}
 
-// watchBeginnings hooks them into a server that is not running yet.
-func watchBeginnings(srv *http.Server, log *slog.Logger) {
-	b := &beginnings{refusals: obs.NewRefusals(log, nil), conns: map[net.Conn]*beginning{}}
+// logUnfinishedRequests installs a connTracker in a server that is not running yet.
+func logUnfinishedRequests(srv *http.Server, log *slog.Logger) {
+	b := &connTracker{refusals: obs.NewRefusals(log, nil), conns: map[net.Conn]*connProgress{}}
 	next, conn := srv.Handler, srv.ConnContext
 	srv.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if one, ok := r.Context().Value(beginningKey{}).(*beginning); ok {
-			one.served.Store(true)
+		if progress, ok := r.Context().Value(connProgressKey{}).(*connProgress); ok {
+			progress.served.Store(true)
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -42,27 +41,27 @@ func watchBeginnings(srv *http.Server, log *slog.Logger) {
 		if conn != nil {
 			ctx = conn(ctx, c)
 		}
-		one := &beginning{}
+		progress := &connProgress{}
 		b.mu.Lock()
-		b.conns[c] = one
+		b.conns[c] = progress
 		b.mu.Unlock()
-		return context.WithValue(ctx, beginningKey{}, one)
+		return context.WithValue(ctx, connProgressKey{}, progress)
 	}
 	srv.ConnState = b.changed
 }
 
-func (b *beginnings) changed(c net.Conn, state http.ConnState) {
+func (b *connTracker) changed(c net.Conn, state http.ConnState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	one := b.conns[c]
+	progress := b.conns[c]
 	switch {
-	case one == nil:
+	case progress == nil:
 	case state == http.StateActive:
-		one.active = true
+		progress.active = true
 	case state == http.StateClosed || state == http.StateHijacked:
 		delete(b.conns, c)
-		// Over HTTP/2 a client may connect before it has anything to ask.
-		if t, ok := c.(*tls.Conn); one.active && !one.served.Load() && (!ok || t.ConnectionState().NegotiatedProtocol != "h2") {
+		// An HTTP/2 client may connect before it has a request to send.
+		if t, ok := c.(*tls.Conn); progress.active && !progress.served.Load() && (!ok || t.ConnectionState().NegotiatedProtocol != "h2") {
 			b.refusals.Refuse(netx.IPOf(c.RemoteAddr().String()), "unfinished", "why", "a client did not finish its request in time")
 		}
 	}

@@ -11,18 +11,17 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// sendTimeout is how long a reader may take for one piece of a stream. A slower one is
-// left.
+// sendTimeout bounds one write to a stream. A slower client is disconnected.
 const sendTimeout = 10 * time.Second
 
 // checkEvery is how often a listener's token or certificate is checked again.
 const checkEvery = 2 * time.Second
 
-// stream answers with server-sent events, for as long as the route wants.
+// stream serves a route's server-sent events until the route returns or the caller's credential is no
+// longer valid.
 func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *Call) {
 	rc := http.NewResponseController(w)
-	// The server's own deadlines are for answers that end. That of reading would end the
-	// request's context, too.
+	// The server's deadlines suit only finite responses. The read deadline would also cancel the request's context.
 	if err := rc.SetReadDeadline(time.Time{}); err != nil {
 		s.fail(w, r, err)
 		return
@@ -33,7 +32,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	defer cancel()
 	watching.Go(func() {
 		for sleep.For(ctx, checkEvery) {
-			if refuses(s.allow(route.Need, r.WithContext(ctx), &Call{})) {
+			if isDenied(s.allow(route.Need, r.WithContext(ctx), &Call{})) {
 				cancel()
 			}
 		}
@@ -45,7 +44,7 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 			w.Header().Set("Content-Type", "text/event-stream")
 			w.Header().Set("Cache-Control", "no-store")
 			w.Header().Set("X-Content-Type-Options", "nosniff")
-			w.Header().Set("X-Accel-Buffering", "no") // a proxy in between passes each piece on at once
+			w.Header().Set("X-Accel-Buffering", "no") // Ask proxies not to buffer the stream.
 		}
 		if err := rc.SetWriteDeadline(time.Now().Add(sendTimeout)); err != nil {
 			return err
@@ -67,8 +66,8 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, route Route, c *
 	}
 }
 
-// refuses says whether an error says no, and not that nobody could be asked.
-func refuses(err error) bool {
+// isDenied reports whether err is a definite 401 or 403, as opposed to a failure to check the credential.
+func isDenied(err error) bool {
 	e, ok := errors.AsType[*client.Error](err)
 	return ok && (e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden)
 }

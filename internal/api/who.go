@@ -16,19 +16,18 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Via is how somebody proved who he is.
+// Via is the method by which a caller authenticated.
 type Via string
 
-// The ways. A certificate that is shown counts alone; a token beside it is not
-// looked at.
+// The authentication methods. If a client presents a certificate, its token is ignored.
 const (
 	ViaCertificate Via = "certificate"
 	ViaToken       Via = "token"   // in the header Authorization
-	ViaSession     Via = "session" // a browser's cookie, got for a token or a login link
+	ViaSession     Via = "session" // a browser's cookie, obtained with a token or a login link
 	ViaLocal       Via = "local"   // the local socket
 )
 
-// ByLocal is who a call over the local socket is by, when nobody gave a name.
+// ByLocal is the name recorded for a caller on the local socket who gives no other.
 const ByLocal = "root (local)"
 
 type localKey struct{}
@@ -39,13 +38,13 @@ func LocalContext(ctx context.Context, _ net.Conn) context.Context {
 	return context.WithValue(ctx, localKey{}, true)
 }
 
-// identify tells who asks and how that was proved.
+// identify authenticates a request, and returns the caller and the method used.
 func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 	switch {
 	case r.Context().Value(localKey{}) != nil:
 		return caller{Identity: pki.Identity{Cluster: s.cluster, Role: pki.RoleAdmin, Name: "root"}}, ViaLocal, nil
 	case r.TLS == nil:
-		return caller{}, "", notKnown("no certificate")
+		return caller{}, "", unauthenticated("no certificate")
 	case len(r.TLS.PeerCertificates) == 0:
 		who, via, err = s.sessions.identify(r)
 		who.Cluster = s.cluster
@@ -56,7 +55,7 @@ func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 		err = fmt.Errorf("the certificate is for another cluster, %q", who.Cluster)
 	}
 	if err != nil {
-		return caller{}, "", notKnown(err.Error())
+		return caller{}, "", unauthenticated(err.Error())
 	}
 	who.credential.Certificate = pki.IDOf(r.TLS.PeerCertificates[0])
 	if err := s.revoked.check(who.credential.Certificate); err != nil {
@@ -65,9 +64,11 @@ func (s *server) identify(r *http.Request) (who caller, via Via, err error) {
 	return who, ViaCertificate, nil
 }
 
-func notKnown(why string) error { return problem(http.StatusUnauthorized, "not authenticated", why) }
+func unauthenticated(why string) error {
+	return problem(http.StatusUnauthorized, "not authenticated", why)
+}
 
-// allow checks one need, and fills in who the call is by.
+// allow returns an error unless the caller meets need. It fills in the caller's details in c.
 func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	who, via, err := s.identify(r)
 	if need == NeedNobody {
@@ -85,7 +86,7 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	case ViaLocal:
 		c.By, c.Remote = ByLocal, ""
 	case ViaToken, ViaSession:
-		c.By += " (token)" // it may have the name of somebody who has a certificate
+		c.By += " (token)" // A token and a certificate may have the same name.
 	case viaLink:
 		c.By, c.Via = c.By+" (link)", ViaSession
 	case ViaCertificate:
@@ -99,7 +100,7 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 			}
 			c.Via, c.Remote = behalfFrom(r.Header.Get(client.HeaderOnBehalfFrom))
 			c.Credential = behalfWith(r.Header.Get(client.HeaderOnBehalfWith))
-			if err := s.revoked.check(c.Credential.Certificate); err != nil { // That host may not know yet.
+			if err := s.revoked.check(c.Credential.Certificate); err != nil { // The forwarding host may not know of a revocation yet.
 				return err
 			}
 		}
@@ -123,10 +124,10 @@ func (s *server) allow(need Need, r *http.Request, c *Call) error {
 	return nil
 }
 
-// maxName bounds the name of whoever a host speaks for.
+// maxName bounds the caller's name in a forwarded request.
 const maxName = 200
 
-// onBehalf reads for whom a host passes a request on.
+// onBehalf parses the name and role of the original caller of a forwarded request.
 func onBehalf(header string) (name string, role pki.Role, err error) {
 	at := strings.LastIndexByte(header, ';')
 	if at <= 0 || at > maxName {
@@ -136,8 +137,8 @@ func onBehalf(header string) (name string, role pki.Role, err error) {
 	return header[:at], role, err
 }
 
-// behalfFrom reads how and from where he asked. It is for the record only: what cannot
-// be read is left out.
+// behalfFrom parses the original caller's authentication method and address. They are only for the
+// audit log, so invalid parts are dropped.
 func behalfFrom(header string) (Via, string) {
 	via, address, _ := strings.Cut(header, ";")
 	if !slices.Contains([]Via{ViaCertificate, ViaToken, ViaSession, ViaLocal}, Via(via)) {
@@ -151,7 +152,7 @@ func behalfFrom(header string) (Via, string) {
 
 func remoteIP(r *http.Request) string { return netx.IPOf(r.RemoteAddr) }
 
-// WhoAmI is a route that tells the asker who he is.
+// WhoAmI returns the route that reports the caller's own identity.
 func WhoAmI() Route {
 	return Route{
 		Pattern: "GET " + client.PathWhoAmI, Need: NeedViewer, Summary: "The caller's name and role, and how it was authenticated.", Answer: client.WhoAmI{},
@@ -161,6 +162,5 @@ func WhoAmI() Route {
 	}
 }
 
-// unknownToken says whether the error is about the token itself, and not about the
-// way to whoever knows it.
+// unknownToken reports whether err means that the token is invalid, as opposed to a failed lookup.
 func unknownToken(err error) bool { return errors.Is(err, haven.ErrNotFound) }

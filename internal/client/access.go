@@ -7,14 +7,13 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Where somebody learns who he is, and where a browser's session begins (POST) and
-// ends (DELETE).
+// PathWhoAmI returns the caller's identity. PathSession starts (POST) and ends (DELETE) a browser session.
 const (
 	PathWhoAmI  = "/v1/whoami"
 	PathSession = "/v1/session"
 )
 
-// WhoAmI tells who asks, as the agent that is asked knows him.
+// WhoAmI is the caller's identity, as the agent authenticated it.
 type WhoAmI struct {
 	Name string `json:"name"`
 	Role string `json:"role"` // viewer, operator or admin
@@ -47,10 +46,10 @@ type LoginLink struct {
 	Until time.Time `json:"until"`
 }
 
-// PathTokens is where bearer tokens are listed and made, and one of them revoked.
+// PathTokens lists (GET) and creates (POST) bearer tokens.
 const PathTokens = "/v1/tokens"
 
-// PathRevokeToken is where a token is revoked.
+// PathRevokeToken returns the path that revokes the named token.
 func PathRevokeToken(name string) string { return PathTokens + "/" + url.PathEscape(name) + "/revoke" }
 
 // Token is a bearer token, without its secret.
@@ -67,10 +66,10 @@ type TokenAct struct {
 	Act
 	Name string `json:"name"`
 	Role string `json:"role"`
-	Days int    `json:"days,omitempty"` // how long it lives; 0: 90
+	Days int    `json:"days,omitempty"` // lifetime; 0 means 90
 }
 
-// NewToken is a token that was just made. Its secret is told this once.
+// NewToken is a newly created token. Its secret is returned only this once.
 type NewToken struct {
 	Token
 	Secret string `json:"secret"`
@@ -79,26 +78,26 @@ type NewToken struct {
 // PathAudit lists what operators did and tried, the latest first.
 const PathAudit = "/v1/audit"
 
-// Audit is one write of an operator.
+// Audit is the audit log entry for one modifying request.
 type Audit struct {
 	At time.Time `json:"at"`
 	By string    `json:"by"`
-	// Role is what he was allowed, Via how he proved who he is (certificate, token,
-	// session or local), From the address that he asked from, if it was not the local
-	// socket, and Agent the host that he asked.
+	// Role is the caller's role, and Via the authentication method: certificate, token, session or local.
+	// From is the caller's address, which is empty for the local socket. Agent is the host that received
+	// the request.
 	Role  string       `json:"role,omitempty"`
 	Via   string       `json:"via,omitempty"`
 	From  string       `json:"from,omitempty"`
 	Agent haven.HostID `json:"agent,omitempty"`
 	What  string       `json:"what"` // method and path
 	Host  haven.HostID `json:"host,omitempty"`
-	// With is what the body said of the act, for people: a token's name and role, the
-	// fields of a policy, where a VM is to go. A long one is cut.
+	// With summarises the request's parameters, such as a token's name and role or a migration's target.
+	// Long summaries are truncated.
 	With string `json:"with,omitempty"`
-	// Reason is his own, and Force says that he overruled a check.
+	// Reason is the reason that the caller gave. Force is set if the caller overrode a check.
 	Reason string `json:"reason,omitempty"`
 	Force  bool   `json:"force,omitempty"`
-	// Outcome is done, refused, failed, or begun when no end is known; Detail says why.
+	// Outcome is done, refused, failed, or begun if the result is unknown. Detail explains it.
 	Outcome string `json:"outcome,omitempty"`
 	Detail  string `json:"detail,omitempty"`
 	// Sentence says who did what, and DetailText repeats Detail. An older agent omits both.

@@ -2,29 +2,29 @@ package client
 
 import "github.com/haven-ha/haven"
 
-// Capacity says whether all VMs would find a host again if hosts failed.
+// Capacity reports whether the remaining hosts could run all VMs after host failures.
 type Capacity struct {
-	// Failures is how many hosts may fail at once, as configured; 0: this is not
-	// watched, and the rest is empty, except for Problems, Stuck and Unchecked.
+	// Failures is the configured number of simultaneous host failures. If it is 0, the check is off, and
+	// only Problems, Stuck and Unchecked are filled in.
 	Failures int `json:"failures"`
-	// Survives is yes when there is a place for every VM whichever hosts fail, and
-	// unknown when not all cases were tried, or none yet.
+	// Survives is yes if every VM can be placed whichever hosts fail. It is unknown if not all
+	// combinations have been tried.
 	Survives haven.Tri `json:"survives"`
-	// Survived is the most hosts, up to Failures, of which any may fail at once.
+	// Survived is the largest number of arbitrary host failures that the cluster tolerates, up to Failures.
 	Survived int `json:"survived"`
-	// Sentence is the same in words.
+	// Sentence summarises the result.
 	Sentence string `json:"sentence"`
 	Age      Millis `json:"age_ms"` // of this answer
-	// Cases is how many different sets of hosts there are, Tried how many were
-	// looked at, Lost how many of these leave a VM without a host.
+	// Cases is the number of combinations of failed hosts. Tried counts those that were evaluated, and
+	// Lost those that leave a VM without a host.
 	Cases int `json:"cases"`
 	Tried int `json:"tried"`
 	Lost  int `json:"lost"`
-	// Worst are the worst of the lost, the worst first; 8 at most.
+	// Worst lists up to 8 of the lost cases, worst first.
 	Worst []CapacityLoss `json:"worst,omitempty"`
-	// Tied is how many VMs may run on their host only: they are left aside.
+	// Tied counts the VMs that can run only on their current host. The check ignores them.
 	Tied int `json:"tied,omitempty"`
-	// Waits is how many VMs have no host already.
+	// Waits counts the VMs that are already waiting for a host.
 	Waits int `json:"waits,omitempty"`
 	// Problems lists what VMs need and other hosts lack.
 	Problems []FailoverProblem `json:"problems,omitempty"`
@@ -34,7 +34,7 @@ type Capacity struct {
 	Unchecked int `json:"unchecked,omitempty"`
 }
 
-// CapacityBrief is the gist of Capacity.
+// CapacityBrief is a summary of Capacity.
 type CapacityBrief struct {
 	Survives haven.Tri `json:"survives"`
 	Sentence string    `json:"sentence"`
@@ -43,32 +43,32 @@ type CapacityBrief struct {
 // CapacityLoss is a set of hosts whose failure leaves VMs without a host.
 type CapacityLoss struct {
 	Hosts []haven.HostID `json:"hosts"`
-	// MissingMiB is the memory of those that lack room.
+	// MissingMiB is the total memory of the VMs that do not fit.
 	MissingMiB uint64 `json:"missing_mib"`
-	// Proof is no-plan when no plan places all of them, plan when there is one that
-	// the planner does not find, else not-known.
+	// Proof is no-plan if no placement of all VMs exists, plan if one exists that the planner does not
+	// find, and otherwise not-known.
 	Proof string `json:"proof"`
-	// VMs are those left without a host, the first 20; Count is how many there are.
+	// VMs lists the first 20 VMs that are left without a host, and Count is their total number.
 	VMs   []PlannedVM `json:"vms"`
 	Count int         `json:"count"`
 }
 
-// PlannedVM is what a plan has for one VM.
+// PlannedVM is the planned failover of one VM.
 type PlannedVM struct {
 	VM        haven.VMID     `json:"vm"`
 	Name      string         `json:"name"`
 	Priority  haven.Priority `json:"priority"`
 	MemoryMiB uint64         `json:"memory_mib"`
 	From      haven.HostID   `json:"from"`
-	To        haven.HostID   `json:"to,omitempty"` // empty: it finds no host
+	To        haven.HostID   `json:"to,omitempty"` // empty if no host can take the VM
 	Hold      string         `json:"hold,omitempty"`
 	Why       string         `json:"why"`
 	// Notes say how the VM would differ on its new host, such as an empty CD drive.
 	Notes []string `json:"notes,omitempty"`
 	// NoNetwork is set if one of its networks is down on that host.
 	NoNetwork string `json:"no_network,omitempty"`
-	// Runs is how long after the proof that its host is dead it runs again: an
-	// estimate. Missing when that is not known, or when it finds no host.
+	// Runs is the estimated time from when the host is confirmed off until the VM runs again. It is nil if
+	// unknown, or if no host can take the VM.
 	Runs *Millis `json:"runs_ms,omitempty"`
 	// LockWait is the part of Runs that it waits for the dead host's locks.
 	LockWait Millis `json:"lock_wait_ms,omitempty"`
@@ -88,27 +88,26 @@ type FailurePlan struct {
 	// Hold is set if a hold would keep every VM down, and Problem then has its cause and fix.
 	Hold    string            `json:"hold,omitempty"`
 	Problem *ReadinessProblem `json:"problem,omitempty"`
-	// Proof is the first proof, if there would be one, and Proved its time from the failure.
+	// Proof is how the hosts would first be confirmed off, if at all, and Proved how long after the failure.
 	Proof  haven.ProofKind `json:"proof,omitempty"`
 	Proved Millis          `json:"proved_ms,omitempty"`
-	// Left is how many of them would find no host, and MissingMiB the memory of those
-	// that lack room.
+	// Left counts the VMs that no host could take. MissingMiB is the total memory of those that do not fit.
 	Left       int    `json:"left"`
 	MissingMiB uint64 `json:"missing_mib"`
-	// OffProved is how long it takes to prove a host dead that lost its power, and
-	// Fenced how long for one that must be powered off first.
+	// OffProved is the time needed to confirm a host off that has lost power, and Fenced the time for a
+	// host that must be powered off first.
 	OffProved Millis `json:"off_proved_ms"`
 	Fenced    Millis `json:"fenced_ms"`
-	// Unproved are the hosts for which no proof would come.
+	// Unproved lists the hosts that could not be confirmed off.
 	Unproved []haven.HostID `json:"unproved,omitempty"`
-	// NoMajority says in words that the voters that are left could have no master, if
-	// that is so. Nothing of the plan would be carried out then.
+	// NoMajority is an explanation that is set if the remaining voters could not elect a master. None of
+	// the plan would then be carried out.
 	NoMajority string `json:"no_majority,omitempty"`
 	// Start is how long one start takes: the median of Measured starts, or a guess
 	// when that is 0.
 	Start    Millis `json:"start_ms"`
 	Measured int    `json:"measured"`
-	// All is how long after the proof the last VM runs that finds a host.
+	// All is the time from the proof until the last placed VM runs.
 	All Millis `json:"all_ms"`
 	// Locks are the waits for the failed hosts' locks. The times above include those that are known.
 	Locks []LockWait `json:"locks,omitempty"`

@@ -22,7 +22,7 @@ const (
 	MaxAnswerBytes = 64 << 20
 )
 
-// Client calls one agent at a time. It keeps connections.
+// Client sends API requests to agents. It reuses connections.
 type Client struct {
 	http *http.Client
 	base func(haven.HostID) string
@@ -36,20 +36,20 @@ func New(rt http.RoundTripper) *Client {
 	}
 }
 
-// NewAt makes a client whose every call goes to one place, such as the local
-// socket; the transport knows where that is.
+// NewAt returns a client that sends every request to the base URL, regardless of the host. It suits a
+// transport with a fixed destination, such as the local socket.
 func NewAt(rt http.RoundTripper, base string) *Client {
 	c := New(rt)
 	c.base = func(haven.HostID) string { return base }
 	return c
 }
 
-// Error is an agent's answer that is not a success.
+// Error is an agent's error response.
 type Error struct {
 	Problem
 }
 
-// Error tells what the agent answered, and who is master if it said so.
+// Error returns the agent's message, with the master's name if the response has it.
 func (e *Error) Error() string {
 	s := e.Title
 	switch {
@@ -84,16 +84,16 @@ func (c *Client) Do(ctx context.Context, host haven.HostID, method, path string,
 	return c.callFor(ctx, host, method, path, Behalf{}, in, out, limit)
 }
 
-// HeaderOnBehalf carries the operator for whom a host passes a request on, as
-// "name;role", and HeaderOnBehalfFrom how and from which address he asked, as
-// "via;address", for the record. HeaderOnBehalfWith identifies the token or certificate.
+// The headers with which a host forwards an operator's request. HeaderOnBehalf is "name;role".
+// HeaderOnBehalfFrom is "via;address", for the audit log. HeaderOnBehalfWith identifies the token or
+// certificate.
 const (
 	HeaderOnBehalf     = "Haven-On-Behalf-Of"
 	HeaderOnBehalfFrom = "Haven-On-Behalf-From"
 	HeaderOnBehalfWith = "Haven-On-Behalf-With"
 )
 
-// Behalf is an operator for whom a host passes a request on.
+// Behalf identifies the operator whose request a host forwards.
 type Behalf struct {
 	By, Role, Via, Address, With string
 }
@@ -106,7 +106,7 @@ func (b Behalf) set(h http.Header) {
 	}
 }
 
-// PostFor passes an operator's act on to the master, in the operator's name.
+// PostFor is like Post, but forwards an operator's request to the master.
 func (c *Client) PostFor(ctx context.Context, host haven.HostID, path string, who Behalf, in, out any) error {
 	return c.callFor(ctx, host, http.MethodPost, path, who, in, out, MaxAnswerBytes)
 }
@@ -152,7 +152,7 @@ func (c *Client) callFor(ctx context.Context, host haven.HostID, method, path st
 	return nil
 }
 
-// errorOf reads an answer that is not a success.
+// errorOf decodes an error response.
 func errorOf(resp *http.Response, data []byte) *Error {
 	e := &Error{}
 	if json.Unmarshal(data, &e.Problem) != nil || e.Title == "" {
@@ -175,12 +175,12 @@ func (c *Client) Get(ctx context.Context, host haven.HostID, path string, out an
 	return c.Do(ctx, host, http.MethodGet, path, nil, out, MaxAnswerBytes)
 }
 
-// GetFor reads a resource of the master for an operator who asked this host.
+// GetFor is like Get, but forwards an operator's request to the master.
 func (c *Client) GetFor(ctx context.Context, host haven.HostID, path string, who Behalf, out any) error {
 	return c.callFor(ctx, host, http.MethodGet, path, who, nil, out, MaxAnswerBytes)
 }
 
-// Post sends an operator's act.
+// Post sends in as JSON, and decodes the response into out.
 func (c *Client) Post(ctx context.Context, host haven.HostID, path string, in, out any) error {
 	return c.Do(ctx, host, http.MethodPost, path, in, out, MaxAnswerBytes)
 }

@@ -9,13 +9,12 @@ import (
 // PathEvents is where an agent streams events, as server-sent events.
 const PathEvents = "/v1/events"
 
-// EventGap is the kind of event that says that others were missed: read everything
-// again.
+// EventGap is the kind of event that signals missed events. The client should reload its state.
 const EventGap = "gap"
 
-// Event is one thing that happened, as the ledger has it.
+// Event describes a change in the ledger.
 type Event struct {
-	// ID is its place. Given back, to any agent, it gets what came after it.
+	// ID is the event's position in the stream. Any agent can resume the stream after it.
 	ID       string           `json:"id"`
 	At       time.Time        `json:"at"`
 	Kind     string           `json:"kind"`

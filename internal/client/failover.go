@@ -16,7 +16,7 @@ type FailoverProblem struct {
 	Optional bool `json:"optional,omitempty"`
 }
 
-// FailoverState says whether a VM could start on another host, if that had room.
+// FailoverState reports whether another host meets a VM's needs, regardless of free capacity.
 type FailoverState string
 
 // The failover states of a protected VM.
@@ -27,8 +27,8 @@ const (
 	FailoverOff       FailoverState = "off"       // its policy does not ask for a failover
 )
 
-// VMReadiness says whether a VM would be restarted without a person if its host failed now, in the
-// two ways of HostReadiness.
+// VMReadiness reports whether a VM would be restarted automatically if its host failed now. See
+// HostReadiness for the two kinds of failure.
 type VMReadiness struct {
 	Hang      haven.Tri `json:"hang"`
 	PowerLoss haven.Tri `json:"power_loss"`

@@ -6,20 +6,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FencePath is where an operator asks for an action on a host's power: on, off,
-// status, blink or test.
+// FencePath returns the path for a fence action on a host: on, off, status, blink or test.
 func FencePath(host haven.HostID, action haven.FenceAction) string {
 	return "/v1/hosts/" + string(host) + "/fence/" + string(action)
 }
 
-// PathCapReset lets the power-downs so far count no more.
+// PathCapReset resets the count of power-offs toward the power-off limit.
 const PathCapReset = "/v1/fence/cap/reset"
 
-// FenceAnswer is what became of an operator's action on a host's power.
+// FenceAnswer is the result of a fence action that an operator requested.
 type FenceAnswer struct {
 	Host   haven.HostID      `json:"host"`
 	Action haven.FenceAction `json:"action"`
-	// Status is done, failed, or begun for what takes longer than an answer may.
+	// Status is done, failed, or begun if the action continues after the response.
 	Status  string       `json:"status"`
 	Detail  string       `json:"detail,omitempty"`
 	Devices []DeviceWord `json:"devices,omitempty"` // of status and test
@@ -29,11 +28,10 @@ type FenceAnswer struct {
 	AuditAt time.Time `json:"audit_at,omitzero"`
 }
 
-// PathActs is the record of what operators did about power, the latest first.
+// PathActs lists the operators' fence actions, newest first.
 const PathActs = "/v1/fence/log"
 
-// FenceAct is what an operator did about the power of a host: on, off, blink,
-// confirm, release or trust-bmc; or about the limit: cap-reset.
+// FenceAct records an operator's fence action: on, off, blink, confirm, release, trust-bmc or cap-reset.
 type FenceAct struct {
 	At     time.Time         `json:"at"`
 	Action haven.FenceAction `json:"action"`
@@ -43,42 +41,42 @@ type FenceAct struct {
 	Force  bool              `json:"force,omitempty"`
 }
 
-// Fenced says in which incident a host was fenced that waits for its release.
+// Fenced describes the fencing of a host that is waiting for an operator to release it.
 type Fenced struct {
 	Incident haven.IncidentID `json:"incident"`
 	Proof    haven.ProofKind  `json:"proof"`
 	At       time.Time        `json:"at"`
 }
 
-// DeviceWord is what one fence device said.
+// DeviceWord is the latest status or test result of one fence device.
 type DeviceWord struct {
 	Device string           `json:"device"`
 	Level  int              `json:"level"` // from 1
 	Power  haven.PowerState `json:"power"`
 	GUID   string           `json:"guid,omitempty"`
-	// Storage means that it is in fencing.storage. Level is 0 then, and Power is the host's access.
+	// Storage is set for a device in fencing.storage. Level is then 0, and Power shows whether the host
+	// has access to the storage.
 	Storage bool `json:"storage,omitempty"`
-	// Restore is what the device does with the host when power returns after a loss:
-	// stay-off, previous or on; empty when it does not tell.
+	// Restore is the device's power restore policy: stay-off, previous or on. It is empty if unknown.
 	Restore string `json:"restore,omitempty"`
-	// Failed is what is wrong: auth (wrong user or password), privilege (the account
-	// may not switch power), unreachable, busy (no session to be had, or it is
-	// starting), unsupported, rejected, identity (it seems to be another host's) or
-	// other; empty when nothing is. Advice is what can be done about it.
+	// Failed classifies the failure, and is empty on success. The values are auth (wrong user or
+	// password), privilege (the account may not switch power), unreachable, busy (no free session, or
+	// still starting), unsupported, rejected, identity (it seems to belong to another host) and other.
+	// Advice suggests a fix.
 	Failed string `json:"failed,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	Advice string `json:"advice,omitempty"`
 	// NewPin is the pin of the device's public key, if the settings have another.
 	NewPin string `json:"new_pin,omitempty"`
-	// Tested is when it was asked last, by the answering agent's clock, zero when
-	// it was not yet; Age how long ago that was, Took how long it took, Via through
-	// whom it was reached if not directly. Since is when it began to be so.
+	// Tested is the time of the last test by the answering agent's clock, or zero if there was none. Age
+	// and Took are that test's age and duration. Via is the host that relayed it, if any. Since is when
+	// the current result first appeared.
 	Tested time.Time    `json:"tested,omitzero"`
 	Age    Millis       `json:"age_ms,omitempty"`
 	Took   Millis       `json:"took_ms,omitempty"`
 	Via    haven.HostID `json:"via,omitempty"`
 	Since  time.Time    `json:"since,omitzero"`
-	// Trusted says that an off of this device would be a proof now; Why why.
+	// Trusted is set if an "off" reading from this device would now confirm the host off. Why gives the reason.
 	Trusted bool   `json:"trusted"`
 	Why     string `json:"why,omitempty"`
 	// DetailText and WhyText repeat Detail and Why.

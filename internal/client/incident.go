@@ -14,8 +14,8 @@ type Incident struct {
 	Step    haven.Step       `json:"step"`
 	Verdict haven.Verdict    `json:"verdict"`
 	Hold    haven.Hold       `json:"hold,omitzero"`
-	// SuspectedAt is when the first path fell silent, OpenedAt when that
-	// became an incident; both by the master's clock.
+	// SuspectedAt is when the host first stopped responding, and OpenedAt when the incident was opened.
+	// Both are by the master's clock.
 	SuspectedAt time.Time `json:"suspected_at,omitzero"`
 	OpenedAt    time.Time `json:"opened_at"`
 	// FailedAt is when the host was found to have failed, if the incident began earlier with a lesser problem.
@@ -43,14 +43,13 @@ type Incident struct {
 	Timeline     []TimelineEntry `json:"timeline,omitempty"`
 	// Stopped are the protected VMs that were not running when the host failed.
 	Stopped []StoppedVM `json:"stopped,omitempty"`
-	// ActionRequired is what an operator must do for it to go on.
+	// ActionRequired lists what an operator must do before recovery can continue.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
 	// Dropped counts the lines that were dropped from the middle of the time line.
 	Dropped int `json:"dropped,omitempty"`
-	// Response is what was begun on the host itself, as configured.
+	// Response is the configured response that was started on the host itself.
 	Response string `json:"response,omitempty"`
-	// Recording is where the flight recorder of the host that answers keeps
-	// what it saw of the incident. Masters before it may have one, too.
+	// Recording locates the answering host's flight recording of the incident. Earlier masters may have their own.
 	Recording *Recording `json:"recording,omitempty"`
 	// Summary describes it in plain sentences. Lists of incidents have no Chart.
 	Summary Summary `json:"summary,omitzero"`
@@ -69,7 +68,7 @@ type Recording struct {
 	Path string       `json:"path"`
 }
 
-// FenceAttempt is one power-off that was decided.
+// FenceAttempt is one attempt to fence the host.
 type FenceAttempt struct {
 	N       int               `json:"n"`
 	Action  haven.FenceAction `json:"action"`

@@ -13,17 +13,17 @@ const (
 	PathTransfer  = "/v1/raft/transfer"
 	PathBackup    = "/v1/raft/snapshot"
 	PathRestore   = "/v1/raft/restore"
-	MaxBackup     = 128 << 20              // bytes of a backup that is sent
-	MaxRestore    = MaxBackup*4/3 + 64<<10 // with its base64 and an act around it
+	MaxBackup     = 128 << 20              // size limit of a backup, in bytes
+	MaxRestore    = MaxBackup*4/3 + 64<<10 // the same, base64-encoded inside an Act
 	KeyStepAdd    = "install"
 	KeyStepUse    = "use"
 	KeyStepRemove = "remove"
 )
 
-// SecretKey is a gossip key on its way. It is told to nobody who prints it.
+// SecretKey is a gossip key in a request. It is redacted when printed or logged.
 type SecretKey []byte
 
-// String keeps the key out of whatever prints it.
+// String returns a placeholder instead of the key.
 func (SecretKey) String() string { return "a key" }
 
 // GoString keeps the key out of %#v.
@@ -32,16 +32,16 @@ func (k SecretKey) GoString() string { return k.String() }
 // LogValue keeps the key out of logs.
 func (k SecretKey) LogValue() slog.Value { return slog.StringValue(k.String()) }
 
-// KeyMark says how a gossip key stands in a rotation.
+// KeyMark is the stage of a gossip key in a rotation.
 type KeyMark string
 
-// The marks. A key without one is as its operator put it into the file.
+// The stages. A key that an operator put into the file has no mark.
 const (
 	KeyNew      KeyMark = "new"      // installed, to be used next
-	KeyReplaced KeyMark = "replaced" // another one took its place; to be removed
+	KeyReplaced KeyMark = "replaced" // superseded, to be removed
 )
 
-// GossipKey is what may be seen of a gossip key.
+// GossipKey describes a gossip key without revealing it.
 type GossipKey struct {
 	Fingerprint string  `json:"fingerprint"`
 	Encrypts    bool    `json:"encrypts,omitempty"` // the others only decrypt
@@ -52,27 +52,27 @@ type GossipKey struct {
 type HostKeys struct {
 	Host haven.HostID `json:"host"`
 	Keys []GossipKey  `json:"keys,omitempty"`
-	// File is where the host keeps them, Begins the first one in it: with that the host
-	// would encrypt after a restart.
+	// File is the host's key file. Begins identifies its first key, with which the host would encrypt
+	// after a restart.
 	File   string `json:"file,omitempty"`
 	Begins string `json:"begins,omitempty"`
-	// Fixed says that only a person can change the file: it is a credential of systemd.
+	// Fixed is set if the file is a systemd credential, which the agent cannot change.
 	Fixed bool `json:"fixed,omitempty"`
-	// Trouble says why the host's keys cannot be changed now: it does not answer, or its
-	// file holds other keys than it uses.
+	// Trouble is the reason why the host's keys cannot be changed now: it does not answer, or its file
+	// differs from the keys in use.
 	Trouble string `json:"trouble,omitempty"`
-	// Out says why the host is not waited for.
+	// Out is the reason why a rotation does not wait for this host.
 	Out string `json:"out,omitempty"`
 }
 
 // KeyStep is one step of a rotation.
 type KeyStep struct {
-	// Do is install, use or remove; empty when the keys must be seen to first. Install
-	// means that no rotation is under way.
+	// Do is install, use or remove. It is install if no rotation is in progress, and empty if a problem
+	// must be fixed first.
 	Do          string `json:"do,omitempty"`
 	Fingerprint string `json:"fingerprint,omitempty"`
 	Why         string `json:"why,omitempty"`
-	// Ends says that the rotation is over with it.
+	// Ends is set if this step completes the rotation.
 	Ends bool `json:"ends,omitempty"`
 }
 

@@ -5,7 +5,7 @@ import "time"
 // Millis is a duration in whole milliseconds on the wire.
 type Millis int64
 
-// MillisOf rounds up, so that an age is never told too young.
+// MillisOf converts d, rounding up so that an age is never understated.
 func MillisOf(d time.Duration) Millis {
 	return Millis((d + time.Millisecond - 1) / time.Millisecond)
 }

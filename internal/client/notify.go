@@ -2,24 +2,24 @@ package client
 
 import "github.com/haven-ha/haven"
 
-// PathNotifyTest is where an operator has an agent test its notifications.
+// PathNotifyTest takes a NotifyTest.
 const PathNotifyTest = "/v1/notify/test"
 
-// NotifyTest asks the agent itself to send a test.
+// NotifyTest asks the receiving agent to send a test notification.
 type NotifyTest struct {
 	Target string `json:"target,omitempty"` // empty: all
 }
 
-// NotifyTested says what became of a test.
+// NotifyTested is the response to a NotifyTest.
 type NotifyTested struct {
 	By      haven.HostID    `json:"by"` // whose agent sent it
 	Targets []NotifyOutcome `json:"targets"`
 }
 
-// NotifyOutcome is what became of it at one target.
+// NotifyOutcome is the test's result for one target.
 type NotifyOutcome struct {
 	Target string `json:"target"`
 	Type   string `json:"type"`
 	Took   Millis `json:"took_ms"`
-	Error  string `json:"error,omitempty"` // empty: the target took it
+	Error  string `json:"error,omitempty"` // empty on success
 }

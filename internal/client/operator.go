@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Done is the answer to an act that has no other.
+// Done is the default response to an action.
 type Done struct {
 	Status string `json:"status"` // done
 	// Revoked is set by the revocation of a token or certificate.
@@ -15,30 +15,29 @@ type Done struct {
 	Notes []string `json:"notes,omitempty"`
 }
 
-// Health is the answer of /healthz, and Ready that of /readyz.
+// Health is the response of /healthz.
 type Health struct {
 	Status string `json:"status"` // ok
 }
 
-// Ready says that an agent takes part in a cluster that has a master.
+// Ready is the response of /readyz when the agent is in a cluster that has a master.
 type Ready struct {
 	Status string       `json:"status"` // ready
 	Master haven.HostID `json:"master"`
 }
 
-// Maintenance says who has a host in maintenance, since when and why.
+// Maintenance describes a host's maintenance mode.
 type Maintenance struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
-	// Keeps says that the host was powered off in it, and that its VMs wait.
+	// Keeps is set if the host was powered off during the maintenance, and its VMs wait for it.
 	Keeps bool `json:"keeps,omitempty"`
-	// VMs is what becomes of the host's VMs: migrate, shutdown, or empty to leave them.
+	// VMs is the action for the host's VMs: migrate, shutdown, or empty to leave them.
 	VMs string `json:"vms,omitempty"`
-	// Left are the VMs that are on the host still.
+	// Left lists the VMs that are still on the host.
 	Left []LeftVM `json:"left,omitempty"`
-	// Empty says that no VM is on the host, by its own word too: to reboot it or to
-	// power it off ends none.
+	// Empty is set if no VM is on the host and the host confirms that, so it can safely be rebooted or powered off.
 	Empty bool `json:"empty,omitempty"`
 }
 
@@ -47,7 +46,7 @@ type LeftVM struct {
 	VM          haven.VMID `json:"vm"`
 	Name        string     `json:"name"`
 	Unprotected bool       `json:"unprotected,omitempty"` // Haven does not touch it
-	Why         string     `json:"why,omitempty"`         // it does not
+	Why         string     `json:"why,omitempty"`         // why Haven does not
 	Migration   *Migration `json:"migration,omitempty"`
 }
 
@@ -84,7 +83,7 @@ type MigrationTargets struct {
 	Detail string `json:"detail,omitempty"`
 }
 
-// Held is one thing that is held, or several VMs that are held for one reason.
+// Held describes a hold on the cluster, an incident, a host, or several VMs with the same reason.
 type Held struct {
 	Of       string           `json:"of"` // cluster, incident, vm or host
 	Incident haven.IncidentID `json:"incident,omitempty"`
@@ -98,7 +97,7 @@ type Held struct {
 	HoldText string `json:"hold_text,omitempty"`
 }
 
-// Decision is one change of a host's verdict, as the master of then concluded it.
+// Decision records a change of a host's verdict by the master at that time.
 type Decision struct {
 	At       time.Time        `json:"at"`
 	Term     haven.Term       `json:"term"`

@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// The paths of rolls and of cluster shutdowns.
+// The paths of rolls (rolling updates or reboots, one host at a time) and of cluster shutdowns.
 const (
 	PathRoll         = "/v1/roll"
 	PathShutdown     = "/v1/cluster/shutdown"
@@ -81,7 +81,8 @@ type RollHost struct {
 	Risks []string   `json:"risks,omitempty"`
 }
 
-// RollMove says what becomes of a VM while its host is out: it migrates To a host and back, or Note says what else.
+// RollMove is the plan for a VM while its host is out of service. The VM migrates to To and back, or
+// else Note explains what happens.
 type RollMove struct {
 	VM   haven.VMID   `json:"vm"`
 	Name string       `json:"name"`

@@ -17,17 +17,16 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// eventSilence is after how long without a word a stream counts as lost: agents say
-// something every 10 s.
+// eventSilence is how long a stream may be idle before it counts as lost. Agents send a keep-alive every 10 s.
 const eventSilence = 30 * time.Second
 
-// ErrSilent is returned when a stream that is open says nothing any more.
+// ErrSilent is returned when an open stream stops delivering both events and keep-alives.
 var ErrSilent = errors.New("the agent stopped sending events")
 
-// EventQuery says which events are wanted.
+// EventQuery selects the events to stream.
 type EventQuery struct {
-	After  string // the id of the last that is known; empty: Latest counts
-	Latest int    // how many of the latest come first
+	After  string // resume after this event ID; if empty, Latest applies
+	Latest int    // number of past events to send first
 	Follow bool   // whether to wait for more
 }
 
@@ -42,8 +41,9 @@ func (q EventQuery) path() string {
 	return PathEvents + "?" + v.Encode()
 }
 
-// Events calls each with every event that an agent streams, until the stream ends, which
-// is no error, or each returns one. Last is from where on to ask again, at any agent.
+// Events calls each for every event that an agent streams, until the stream ends or each returns an
+// error. A normal end of the stream is not an error. last is the ID after which to resume, at any
+// agent.
 func (c *Client) Events(ctx context.Context, host haven.HostID, q EventQuery, each func(Event) error) (last string, err error) {
 	last = q.After
 	err = c.eventLines(ctx, host, q, Behalf{}, func(line string) error {
@@ -96,9 +96,9 @@ func (c *Client) eventLines(ctx context.Context, host haven.HostID, q EventQuery
 	if err != nil {
 		return fmt.Errorf("listen to events at %s: %w", host, errors.Join(context.Cause(ctx), unwrapURL(err)))
 	}
-	defer func() { _ = resp.Body.Close() }() // the stream has ended, or nobody wants more of it
+	defer func() { _ = resp.Body.Close() }() // The result is already known.
 	if resp.StatusCode != http.StatusOK {
-		data, _ := io.ReadAll(io.LimitReader(resp.Body, MaxSmallBytes)) // the status says enough
+		data, _ := io.ReadAll(io.LimitReader(resp.Body, MaxSmallBytes)) // The status suffices if the body cannot be read.
 		return fmt.Errorf("listen to events at %s: %w", host, errorOf(resp, data))
 	}
 	lines := bufio.NewScanner(resp.Body)

@@ -12,7 +12,7 @@ type Problem struct {
 	Title  string       `json:"title"`
 	Status int          `json:"status"`
 	Detail string       `json:"detail,omitempty"`
-	Master haven.HostID `json:"master,omitempty"` // with "not the master": who is
+	Master haven.HostID `json:"master,omitempty"` // the current master, for a "not the master" error
 	// BMCKey is set if an invitation needs the operator to accept the key of the host's BMC.
 	BMCKey *BMCKey `json:"bmc_key,omitempty"`
 }
@@ -33,7 +33,7 @@ type Member struct {
 	Master   bool              `json:"master"`
 	Voter    bool              `json:"voter"`
 	Boot     haven.BootID      `json:"boot,omitempty"`
-	Stranger string            `json:"stranger,omitempty"` // why it does not belong here
+	Stranger string            `json:"stranger,omitempty"` // why the member is not accepted as part of the cluster
 	Version  string            `json:"version,omitempty"`  // of its agent
 }
 
@@ -47,7 +47,7 @@ type Members struct {
 	Members     []Member     `json:"members"`
 }
 
-// PathView is one path of evidence of a host for people.
+// PathView is the state of one source of evidence about a host, for display.
 type PathView struct {
 	State string `json:"state"` // alive, silent, dead, stale, unknown, none
 	Age   Millis `json:"age_ms,omitempty"`
@@ -74,11 +74,11 @@ type Host struct {
 	Storage     PathView         `json:"storage"`
 	Helper      PathView         `json:"helper"`
 	Power       PathView         `json:"power"`
-	// PowerTrusted says that an off of all of the host's fence devices would be
-	// a proof, as far as they are known by now.
+	// PowerTrusted is set if, by current knowledge, "off" readings from all of the host's fence devices
+	// would confirm it off.
 	PowerTrusted bool `json:"power_trusted"`
-	// PowerGUID is the identity of the host's first fence device, as it was
-	// recorded while the host lived: by it every master knows the device.
+	// PowerGUID is the GUID of the host's first fence device, recorded while the host was alive. Later
+	// masters use it to recognise the device.
 	PowerGUID string            `json:"power_guid,omitempty"`
 	Left      haven.LeaveReason `json:"left,omitempty"`
 	Incident  haven.IncidentID  `json:"incident,omitempty"`
@@ -95,25 +95,25 @@ type Host struct {
 	Removing bool `json:"removing,omitempty"`
 	// Vote is "master" or "voter", and empty for other hosts.
 	Vote string `json:"vote,omitempty"`
-	// Quarantine says why it is given no VMs, or is the last choice for them, although it is healthy.
+	// Quarantine is the reason why a healthy host gets no VMs, or is the last choice for them.
 	Quarantine string `json:"quarantine,omitempty"`
-	// Watchdog is what it promises about its watchdog; nil when that is nothing.
+	// Watchdog is the host's declared watchdog deadline, or nil if it has none.
 	Watchdog *HostWatchdog `json:"watchdog,omitempty"`
-	// WatchdogMayRun is set if its agent reports that the device runs, with or without a promise.
+	// WatchdogMayRun is set if the agent reports that the device runs, even without a declared deadline.
 	WatchdogMayRun bool `json:"watchdog_may_run,omitempty"`
-	// WatchdogStandby says why it was told to stop its watchdog for now.
+	// WatchdogStandby is the reason why the master has asked the host to stop its watchdog for now.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// UUID is the system's own, as its firmware reports it; empty when it is not known.
+	// UUID is the system UUID from the firmware, or empty if it is unknown.
 	UUID string `json:"uuid,omitempty"`
 	// StorageCut is set while it may be cut off from its storage, or may run stale copies of VMs.
 	StorageCut *haven.Hold `json:"storage_cut,omitempty"`
-	// Fenced says that it was fenced and waits for an operator's release.
+	// Fenced is set if the host was fenced and waits for an operator to release it.
 	Fenced *Fenced `json:"fenced,omitempty"`
 	// Impostor says why another machine that runs under this name is refused. Signs of life may be that machine's.
 	Impostor string `json:"impostor,omitempty"`
-	// WrongDevice says why it is not fenced: a device seems to be another host's.
+	// WrongDevice is set if the host is not fenced because one of its devices seems to belong to another host.
 	WrongDevice string `json:"wrong_device,omitempty"`
-	// CertificateEnds is when its agent's certificate does; zero when the agent did not report it.
+	// CertificateEnds is when the agent's certificate expires, or zero if that was not reported.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// ActionRequired is what waits for an operator because of this host.
 	ActionRequired []ActionRequired `json:"action_required,omitempty"`
@@ -128,20 +128,19 @@ type Host struct {
 	WrongDeviceText string `json:"wrong_device_text,omitempty"`
 }
 
-// HostWatchdog is a host's armed watchdog as the ledger holds it, and how far the
-// master's count of it is.
+// HostWatchdog is the ledger's record of a host's armed watchdog, and the state of the master's countdown.
 type HostWatchdog struct {
-	// Bound is how long after its last life the host has been reset, at the latest.
+	// Bound is the maximum time from the host's last liveness event to its reset; see [haven.Watchdog].
 	Bound Millis `json:"bound_ms"`
-	// Stores are those that count, by name where the name is known.
+	// Stores lists the stores whose heartbeats count as liveness events, by name if that is known.
 	Stores []string `json:"stores"`
-	// State is armed while the host lives, and else waiting, unknown, not-armed or
-	// proved, as Why explains.
+	// State is armed while the host is alive. Otherwise it is waiting, unknown, not-armed or proved, as
+	// Why explains.
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
-	// Stopped is set if the ledger is out of date: the host is off, or its last heartbeat withdrew the promise.
+	// Stopped is set if the ledger is out of date: the host is off, or its last heartbeat withdrew the deadline.
 	Stopped bool `json:"stopped,omitempty"`
-	// Left is how long it takes at least until it is proved, while it is waiting.
+	// Left is the minimum remaining time until the host is confirmed off, in the state waiting.
 	Left Millis `json:"left_ms,omitempty"`
 	// WhyText repeats Why.
 	WhyText string `json:"why_text,omitempty"`
@@ -163,7 +162,7 @@ type VM struct {
 	Owner     haven.HostID      `json:"owner"`
 	Epoch     haven.Epoch       `json:"epoch"`
 	State     haven.VMState     `json:"state"`            // as its owner reports it; unknown if it does not
-	Reason    string            `json:"reason,omitempty"` // for its state, in the VM manager's word
+	Reason    string            `json:"reason,omitempty"` // libvirt's reason for the state
 	MemoryMiB uint64            `json:"memory_mib"`
 	VCPUs     int               `json:"vcpus"`
 	Hold      haven.Hold        `json:"hold,omitzero"`
@@ -176,7 +175,7 @@ type VM struct {
 	StopRequested bool `json:"stop_requested,omitempty"`
 	// Stale is set if no master answered, so that this is only what the agent last knew.
 	Stale bool `json:"stale,omitempty"`
-	// ToMove says that an operator asked for it to move, and that this is not over.
+	// ToMove is set while an operator's request to migrate the VM is pending.
 	ToMove bool   `json:"to_move,omitempty"`
 	Why    string `json:"why,omitempty"` // why it is not protected, or why it waits
 	// Manager is the cloud manager that owns it, if any.
@@ -188,7 +187,7 @@ type VM struct {
 	// NotProtected is why it is not protected, in one word. With Protected, its protection is ending.
 	NotProtected string         `json:"not_protected,omitempty"`
 	Priority     haven.Priority `json:"priority,omitempty"`
-	// Obstacles are why it can run on its host only.
+	// Obstacles are the reasons why the VM can run only on its current host.
 	Obstacles []haven.Obstacle `json:"obstacles,omitempty"`
 	// Failover says whether it could start on another host, and FailoverProblems what other
 	// hosts lack. Only the master knows these, and only for protected VMs that are to run.
@@ -215,12 +214,11 @@ type VM struct {
 	Backups Backups `json:"backups,omitzero"`
 	// Adapted says how the running VM differs from its definition, since Haven started it.
 	Adapted string `json:"adapted,omitempty"`
-	// Failback explains the return that it waits for, after a failure displaced it.
+	// Failback describes the pending migration back, after a failure displaced the VM.
 	Failback string `json:"failback,omitempty"`
 	// MigrationTargets says where it could migrate. It is set only if the request asked for that check.
 	MigrationTargets []MigrationTargets `json:"migration_targets,omitempty"`
-	// Treated is what was done to it while it was on its host and did not go on, the
-	// latest first.
+	// Treated lists the remediations of the VM while it was paused or hung, newest first.
 	Treated []Treatment `json:"treated,omitempty"`
 	// Crashes are those of the last hour, and CrashesText describes them.
 	Crashes     *Crashes `json:"crashes,omitempty"`
@@ -231,12 +229,12 @@ type VM struct {
 	HoldText string `json:"hold_text,omitempty"`
 }
 
-// Treatment is one thing that was done to a VM in trouble.
+// Treatment is one remediation of a paused or hung VM.
 type Treatment struct {
 	At     time.Time    `json:"at"`
 	Host   haven.HostID `json:"host"`
 	Do     string       `json:"do"`     // resume, reset or stop
-	For    string       `json:"for"`    // the hold that it was to end
+	For    string       `json:"for"`    // the reason of the hold that it was meant to resolve
 	Result string       `json:"result"` // done, failed or under way
 	Detail string       `json:"detail,omitempty"`
 	// DetailText repeats Detail.
@@ -277,7 +275,7 @@ type RaftServer struct {
 	LastContact *Millis      `json:"last_contact_ms,omitempty"`
 }
 
-// Status is the cluster in one answer.
+// Status is an overview of the cluster.
 type Status struct {
 	Cluster    string       `json:"cluster"`
 	Self       haven.HostID `json:"self"`
@@ -287,8 +285,8 @@ type Status struct {
 	Armed      bool         `json:"armed"`
 	DisarmedBy string       `json:"disarmed_by,omitempty"`
 	DisarmedAt time.Time    `json:"disarmed_at,omitzero"`
-	// DisarmReason is the operator's, DisarmPending what is being finished before
-	// the disarm takes effect; empty when it did.
+	// DisarmReason is the reason that the operator gave. DisarmPending describes the work that must finish
+	// before disarming takes effect, and is empty afterwards.
 	DisarmReason  string `json:"disarm_reason,omitempty"`
 	DisarmPending string `json:"disarm_pending,omitempty"`
 	// Sentence is the health of the cluster in one sentence.
@@ -314,13 +312,12 @@ type Status struct {
 	Timers []Timer `json:"timers,omitempty"`
 	// PowerDowns says how much of fencing.limit is used up.
 	PowerDowns PowerDowns `json:"power_downs,omitzero"`
-	// Level is that of the ledger, and Upgrade says which hosts keep it from rising;
-	// empty when none does.
+	// Level is the ledger's feature level. Upgrade names the hosts, if any, that keep it from rising.
 	Level   int    `json:"level,omitempty"`
 	Upgrade string `json:"upgrade,omitempty"`
 	// PlannedWork describes the roll or cluster shutdown that is in progress.
 	PlannedWork string `json:"planned_work,omitempty"`
-	// Policies are what is wrong with what was said of VMs, at most 20 of it.
+	// Policies lists up to 20 problems with VM policies.
 	Policies []string `json:"policies,omitempty"`
 	// NoNotifications means that no notification target is set.
 	NoNotifications bool `json:"no_notifications,omitempty"`
@@ -328,17 +325,15 @@ type Status struct {
 	Capacity *CapacityBrief `json:"capacity,omitempty"`
 	// Rebalance is a sentence while migrations are suggested, or are being made.
 	Rebalance string `json:"rebalance,omitempty"`
-	// Certificates are those of hosts that end within 30 days, or have ended.
+	// Certificates lists the host certificates that have expired or expire within 30 days.
 	Certificates []string `json:"certificates,omitempty"`
 	// Local is what the answering agent knows about itself.
 	Local SelfView `json:"local,omitzero"`
-	// Stale says that the answer comes from an agent that could not reach the
-	// master; it may be old.
+	// Stale is set if the agent could not reach the master, so the answer may be outdated.
 	Stale bool `json:"stale,omitempty"`
 }
 
-// PowerDowns are the hosts that were powered down within the window of fencing.limit. When
-// they are as many as that allows, the next one waits.
+// PowerDowns counts the power-offs within the window of fencing.limit. At the limit, the next power-off waits.
 type PowerDowns struct {
 	Used   int    `json:"used"`
 	Limit  int    `json:"limit"`
@@ -351,7 +346,7 @@ type SelfView struct {
 	Since    time.Time `json:"since,omitzero"`
 	Why      string    `json:"why,omitempty"`
 	Reached  int       `json:"reached"` // hosts, itself included
-	Hosts    int       `json:"hosts"`   // that are not proved dead
+	Hosts    int       `json:"hosts"`   // hosts that are not confirmed off
 	Majority haven.Tri `json:"majority"`
 	// Watchdog is nil where there is none.
 	Watchdog *WatchdogView `json:"watchdog,omitempty"`
@@ -362,59 +357,54 @@ type WatchdogView struct {
 	State    string         `json:"state"` // off, armed, silent, disarming, left-armed
 	Device   string         `json:"device,omitempty"`
 	Declared haven.Watchdog `json:"declared,omitzero"`
-	// Agreed says that the last answer of a master showed what is declared.
+	// Agreed is set if the master's last response confirmed Declared.
 	Agreed  bool   `json:"agreed,omitempty"`
 	LifeAge Millis `json:"life_age_ms,omitempty"`
-	// ResetsIn is set while no life keeps the host from being reset.
+	// ResetsIn is the time until the reset. It is set while liveness events have stopped.
 	ResetsIn Millis `json:"resets_in_ms,omitempty"`
 	Why      string `json:"why,omitempty"` // what is wrong
-	// Standby says why it is stopped for now: a reset could help nobody.
+	// Standby explains why the watchdog is stopped for now, when a reset would not help.
 	Standby string `json:"standby,omitempty"`
 }
 
-// Act is an operator's word: who, what and why.
+// Act is the request body of an operator's action. Most fields apply only to certain actions.
 type Act struct {
 	By     string `json:"by"`
 	Reason string `json:"reason,omitempty"`
-	// Force overrules the check that nothing shows life.
+	// Force overrides the action's safety check, such as that a host shows no sign of life.
 	Force bool `json:"force,omitempty"`
-	// Tokens, of a revocation, also ends the bearer tokens and join tokens that came from what is revoked.
+	// Tokens makes a revocation also cover the bearer tokens and join tokens that were created with the
+	// revoked credential.
 	Tokens bool `json:"tokens,omitempty"`
-	// VMs, of a maintenance, is what becomes of the host's VMs: migrate or shutdown;
-	// empty leaves them there.
+	// VMs is the action for the VMs of a host that enters maintenance: migrate, shutdown, or empty to leave them.
 	VMs string `json:"vms,omitempty"`
-	// To, of a VM's migration, is the host; empty: any that suits it. Cancel takes the
-	// wish back.
+	// To is the target of a migration, or empty for any suitable host. Cancel withdraws the request.
 	To     haven.HostID `json:"to,omitempty"`
 	Cancel bool         `json:"cancel,omitempty"`
-	// WhenPossible, of a migration or a maintenance, accepts the request although a VM cannot
-	// migrate now. It migrates once it can.
+	// WhenPossible accepts a migration or maintenance although a VM cannot migrate now. The VM migrates once it can.
 	WhenPossible bool `json:"when_possible,omitempty"`
-	// Again, of a VM's shutdown, asks the guest once more. It neither renews nor prolongs the earlier request.
+	// Again repeats a shutdown request to the guest. It neither renews nor prolongs the earlier request.
 	Again bool `json:"again,omitempty"`
 	// FirmwareState is the number of the earlier UEFI and TPM state to restore or discard.
 	FirmwareState int `json:"firmware_state,omitempty"`
-	// AcceptFirmwareLoss, of a retry, lets the VM start with outdated or blank UEFI variables
-	// and TPM state.
+	// AcceptFirmwareLoss lets a retry start the VM with outdated or blank UEFI variables and TPM state.
 	AcceptFirmwareLoss bool `json:"accept_firmware_loss,omitempty"`
-	// AcceptChangedDisks, of a retry, lets it start from other files on shared storage than
-	// those that it ran with.
+	// AcceptChangedDisks lets a retry start the VM from other files on shared storage than it last ran with.
 	AcceptChangedDisks bool `json:"accept_changed_disks,omitempty"`
-	// AcceptOldDisks, of a retry, lets it start from its recorded disks although it seems to have newer ones.
+	// AcceptOldDisks lets a retry start the VM from its recorded disks although it seems to have newer ones.
 	AcceptOldDisks bool `json:"accept_old_disks,omitempty"`
-	// DefinitionFrom, of a retry, names the host whose definition of the VM replaces the recorded one.
+	// DefinitionFrom makes a retry replace the VM's recorded definition with the one on this host.
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty"`
-	// Now, when disarming, stops what is under way as well.
+	// Now makes disarming also stop the recovery that is in progress.
 	Now bool `json:"now,omitempty"`
-	// Light, of blink, is for how many seconds the light blinks, up to LightMax; 0
-	// puts it out. Without it, it blinks for LightMax, or as long as a device that cannot
-	// be told does by itself.
+	// Light is how many seconds the identify light blinks, up to LightMax; 0 turns it off. The default is
+	// LightMax, or the device's own duration if that cannot be set.
 	Light *int `json:"light_s,omitempty"`
-	// Drain, of the removal of a host, migrates its VMs first. Cancel stops a removal.
+	// Drain migrates a host's VMs before the host is removed. Cancel stops a removal.
 	Drain bool `json:"drain,omitempty"`
-	// Stopped, of the removal of a host, forgets the VMs that were stopped on it as well.
+	// Stopped makes the removal of a host also forget the VMs that are stopped on it.
 	Stopped bool `json:"stopped,omitempty"`
-	// Key and Fingerprint are of a gossip key. To install none means a new one.
+	// Key and Fingerprint identify a gossip key. Installing without a Key generates a new one.
 	Key         SecretKey `json:"key,omitempty"`
 	Fingerprint string    `json:"fingerprint,omitempty"`
 	// File is a backup that is to be restored.

@@ -7,41 +7,38 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PathVM is where one VM is, by its name or UUID, and PathVMPolicy where operators
-// say how it is treated.
+// PathVM returns the path of a VM, given its name or UUID.
 func PathVM(vm string) string { return "/v1/vms/" + url.PathEscape(vm) }
 
-// PathVMPolicy takes a VMAct.
+// PathVMPolicy returns the path that takes a VMAct.
 func PathVMPolicy(vm string) string { return PathVM(vm) + "/policy" }
 
-// VMAct is what an operator says of one VM. What it does not name stays as it is.
+// VMAct changes a VM's protection or policy. Anything that it does not mention is unchanged.
 type VMAct struct {
 	Act
 	// Protect is yes, no, or default, which leaves it to restart.protect.
 	Protect string `json:"protect,omitempty"`
-	// Set has the fields of the policy that change, Clear the names of those of which
-	// operators say nothing any more.
+	// Set holds the policy fields to override, and Clear names the overrides to remove.
 	Set   haven.Policy `json:"set,omitzero"`
 	Clear []string     `json:"clear,omitempty"`
 }
 
-// VMDetail is all that is known of how one VM is treated.
+// VMDetail is a VM's state together with its policy and requirements.
 type VMDetail struct {
 	VM
-	// Policy is what counts, with where each field is from. That of the definition is
-	// known of protected VMs only.
+	// Policy is the effective policy. The part from the VM's definition is known only for protected VMs.
 	Policy haven.EffectivePolicy `json:"policy"`
 	Needs  haven.VMNeeds         `json:"needs,omitzero"`
 	Wish   *VMWish               `json:"wish,omitempty"`
 	// Configured has the values that the settings give to the fields that Policy leaves empty.
 	Configured haven.Policy `json:"configured,omitzero"`
-	// Problems are what is wrong with the policy.
+	// Problems lists the errors in the policy.
 	Problems []string `json:"problems,omitempty"`
 	// Summary describes its state.
 	Summary Summary `json:"summary,omitzero"`
 }
 
-// VMWish is what operators said of a VM, and who changed it last.
+// VMWish holds the operators' overrides for a VM, and who last changed them.
 type VMWish struct {
 	Protect *bool        `json:"protect,omitempty"`
 	Policy  haven.Policy `json:"policy,omitzero"`

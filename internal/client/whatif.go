@@ -19,7 +19,7 @@ type WhatIf struct {
 // Outcome says how many of a failed host's VMs would restart.
 type Outcome string
 
-// The outcomes. VMs that nobody is meant to restart do not count.
+// The outcomes. Unprotected VMs do not count.
 const (
 	OutcomeRecovers Outcome = "recovers"
 	OutcomePartial  Outcome = "partial"
@@ -33,7 +33,7 @@ type WhatIfCase struct {
 	Title   string  `json:"title"`
 	Outcome Outcome `json:"outcome"`
 	Summary string  `json:"summary"`
-	// Proof is what would let its VMs restart, and empty if nothing would.
+	// Proof is how the host would be confirmed off, or empty if it could not be.
 	Proof     haven.ProofKind `json:"proof,omitempty"`
 	ProofText string          `json:"proof_text"`
 	Proved    Millis          `json:"proved_ms,omitempty"`
@@ -52,10 +52,10 @@ type WhatIfVM struct {
 	To          haven.HostID  `json:"to,omitempty"`
 	Runs        Millis        `json:"runs_ms,omitempty"`
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
-	// Unprotected means that nobody is meant to restart it.
+	// Unprotected is set if neither Haven nor a cloud manager would restart the VM.
 	Unprotected bool   `json:"unprotected,omitempty"`
 	Hold        string `json:"hold,omitempty"` // the reason only
-	// Why says why it would not restart.
+	// Why is the reason why the VM would not restart.
 	Why   string   `json:"why,omitempty"`
 	Notes []string `json:"notes,omitempty"`
 }

@@ -1,10 +1,10 @@
-// Package obs joins foreign logging to Haven's own.
+// Package obs sets up Haven's logging, and adapts the loggers of its libraries to slog.
 //
-//   - NewLog makes a program's log, for systemd's journal or for a terminal.
+//   - NewLog creates a program's logger, for systemd's journal or a terminal.
 //   - HCLog gives Raft a logger that writes to a *slog.Logger.
-//   - LineLogger takes the level-prefixed text lines that memberlist writes.
-//   - Refusals tells of peers that are turned away.
+//   - LineLogger parses the level-prefixed text lines that memberlist writes.
+//   - Refusals logs refused clients.
 //
-// All of them demote what repeats: a fault that lasts an hour is told
-// once a minute, with a count, and not ten times a second.
+// All of them demote repeated messages to the debug level, so that a lasting fault is logged once a
+// minute, with a count.
 package obs

@@ -6,8 +6,9 @@ import (
 	"strings"
 )
 
-// errorText takes Go's terms and the steps of a call out of the errors in a log line, and shortens
-// Raft's servers to host names. It works on text, because many errors come from another host or process.
+// errorText shortens the errors in a log line: it removes Go jargon and redundant prefixes, and
+// reduces Raft server IDs to host names. It works on text, because many errors come from another host
+// or process.
 type errorText struct {
 	socket, decoder, eof, steps, request, server *regexp.Regexp
 	terms                                        *strings.Replacer

@@ -18,7 +18,7 @@ type hcLogger struct {
 	log     *slog.Logger
 	name    string
 	implied []any
-	quiet   *quiet
+	repeats *repeatFilter
 }
 
 var _ hclog.Logger = (*hcLogger)(nil)
@@ -28,7 +28,7 @@ var _ hclog.Logger = (*hcLogger)(nil)
 // first one after the minute carries the count in "repeated". Levels are those
 // of log's handler: SetLevel does nothing.
 func HCLog(log *slog.Logger) hclog.Logger {
-	return &hcLogger{base: log, log: log, quiet: newQuiet()}
+	return &hcLogger{base: log, log: log, repeats: newRepeatFilter()}
 }
 
 func (l *hcLogger) Log(level hclog.Level, msg string, args ...any) {
@@ -49,7 +49,7 @@ func (l *hcLogger) emit(level slog.Level, msg string, args []any) {
 	var repeated int
 	if level >= slog.LevelWarn {
 		level, msg = raftMessage(level, msg, attrs)
-		level, repeated = l.quiet.admit(time.Now(), level, hcKey(msg, attrs))
+		level, repeated = l.repeats.admit(time.Now(), level, hcKey(msg, attrs))
 		if !l.log.Enabled(ctx, level) {
 			return
 		}
@@ -60,9 +60,9 @@ func (l *hcLogger) emit(level slog.Level, msg string, args []any) {
 	l.log.LogAttrs(ctx, level, msg, attrs...) //nolint:sloglint // Raft's messages are constants already.
 }
 
-// hcKey tells which messages repeat each other: the same text about the same
-// thing. By custom the first argument names the thing and the error, which may
-// vary, comes last.
+// hcKey returns the key by which repeated messages are recognised: the message and its first
+// attribute. By convention that attribute names the subject, while the error, which may vary, comes
+// last.
 func hcKey(msg string, attrs []slog.Attr) string {
 	if len(attrs) > 0 && attrs[0].Key != "error" {
 		return clip(msg+"\x00"+attrs[0].String(), 2*keyLine)
@@ -185,7 +185,7 @@ func (l *hcLogger) derive(name string, implied []any) *hcLogger {
 	for _, a := range hcAttrs(implied) {
 		out = out.With(a)
 	}
-	return &hcLogger{base: l.base, log: out, name: name, implied: implied, quiet: l.quiet}
+	return &hcLogger{base: l.base, log: out, name: name, implied: implied, repeats: l.repeats}
 }
 
 // SetLevel does nothing: the level belongs to the slog handler.
@@ -212,5 +212,5 @@ func (l *hcLogger) StandardLogger(opts *hclog.StandardLoggerOptions) *log.Logger
 }
 
 func (l *hcLogger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
-	return &LineLogger{log: l.log, msg: "library message", quiet: l.quiet}
+	return &LineLogger{log: l.log, msg: "library message", repeats: l.repeats}
 }

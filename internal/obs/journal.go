@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// LogOptions say how a program logs.
+// LogOptions configures NewLog.
 type LogOptions struct {
 	Level  string // debug, info, warn or error; anything else is info
 	Format string // json, or else text
@@ -21,15 +21,15 @@ type LogOptions struct {
 	JournalStream string
 }
 
-// NewLog returns a program's log, which writes to w. When w is the way to systemd's
-// journal, each line begins with its priority, as sd-daemon(3) has it, and without a
-// time, which the journal has itself: so "journalctl -p warning" finds warnings and
-// errors.
+// NewLog returns a logger that writes to w.
 //
-// A warning or error that repeats word for word within a minute becomes a debug
-// record; the first one after the minute has the count in "repeated".
+// If w is connected to systemd's journal, each line begins with its sd-daemon(3) priority, so that
+// "journalctl -p warning" works. The time is omitted, because the journal adds its own.
 //
-// Errors are shortened, except in JSON and when the level is debug.
+// An identical warning or error within a minute becomes a debug record. The first one after that
+// minute has the count in "repeated".
+//
+// Errors are shortened, except in JSON and at the debug level.
 func NewLog(w io.Writer, o LogOptions) *slog.Logger {
 	var level slog.Level
 	if level.UnmarshalText([]byte(o.Level)) != nil {
@@ -52,16 +52,16 @@ func NewLog(w io.Writer, o LogOptions) *slog.Logger {
 		return slog.NewTextHandler(w, options)
 	}
 	if !journal {
-		return slog.New(calmHandler{next: handler(w), quiet: newPatientQuiet()})
+		return slog.New(dedupHandler{next: handler(w), repeats: newLosslessFilter()})
 	}
 	var j journalHandler
 	for i, priority := range priorities {
 		j[i] = handler(prefixed{w, fmt.Sprintf("<%d>", priority)})
 	}
-	return slog.New(calmHandler{next: j, quiet: newPatientQuiet()})
+	return slog.New(dedupHandler{next: j, repeats: newLosslessFilter()})
 }
 
-// isJournal says whether w is the stream that stream names by device and inode.
+// isJournal reports whether w has the device and inode that stream, the value of JOURNAL_STREAM, names.
 func isJournal(w io.Writer, stream string) bool {
 	f, ok := w.(*os.File)
 	if !ok || stream == "" {
@@ -133,18 +133,18 @@ func (p prefixed) Write(line []byte) (int, error) {
 	return max(0, n-len(p.prefix)), err
 }
 
-// calmHandler demotes warnings and errors that repeat word for word.
-type calmHandler struct {
-	next  slog.Handler
-	with  string // what all records of this handler have in common
-	quiet *quiet
+// dedupHandler demotes warnings and errors that repeat word for word.
+type dedupHandler struct {
+	next    slog.Handler
+	with    string // the handler's attributes and groups, as part of each record's key
+	repeats *repeatFilter
 }
 
-func (c calmHandler) Enabled(ctx context.Context, level slog.Level) bool {
+func (c dedupHandler) Enabled(ctx context.Context, level slog.Level) bool {
 	return c.next.Enabled(ctx, level)
 }
 
-func (c calmHandler) Handle(ctx context.Context, r slog.Record) error {
+func (c dedupHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level < slog.LevelWarn {
 		return c.next.Handle(ctx, r)
 	}
@@ -154,7 +154,7 @@ func (c calmHandler) Handle(ctx context.Context, r slog.Record) error {
 		fmt.Fprintf(&key, "\x00%s", a)
 		return true
 	})
-	level, repeated := c.quiet.admit(time.Now(), r.Level, key.String())
+	level, repeated := c.repeats.admit(time.Now(), r.Level, key.String())
 	if !c.next.Enabled(ctx, level) {
 		return nil
 	}
@@ -166,14 +166,14 @@ func (c calmHandler) Handle(ctx context.Context, r slog.Record) error {
 	return c.next.Handle(ctx, r)
 }
 
-func (c calmHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (c dedupHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	var with strings.Builder
 	for _, a := range attrs {
 		fmt.Fprintf(&with, "\x00%s", a)
 	}
-	return calmHandler{c.next.WithAttrs(attrs), c.with + with.String(), c.quiet}
+	return dedupHandler{c.next.WithAttrs(attrs), c.with + with.String(), c.repeats}
 }
 
-func (c calmHandler) WithGroup(name string) slog.Handler {
-	return calmHandler{c.next.WithGroup(name), c.with + "\x00" + name, c.quiet}
+func (c dedupHandler) WithGroup(name string) slog.Handler {
+	return dedupHandler{c.next.WithGroup(name), c.with + "\x00" + name, c.repeats}
 }

@@ -103,13 +103,13 @@ func TestRepetitionsAreCounted(t *testing.T) {
 		if got, want := took(), "level=WARN msg=\"store fails\" store=a repeated=4\n"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		for i := range 3 * patientKeys {
+		for i := range 3 * losslessKeys {
 			log.Error("VM failed", "vm", i)
 		}
-		if n := strings.Count(took(), "\n"); n != 3*patientKeys {
-			t.Errorf("%d of %d different messages were told", n, 3*patientKeys)
+		if n := strings.Count(took(), "\n"); n != 3*losslessKeys {
+			t.Errorf("%d of %d different messages were told", n, 3*losslessKeys)
 		}
-		if n := len(log.Handler().(calmHandler).quiet.seen); n > patientKeys {
+		if n := len(log.Handler().(dedupHandler).repeats.seen); n > losslessKeys {
 			t.Errorf("%d messages are remembered", n)
 		}
 	})

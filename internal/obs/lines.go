@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	maxLine = 400 // bytes of one foreign message that are kept
+	maxLine = 400 // bytes of a library's message that are kept
 	keyLine = 64  // bytes of a line that identify it
 )
 
@@ -25,10 +25,10 @@ const (
 // [ERR] and [ERROR] become warnings. Repetitions within a minute become debug
 // records.
 type LineLogger struct {
-	log    *slog.Logger
-	msg    string
-	quiet  *quiet
-	reword func(text string) (lineMessage, bool) // optional
+	log     *slog.Logger
+	msg     string
+	repeats *repeatFilter
+	reword  func(text string) (lineMessage, bool) // optional
 }
 
 // lineMessage is the message and level that replace a LineLogger's own for one kind of line.
@@ -42,7 +42,7 @@ var _ io.Writer = (*LineLogger)(nil)
 // NewLineLogger returns a LineLogger that writes records with the message msg
 // to log.
 func NewLineLogger(log *slog.Logger, msg string) *LineLogger {
-	return &LineLogger{log: log, msg: msg, quiet: newQuiet()}
+	return &LineLogger{log: log, msg: msg, repeats: newRepeatFilter()}
 }
 
 // Write logs one line. It never fails, and writes at once to the slog handler:
@@ -58,7 +58,7 @@ func (l *LineLogger) Write(p []byte) (int, error) {
 			level, msg = m.level, m.msg
 		}
 	}
-	level, repeated := l.quiet.admit(time.Now(), level, lineKey(level, text))
+	level, repeated := l.repeats.admit(time.Now(), level, lineKey(level, text))
 	if !l.log.Enabled(ctx, level) {
 		return len(p), nil
 	}

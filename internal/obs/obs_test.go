@@ -87,7 +87,7 @@ func TestLineLoggerIsBounded(t *testing.T) {
 	for i := range 10 * quietKeys {
 		_, _ = fmt.Fprintf(l, "[ERR] memberlist: unacceptable label %q", fmt.Sprint(i))
 	}
-	if n := len(l.quiet.seen); n > quietKeys+1 {
+	if n := len(l.repeats.seen); n > quietKeys+1 {
 		t.Errorf("%d keys kept, want at most %d", n, quietKeys+1)
 	}
 	if n := strings.Count(buf.String(), "\n"); n > quietKeys+1 {

@@ -13,16 +13,15 @@ const (
 	// quietKeys bounds the number of different messages that are remembered.
 	// Text from the network can be part of a key, so there must be a bound.
 	quietKeys = 256
-	// patientKeys is the same for a program's own messages.
-	patientKeys = 1024
+	// losslessKeys is the same bound for a program's own messages.
+	losslessKeys = 1024
 )
 
-// quiet decides at which level a message is logged, given what was logged
-// before. It is safe for concurrent use.
-type quiet struct {
+// repeatFilter demotes repeated messages to the debug level. It is safe for concurrent use.
+type repeatFilter struct {
 	keys int
-	// patient lets pass what is beyond the bound. Else all of that is one noise.
-	patient bool
+	// passOverflow logs new keys when the table is full. Otherwise they count as repetitions of each other.
+	passOverflow bool
 
 	mu   sync.Mutex
 	seen map[string]*repeat
@@ -33,16 +32,18 @@ type repeat struct {
 	count int       // repetitions demoted since then
 }
 
-func newQuiet() *quiet { return &quiet{keys: quietKeys, seen: make(map[string]*repeat)} }
+func newRepeatFilter() *repeatFilter {
+	return &repeatFilter{keys: quietKeys, seen: make(map[string]*repeat)}
+}
 
-// newPatientQuiet is for messages of which none may be lost among others.
-func newPatientQuiet() *quiet {
-	return &quiet{keys: patientKeys, patient: true, seen: make(map[string]*repeat)}
+// newLosslessFilter returns a filter that never demotes the first occurrence of a message.
+func newLosslessFilter() *repeatFilter {
+	return &repeatFilter{keys: losslessKeys, passOverflow: true, seen: make(map[string]*repeat)}
 }
 
 // admit returns the level for a message with the given key, and how many
 // repetitions were demoted since it was last shown at its own level.
-func (q *quiet) admit(now time.Time, level slog.Level, key string) (slog.Level, int) {
+func (q *repeatFilter) admit(now time.Time, level slog.Level, key string) (slog.Level, int) {
 	if level <= slog.LevelDebug {
 		return level, 0
 	}
@@ -52,10 +53,10 @@ func (q *quiet) admit(now time.Time, level slog.Level, key string) (slog.Level, 
 	if r == nil && len(q.seen) >= q.keys {
 		q.forget(now)
 		if len(q.seen) >= q.keys {
-			if q.patient {
+			if q.passOverflow {
 				return level, 0
 			}
-			// Too many different messages at once are one kind of noise.
+			// All messages that do not fit into the table share one key.
 			key = ""
 			r = q.seen[key]
 		}
@@ -74,7 +75,7 @@ func (q *quiet) admit(now time.Time, level slog.Level, key string) (slog.Level, 
 }
 
 // forget drops the keys whose window is over.
-func (q *quiet) forget(now time.Time) {
+func (q *repeatFilter) forget(now time.Time) {
 	for k, r := range q.seen {
 		if now.Sub(r.since) >= quietWindow {
 			delete(q.seen, k)

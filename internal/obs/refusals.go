@@ -6,27 +6,25 @@ import (
 	"time"
 )
 
-// Refusals logs and counts what peers are refused. Each kind is logged once a minute for
-// each client, with the number of those since; a peer that asks a thousand times a second
-// fills no log. All are counted.
+// Refusals logs and counts refused requests and connections. Each kind is logged once a minute per
+// client, with the number of repetitions, so that a client cannot flood the log.
 type Refusals struct {
-	log   *slog.Logger
-	quiet *quiet
-	count func(kind string)
+	log     *slog.Logger
+	repeats *repeatFilter
+	count   func(kind string)
 }
 
-// NewRefusals makes the one record of refusals of an agent. Count is told of each; it may be nil.
+// NewRefusals returns a Refusals that writes to log. If count is not nil, it is called for every refusal.
 func NewRefusals(log *slog.Logger, count func(kind string)) *Refusals {
-	return &Refusals{log: log, quiet: newQuiet(), count: count}
+	return &Refusals{log: log, repeats: newRepeatFilter(), count: count}
 }
 
-// Refuse notes that a client, named by its address, was refused something. The kinds are
-// a few fixed words.
+// Refuse records a refusal for the client with the given address. kind must come from a small fixed set.
 func (r *Refusals) Refuse(client, kind string, args ...any) {
 	if r.count != nil {
 		r.count(kind)
 	}
-	level, repeated := r.quiet.admit(time.Now(), slog.LevelWarn, kind+" "+client)
+	level, repeated := r.repeats.admit(time.Now(), slog.LevelWarn, kind+" "+client)
 	args = append([]any{"client", client, "kind", kind}, args...)
 	if repeated > 0 {
 		args = append(args, "repeated", repeated)

@@ -14,21 +14,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// reloadEvery is how often Run looks whether the files changed. Certificates
-// are replaced weeks before they expire, so the number is about an operator's
-// patience, not about safety.
+// reloadEvery is how often Run checks the files for changes. Certificates are replaced weeks before
+// they expire, so the interval is a matter of convenience, not safety.
 const reloadEvery = 10 * time.Second
 
-// Files names the three files of an end of a connection.
+// Files holds the paths from which Credentials are loaded.
 type Files struct {
 	CA   string // one or more CA certificates
 	Cert string
 	Key  string
 }
 
-// Credentials are what one end of a connection shows and whom it trusts. The
-// handshakes take them from memory; files are read again by Reload and Run
-// only, so that a hung file system never holds a connection up.
+// Credentials holds a TLS endpoint's certificate, key and trusted CAs. Handshakes use the copy in
+// memory, and only Reload and Run read the files, so a hung file system never blocks a connection.
 type Credentials struct {
 	cluster string
 	files   Files
@@ -57,13 +55,12 @@ func NewCredentials(cluster string, caCerts []byte, pair Pair) (*Credentials, er
 	return c, nil
 }
 
-// NewVisitor makes credentials that show no certificate, for whoever proves in
-// another way who he is. They still hold the server to be a host of the cluster
-// that the CA is of.
+// NewVisitor returns credentials without a client certificate, for callers that authenticate in
+// another way. They still verify that the server is a host of the CA's cluster.
 func NewVisitor(caCerts []byte) (*Credentials, error) { return NewVisitorOf("", caCerts) }
 
-// NewVisitorOf is NewVisitor for a CA that may be a company's. The server must be a host of
-// the given cluster, unless Haven made the CA for another one.
+// NewVisitorOf is like NewVisitor, but also accepts an external CA. The server must be a host of the
+// given cluster, unless Haven created the CA for another cluster, which then takes precedence.
 func NewVisitorOf(cluster string, caCerts []byte) (*Credentials, error) {
 	cas, err := parseCertificates(caCerts)
 	if err != nil {
@@ -117,8 +114,7 @@ func newMaterial(cluster string, caCerts []byte, pair Pair) (*material, error) {
 	return m, nil
 }
 
-// Reload reads the files again. When they are not good, the old credentials
-// stay in use and the error tells why.
+// Reload reads the files again. If they are invalid, it returns an error and keeps the previous credentials.
 func (c *Credentials) Reload() error {
 	if c.files == (Files{}) {
 		return nil
@@ -175,17 +171,17 @@ func (c *Credentials) Run(ctx context.Context) {
 	}
 }
 
-// Identity is who these credentials stand for.
+// Identity returns the identity in the certificate.
 func (c *Credentials) Identity() Identity { return c.now.Load().id }
 
-// Roots are the authorities that count now.
+// Roots returns the currently trusted CAs.
 func (c *Credentials) Roots() *x509.CertPool { return c.now.Load().roots }
 
 // NotAfter is when the certificate expires.
 func (c *Credentials) NotAfter() time.Time { return c.now.Load().cert.Leaf.NotAfter }
 
-// CANotAfter is when the last of the CA certificates that are trusted expires. While
-// a CA is replaced, the old one may end before.
+// CANotAfter returns the latest expiry among the trusted CAs. During a CA rotation, the old CA may
+// expire earlier.
 func (c *Credentials) CANotAfter() time.Time {
 	var last time.Time
 	for _, cert := range c.now.Load().cas {
@@ -196,10 +192,11 @@ func (c *Credentials) CANotAfter() time.Time {
 	return last
 }
 
-// Lapsed says why a peer counts no more whose handshake verified these chains, or nil: its
-// certificate was revoked, its authority was dropped since, or it is an operator whose
-// certificate has ended. That a host's has ended is no reason: one clock that jumps, or
-// certificates that were all made in one second, would take a working cluster apart at a stroke.
+// Lapsed returns an error if a connected peer with these verified chains is no longer trusted: its
+// certificate was revoked, its CA was removed, or it is an operator whose certificate has expired.
+//
+// An expired host certificate is tolerated. Otherwise a clock jump, or certificates that all expire in
+// the same second, would disconnect a working cluster at once.
 func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error {
 	for _, chain := range chains {
 		if !slices.ContainsFunc(c.now.Load().cas, chain[len(chain)-1].Equal) {
@@ -215,12 +212,12 @@ func (c *Credentials) Lapsed(chains [][]*x509.Certificate, now time.Time) error 
 	return errors.New("the CA that signed its certificate is no longer trusted")
 }
 
-// ServerConfig is for accepting connections: TLS 1.3, a client certificate of
-// this cluster is required. Reloaded credentials hold from the next handshake
-// on. Allow, if not nil, may refuse a peer that was verified; it sees the
-// handshake too, and must check for revocation. Only the open protocols may be spoken without a
-// certificate: whoever serves them must ask for another proof. A certificate that
-// is shown must be good there, too.
+// ServerConfig returns a TLS 1.3 server configuration that requires a client certificate of this
+// cluster. Reloaded credentials apply from the next handshake. allow, if not nil, may refuse a
+// verified peer, and must check for revocation.
+//
+// The ALPN protocols in open also accept clients without a certificate, which their handlers must
+// authenticate in another way. A certificate that is presented is always verified.
 func (c *Credentials) ServerConfig(protos []string, allow func(state tls.ConnectionState, peer Identity) error, open ...string) *tls.Config {
 	auth := tls.RequireAndVerifyClientCert
 	if len(open) > 0 {
@@ -233,7 +230,7 @@ func (c *Credentials) ServerConfig(protos []string, allow func(state tls.Connect
 			ClientAuth:             auth,
 			ClientCAs:              m.roots,
 			NextProtos:             protos,
-			SessionTicketsDisabled: true, // Every connection proves its identity anew.
+			SessionTicketsDisabled: true, // Every connection must present its certificate again.
 			VerifyConnection: func(state tls.ConnectionState) error {
 				if len(state.PeerCertificates) == 0 && slices.Contains(open, state.NegotiatedProtocol) {
 					return nil
@@ -253,9 +250,8 @@ func (c *Credentials) ServerConfig(protos []string, allow func(state tls.Connect
 	return conf
 }
 
-// ClientConfig is for connecting to the given host, whatever its address: the
-// server must prove to be that host of this cluster. It is meant for one
-// connection; take a new one for the next, so that reloads take effect.
+// ClientConfig returns a TLS configuration that requires the server to be the given host of this
+// cluster, at any address. Call it for each connection, so that reloads take effect.
 func (c *Credentials) ClientConfig(host haven.HostID, protos []string) *tls.Config {
 	m := c.now.Load()
 	var certs []tls.Certificate

@@ -9,15 +9,15 @@ import (
 	"time"
 )
 
-// dialTimeout bounds connecting and the handshake together. http.Transport goes on with
-// both after its caller has left.
+// dialTimeout bounds connecting and the handshake together, because http.Transport continues both
+// after a request is cancelled.
 const dialTimeout = 5 * time.Second
 
-// Dial opens a connection, as http.Transport asks for one.
+// Dial opens a connection. It has the signature of http.Transport.DialContext.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-// TLS has connections begin with a handshake in which the other end shows a certificate of
-// the authorities that count at that moment: they are replaced while programs run.
+// TLS returns a Dial that adds a TLS handshake. It calls roots for each connection, because the
+// trusted CAs can change at run time.
 func (d Dial) TLS(roots func() *x509.CertPool) Dial {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		host, _, err := net.SplitHostPort(address)

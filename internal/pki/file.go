@@ -15,12 +15,11 @@ const (
 	keyMode  = 0o600
 )
 
-// maxFile bounds what is read of a PEM file.
+// maxFile is the size limit of a PEM file.
 const maxFile = 1 << 20
 
-// SavePair writes a certificate and its key. Each file appears whole or not
-// at all. Existing files are replaced only when replace is set: a CA's key
-// that is overwritten by accident cannot be brought back.
+// SavePair writes a certificate and its key, each atomically. It overwrites existing files only if
+// replace is set, because an overwritten CA key cannot be recovered.
 func SavePair(pair Pair, certPath, keyPath string, replace bool) error {
 	if !replace {
 		for _, p := range []string{certPath, keyPath} {

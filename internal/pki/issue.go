@@ -93,8 +93,8 @@ func (ca *CA) Cluster() string { return ca.cluster }
 // Pair gives the CA's certificate and key.
 func (ca *CA) Pair() Pair { return ca.pair }
 
-// IssueHost makes the certificate of a host: both ends of a connection, its
-// name as DNS name, and its addresses.
+// IssueHost issues a host's certificate, for both server and client authentication. It has the host's
+// name as its DNS name, and the given addresses.
 func (ca *CA) IssueHost(host haven.HostID, addrs []netip.Addr, lifetime time.Duration) (Pair, error) {
 	template, err := hostTemplate(ca.cluster, host, addrs)
 	if err != nil {
@@ -119,8 +119,7 @@ func hostTemplate(cluster string, host haven.HostID, addrs []netip.Addr) (*x509.
 	return template, nil
 }
 
-// IssueOperator makes the certificate of an operator: the client end only.
-// The name is 1 to 64 of a-z, A-Z, 0-9 and "._@-".
+// IssueOperator issues an operator's client certificate. The name must pass CheckName.
 func (ca *CA) IssueOperator(name string, role Role, lifetime time.Duration) (Pair, error) {
 	if _, err := ParseRole(string(role)); err != nil {
 		return Pair{}, err
@@ -136,7 +135,7 @@ func (ca *CA) IssueOperator(name string, role Role, lifetime time.Duration) (Pai
 }
 
 func (ca *CA) issue(template *x509.Certificate, lifetime time.Duration) (Pair, error) {
-	if err := ca.date(template, lifetime); err != nil {
+	if err := ca.setValidity(template, lifetime); err != nil {
 		return Pair{}, err
 	}
 	key, err := newKey()
@@ -150,8 +149,8 @@ func (ca *CA) issue(template *x509.Certificate, lifetime time.Duration) (Pair, e
 	return pair, nil
 }
 
-// date says from when to when a new certificate is valid: never longer than its CA.
-func (ca *CA) date(template *x509.Certificate, lifetime time.Duration) error {
+// setValidity sets a template's validity period, capped at the CA's expiry, and its default key usage.
+func (ca *CA) setValidity(template *x509.Certificate, lifetime time.Duration) error {
 	now := time.Now()
 	if now.After(ca.cert.NotAfter) {
 		return fmt.Errorf("the CA expired on %s", ca.cert.NotAfter.Format(time.DateOnly))

@@ -1,15 +1,13 @@
-// Package pki makes and checks the certificates of a Haven cluster, and turns
-// them into TLS configurations.
+// Package pki issues and verifies the certificates of a Haven cluster, and builds TLS configurations from them.
 //
-// A cluster has one private CA. Every host has a certificate for both ends of
-// a connection, every operator one for the client end only. Who a certificate
-// stands for is written in exactly one URI in it:
+// A cluster has one private CA. Each host has a certificate for both server and client authentication,
+// and each operator has a client certificate. A certificate's identity is in exactly one URI:
 //
 //	haven://CLUSTER/host/HOST-ID
 //	haven://CLUSTER/role/ROLE/NAME
 //
-// Only that URI gives rights. The DNS name and the IP addresses in a host's
-// certificate are there so that other TLS clients can connect too.
+// Only that URI grants rights. A host's certificate also has a DNS name and IP addresses, so that
+// other TLS clients can verify it.
 package pki
 
 import (
@@ -24,7 +22,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Role is what an operator may do.
+// Role is an operator's level of access.
 type Role string
 
 // The roles of operators. Each includes the ones before it.
@@ -55,14 +53,12 @@ func (r Role) rank() int {
 	return 0
 }
 
-// Includes says whether somebody with role r may do what needs role need.
-// An unknown role includes nothing and is included by nothing.
+// Includes reports whether r grants all rights of need. It returns false if either role is unknown.
 func (r Role) Includes(need Role) bool {
 	return need.rank() > 0 && r.rank() >= need.rank()
 }
 
-// Identity is who a certificate stands for: a host (Host is set) or an
-// operator (Role and Name are set), never both.
+// Identity is the subject of a certificate: either a host (Host is set) or an operator (Role and Name are set).
 type Identity struct {
 	Cluster string
 	Host    haven.HostID
@@ -70,10 +66,10 @@ type Identity struct {
 	Name    string
 }
 
-// IsHost says whether the identity is that of a host.
+// IsHost reports whether the identity is a host's.
 func (id Identity) IsHost() bool { return id.Host != "" }
 
-// String names the identity for logs and for the record of who did what.
+// String describes the identity for logs and audit entries.
 func (id Identity) String() string {
 	if id.IsHost() {
 		return "host " + string(id.Host)
@@ -90,11 +86,9 @@ func (id Identity) uri() *url.URL {
 }
 
 var (
-	// ErrNoIdentity is returned when a certificate does not say in exactly one
-	// well-formed haven URI who it stands for.
+	// ErrNoIdentity is returned for a certificate that does not have exactly one well-formed haven URI.
 	ErrNoIdentity = errors.New("certificate has no haven identity")
-	// ErrWrongIdentity is returned when a peer proved to be somebody else than
-	// the one that was expected.
+	// ErrWrongIdentity is returned when a peer's verified identity is not the expected one.
 	ErrWrongIdentity = errors.New("peer has another identity")
 )
 
@@ -110,8 +104,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckCluster checks that name can be the name of a cluster in a
-// certificate: the rules for a host's name hold.
+// CheckCluster checks that a cluster name is valid in a certificate. The rules are those for host names.
 func CheckCluster(name string) error {
 	if _, err := haven.ParseHostID(name); err != nil {
 		return fmt.Errorf("cluster name: %w", err)
@@ -163,8 +156,7 @@ func parseURI(u *url.URL) (Identity, error) {
 	if err != nil {
 		return Identity{}, err
 	}
-	// What parses must also be written the one way it is issued: no query,
-	// no user, no second spelling of the same identity.
+	// Accept only the canonical form, without a query or user, so that each identity has one spelling.
 	if *u != *id.uri() {
 		return Identity{}, errors.New("not in canonical form")
 	}

@@ -15,17 +15,17 @@ import (
 	"time"
 )
 
-// EndsSoon is how long before its end a certificate is worth a warning: long enough
-// to be away for some weeks.
+// EndsSoon is how long before a certificate's expiry warnings begin. It allows for an operator's
+// absence of several weeks.
 const EndsSoon = 30 * 24 * time.Hour
 
 // ErrForeign is returned when a certificate was not signed by the CA that is to renew it.
 var ErrForeign = errors.New("the certificate was not signed by this CA")
 
-// Renew makes a certificate that takes the place of an old one: the same identity,
-// names and uses, from now on for the lifetime given. The old one may have ended; it
-// must have been signed by a certificate of the CA's file. It stays with the key that
-// it has, and the pair's key is empty; unless a new one is wanted.
+// Renew issues a replacement for a certificate, with the same identity, names and usages, valid from
+// now for the given lifetime. The old certificate may have expired, but must come from a CA in this
+// CA's file or from its signer. Unless newKey is set, the key is kept, and the returned Pair has no
+// Key.
 func (ca *CA) Renew(old []byte, lifetime time.Duration, newKey bool) (Pair, error) {
 	certs, err := parseCertificates(old)
 	if err != nil {
@@ -41,7 +41,7 @@ func (ca *CA) Renew(old []byte, lifetime time.Duration, newKey bool) (Pair, erro
 	if len(certs) > 1 && isSigner(certs[1]) && id.IsHost() && was.CheckSignatureFrom(certs[1]) == nil {
 		issued, certs = certs[1], slices.Concat(certs[:1], certs[2:]) // The CA accepts what its signer issued.
 	}
-	if err := ca.signed(issued); err != nil {
+	if err := ca.checkIssued(issued); err != nil {
 		return Pair{}, fmt.Errorf("cannot renew the certificate of %s: %w", id, err)
 	}
 	template := &x509.Certificate{
@@ -66,7 +66,7 @@ func (ca *CA) reissue(template *x509.Certificate, key crypto.PublicKey, lifetime
 	if newKey {
 		return ca.issue(template, lifetime)
 	}
-	if err := ca.date(template, lifetime); err != nil {
+	if err := ca.setValidity(template, lifetime); err != nil {
 		return Pair{}, err
 	}
 	cert, err := signPublic(template, ca.cert, key, ca.key)
@@ -76,9 +76,9 @@ func (ca *CA) reissue(template *x509.Certificate, key crypto.PublicKey, lifetime
 	return Pair{Cert: cert}, nil
 }
 
-// signed says whether a certificate was signed by this CA, or by one that stands beside
-// it in its file, as the one before does while a CA is replaced.
-func (ca *CA) signed(cert *x509.Certificate) error {
+// checkIssued returns ErrForeign unless cert was signed by a certificate in the CA's file. During a CA
+// rotation, that includes the previous CA.
+func (ca *CA) checkIssued(cert *x509.Certificate) error {
 	all, err := parseCertificates(ca.pair.Cert)
 	if err != nil {
 		return err
@@ -91,8 +91,7 @@ func (ca *CA) signed(cert *x509.Certificate) error {
 	return ErrForeign
 }
 
-// SaveCertificate puts a renewed certificate in the place of the old one, whole or not
-// at all. Its key stays, also when it is in the same file.
+// SaveCertificate atomically replaces the certificate at path. A private key in the same file is kept.
 func SaveCertificate(cert []byte, path string) error {
 	old, err := readFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -108,7 +107,7 @@ func SaveCertificate(cert []byte, path string) error {
 	return nil
 }
 
-// Warning says that the certificate has ended or will soon; empty when neither.
+// Warning returns a message if the certificate has expired or expires within EndsSoon, and otherwise "".
 func (i Info) Warning(now time.Time) string {
 	if i.NotAfter.Sub(now) > EndsSoon {
 		return ""

@@ -28,8 +28,8 @@ func NewRequest(cluster string, host haven.HostID, addr netip.Addr, keyPEM []byt
 	return NewBoundRequest(cluster, host, addr, keyPEM, "")
 }
 
-// NewBoundRequest is NewRequest with a text under the signature. Its receiver can thereby tell it
-// from a request that the key made for somebody else, such as a company CA.
+// NewBoundRequest is like NewRequest, but includes binding in the signed data. The receiver can then
+// distinguish the request from one that was made with the same key for another CA.
 func NewBoundRequest(cluster string, host haven.HostID, addr netip.Addr, keyPEM []byte, binding string) ([]byte, error) {
 	key, err := parseKey(keyPEM)
 	if err != nil {

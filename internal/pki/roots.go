@@ -8,9 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// Roots reads the CA certificates of a file, for clients of servers whose
-// certificates the cluster's CA signed and that are no agents, such as the
-// host helper.
+// Roots reads a file of CA certificates into a pool. It is for verifying servers other than agents,
+// such as haven-helper.
 func Roots(caPath string) (*x509.CertPool, error) {
 	data, err := os.ReadFile(caPath)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Info is a certificate as people want to see it.
+// Info describes a certificate for display.
 type Info struct {
 	Kind        string    `json:"kind"`    // "ca", "host" or "operator"
 	Subject     string    `json:"subject"` // cluster, host id, or role and name
@@ -67,7 +67,7 @@ func describe(c *x509.Certificate) (Info, error) {
 	return info, nil
 }
 
-// Expiry says in words how long the certificate is still valid.
+// Expiry describes how long the certificate remains valid.
 func (i Info) Expiry(now time.Time) string {
 	const day = 24 * time.Hour
 	date := i.NotAfter.UTC().Format(time.DateOnly)
@@ -94,9 +94,8 @@ func (i Info) String() string {
 	return s
 }
 
-// Check tells everything that is wrong with a certificate, its key and the CA
-// that is to have signed it, at the given time; nil when nothing is. What it
-// accepts, the other hosts of the cluster accept too.
+// Check validates a certificate and its key against the CA certificates at the given time, and returns
+// all problems joined. The cluster's other hosts accept whatever it accepts.
 func Check(cluster string, caCerts []byte, pair Pair, now time.Time) error {
 	var problems []error
 	cas, err := parseCertificates(caCerts)
@@ -144,7 +143,7 @@ func Check(cluster string, caCerts []byte, pair Pair, now time.Time) error {
 	return errors.Join(problems...)
 }
 
-// verifyAdvice says what to do about a certificate that did not verify.
+// verifyAdvice returns advice to append to a verification error, or "".
 func verifyAdvice(err error) string {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return "; check the CA file, and append any intermediate certificates to the certificate file"

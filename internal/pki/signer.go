@@ -81,7 +81,7 @@ func (ca *CA) IssueSigner(lifetime time.Duration) (Pair, error) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		IsCA:        true, MaxPathLenZero: true,
 	}
-	if err := ca.date(template, lifetime); err != nil {
+	if err := ca.setValidity(template, lifetime); err != nil {
 		return Pair{}, err
 	}
 	template.KeyUsage = x509.KeyUsageCertSign

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// online is where the pages and sources are that the packages leave out.
+// online is the base URL for files that the packages do not include.
 const online = "https://github.com/haven-ha/haven/blob/main/"
 
 // copyDocs copies the README, the user pages and the reference from the sources in root to

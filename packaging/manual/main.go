@@ -1,7 +1,7 @@
-// Manual writes the manual pages: haven(1) and one for each of its verbs, havend(8),
-// haven-helper(8) and haven.yaml(5). What they say is taken from the programs and
-// from docs/reference/configuration.md, which are held against the code by tests.
-// With -docs it also copies the Markdown manual for the packages.
+// Manual generates the man pages: haven(1) and one for each subcommand, havend(8), haven-helper(8) and
+// haven.yaml(5). Their text comes from the programs' help and from docs/reference/configuration.md,
+// which tests keep consistent with the code. With -docs it also copies the Markdown manual for the
+// packages.
 //
 //	go run ./packaging/manual -date 2026-01-02 -version 1.0 DIRECTORY
 package main
@@ -35,11 +35,11 @@ func main() {
 	}
 }
 
-// write makes all pages in a directory, which must exist.
+// write generates all pages in dir, which must exist.
 func write(m manual, bin, keys, dir string) error {
 	pages := m.verbs(cli.Manual())
 	for _, program := range []string{"havend", "haven-helper"} {
-		// It is what flag prints, and the exit code is 0.
+		// --help lists the flags and exits with 0.
 		help, err := exec.Command(filepath.Join(bin, program), "--help").CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("ask %s for its options: %w", program, err)
@@ -61,5 +61,5 @@ func write(m manual, bin, keys, dir string) error {
 	return nil
 }
 
-// fileName is the name of a verb's page, such as haven-fence-off.
+// fileName returns the name of a subcommand's page, such as haven-fence-off.
 func fileName(path string) string { return strings.ReplaceAll(path, " ", "-") }

@@ -10,10 +10,10 @@ import (
 	"github.com/haven-ha/haven/internal/cli"
 )
 
-// manual is what all pages share.
+// manual holds the header fields that all pages share.
 type manual struct{ date, version string }
 
-// verbs writes the pages of a verb and of those below it, by file name.
+// verbs returns the pages of a command and its subcommands, by file name.
 func (m manual) verbs(v cli.Verb) map[string]string {
 	pages := map[string]string{}
 	name := fileName(v.Path)
@@ -73,7 +73,7 @@ func options(p *page, heading string, flags []cli.Flag) {
 	}
 }
 
-// about is what nobody but this page says of a daemon.
+// about holds the parts of each daemon's page that do not come from its help output.
 var about = map[string]struct{ short, text, files string }{
 	"havend": {
 		"agent of a Haven cluster",
@@ -93,7 +93,7 @@ On SIGHUP it rereads its password and certificate.`,
 	},
 }
 
-// daemon writes the page of a daemon from what it prints when it is asked for help.
+// daemon returns a daemon's page, with the options taken from its --help output.
 func (m manual) daemon(name, help string) string {
 	d := about[name]
 	p := newPage(name, "8", m.date, m.version, d.short)
@@ -120,7 +120,7 @@ func (m manual) daemon(name, help string) string {
 	return p.String()
 }
 
-// configuration writes haven.yaml(5) from the page that documents all keys.
+// configuration returns haven.yaml(5), built from the Markdown reference of all keys.
 func (m manual) configuration(doc string) (string, error) {
 	p := newPage("haven.yaml", "5", m.date, m.version, "configuration of a Haven cluster")
 	p.heading("Description")
@@ -156,7 +156,7 @@ prints everything that is wrong with the file and with the files that it names. 
 	return p.String(), nil
 }
 
-// key writes one key: name, type, default, range and meaning, as the table has them.
+// key writes one row of the reference table: name, type, default, range and description.
 func key(p *page, cells []string) {
 	about := cells[1]
 	if cells[2] != "–" {

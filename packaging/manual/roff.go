@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// page is a manual page in the making, in roff with the man macros.
+// page builds a man page in roff, using the man macros.
 type page struct{ strings.Builder }
 
 // newPage begins a page. The date is that of the sources, such as 2026-01-02.
@@ -40,7 +40,7 @@ func (p *page) verbatim(text string) {
 	p.WriteString(".fi\n.RE\n")
 }
 
-// item writes an entry of a list: what it is about, already in roff, and its text.
+// item writes a tagged paragraph. The tag must already be in roff.
 func (p *page) item(tag, text string) {
 	fmt.Fprintf(p, ".TP\n%s\n", tag)
 	p.lines(text)
@@ -50,7 +50,7 @@ func (p *page) lines(text string) {
 	for line := range strings.SplitSeq(text, "\n") {
 		line = escape(line)
 		if strings.HasPrefix(line, ".") {
-			line = `\&` + line // else it were a request
+			line = `\&` + line // A leading dot would start a roff request.
 		}
 		p.WriteString(line + "\n")
 	}

@@ -21,7 +21,7 @@ import (
 
 const (
 	connectTimeout = 5 * time.Second
-	patience       = time.Minute // of one call, with its repetitions
+	callTimeout    = time.Minute // bounds one call, including its retries
 	retryAfter     = time.Second
 	maxCABytes     = 2 << 20
 )
@@ -179,7 +179,7 @@ func (c *Client) apply(ctx context.Context, path string, a Applicant, out any) (
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for {
 		err = c.do(ctx, c.verifyAgent, http.MethodPost, path, q, out, client.MaxAnswerBytes)

@@ -1,6 +1,6 @@
-// Package events keeps the latest events of one agent's copy of the ledger and
-// sends them to whoever listens. Every voter has the same events with the same IDs,
-// so that a listener who loses one agent goes on at any other.
+// Package events buffers the latest events from an agent's copy of the ledger and streams them to
+// clients. Every voter has the same events with the same IDs, so a client that loses one agent can
+// resume at any other.
 package events
 
 import (
@@ -16,17 +16,18 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Keep is how many events a Log keeps for those who come back.
+// Keep is the minimum number of recent events that a Log retains for reconnecting clients.
 const Keep = 4096
 
-// ID is the place of an event: the generation of the ledger, the log entry, and the
-// number of the event in it, from 1. Between two events it stands for all up to there.
+// ID is a position in the event stream: the ledger's generation, the Raft log index, and the event's
+// number within that log entry, starting at 1. A position need not have an event; it covers all events
+// up to that point.
 type ID struct {
 	Generation, Index uint64
 	N                 int
 }
 
-// String is the form for the wire.
+// String returns the ID's wire format.
 func (id ID) String() string { return fmt.Sprintf("%d.%d.%d", id.Generation, id.Index, id.N) }
 
 // ParseID reads what String wrote.
@@ -51,18 +52,17 @@ func (id ID) compare(o ID) int {
 	return cmp.Or(cmp.Compare(id.Generation, o.Generation), cmp.Compare(id.Index, o.Index), cmp.Compare(id.N, o.N))
 }
 
-// record is an event with its place.
+// record is an event with its parsed ID.
 type record struct {
 	id    ID
 	event client.Event
 }
 
-// Log keeps the latest events. It never waits for those who read it.
+// Log buffers the latest events. Slow readers never block it.
 type Log struct {
 	mu   sync.Mutex
 	kept []record
-	// first numbers kept[0] among all that were ever kept. It is raised by one more when
-	// events were missed, so that no reader overlooks it.
+	// first is the sequence number of kept[0]. Jump skips a number, so that every reader notices the gap.
 	first uint64
 	since ID // all events after it are kept
 	at    ID // the end of the latest log entry
@@ -70,14 +70,14 @@ type Log struct {
 
 	listening sync.Mutex
 	streams   int
-	listeners map[string]int // how many streams each has
+	listeners map[string]int // number of streams by caller
 }
 
 // NewLog returns an empty log.
 func NewLog() *Log { return &Log{more: make(chan struct{}), listeners: map[string]int{}} }
 
-// Add takes what a log entry means for people, in the order of the log. At stamps the
-// events that have no time of their own.
+// Add appends the events of one Raft log entry. It must be called in log order. Events without a time
+// get the time at.
 func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,22 +95,21 @@ func (l *Log) Add(generation, index uint64, at time.Time, events []ledger.Event)
 			Message: e.Text, VMName: e.VMName,
 		}})
 	}
-	if old := len(l.kept) - Keep; old > Keep/4 { // not at each entry
+	if old := len(l.kept) - Keep; old > Keep/4 { // Trim in batches, not on every call.
 		l.since = l.kept[old-1].id
 		l.kept, l.first = slices.Clone(l.kept[old:]), l.first+uint64(old)
 	}
 	l.wake()
 }
 
-// whole is the number behind all events of an entry of which nobody knows how many it had.
-const whole = 1 << 30
+// endOfEntry is an ID.N that sorts after all events of a log entry whose event count is unknown.
+const endOfEntry = 1 << 30
 
-// Jump says that the ledger was replaced by a newer copy: what happened between is
-// not known.
+// Jump records that the ledger was replaced by a newer snapshot, so the events in between are lost.
 func (l *Log) Jump(generation, index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.at = ID{generation, index, whole}
+	l.at = ID{generation, index, endOfEntry}
 	l.since, l.first, l.kept = l.at, l.first+uint64(len(l.kept))+1, nil
 	l.wake()
 }
@@ -120,37 +119,37 @@ func (l *Log) wake() {
 	l.more = make(chan struct{})
 }
 
-// From says where a reader begins.
+// From selects where a stream starts.
 type From struct {
-	After *ID // what is known already; nil: Latest counts
-	// Latest is how many of the events before now come first.
+	After *ID // resume after this position; if nil, Latest applies
+	// Latest is the number of past events to send first.
 	Latest int
 }
 
-// reader is one who reads the log. It belongs to one goroutine.
+// reader is a cursor into the log. It is not safe for concurrent use.
 type reader struct {
 	log   *Log
 	from  From
 	begun bool
-	next  uint64 // the number of the event that comes next
-	after ID     // events up to it are known already
+	next  uint64 // sequence number of the next event
+	after ID     // the client already has the events up to this position
 }
 
-// batch is how many events are taken from a log at once.
+// batch is the maximum number of events in a page.
 const batch = 256
 
-// page is what a reader found.
+// page is the result of one read.
 type page struct {
-	// gap is set when events before these are lost for this reader: they go on after it.
+	// gap is set if the reader has missed events. It is the position after which the page resumes.
 	gap    *ID
 	events []client.Event
-	at     ID // up to here the reader knows everything now
-	// rest says that there is more already. Else the channel is closed when there is.
+	at     ID // the reader's position after this page
+	// rest is set if more events are already available. Otherwise, more is closed when some arrive.
 	rest bool
 	more <-chan struct{}
 }
 
-// read takes what came since the last time.
+// read returns the events that were added since the previous read.
 func (r *reader) read() page {
 	l := r.log
 	l.mu.Lock()
@@ -176,7 +175,7 @@ func (r *reader) read() page {
 	}
 	r.next += uint64(len(todo))
 	for _, e := range todo {
-		// This agent may be behind the one that its reader heard before.
+		// This agent may lag behind the one that the client used before.
 		if e.id.compare(r.after) > 0 {
 			p.events = append(p.events, e.event)
 		}
@@ -187,7 +186,7 @@ func (r *reader) read() page {
 	return p
 }
 
-// begin finds where to begin, and says whether nothing is missing there.
+// begin sets the reader's start position. It returns false if some requested events are no longer available.
 func (r *reader) begin() bool {
 	l := r.log
 	r.begun = true

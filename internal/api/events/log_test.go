@@ -221,7 +221,7 @@ func TestStream(t *testing.T) {
 			t.Errorf("%d events up to %s, %d comments:\n%s", len(events), last, comments, out.Bytes())
 		}
 		add(l, 7, 0)
-		if err := <-ended; err != nil || time.Since(begun) != streamLife {
+		if err := <-ended; err != nil || time.Since(begun) != maxStreamDuration {
 			t.Errorf("it ended after %s: %v", time.Since(begun), err)
 		}
 		if _, last, _ := parse(t, out.Bytes()); last != "1.7.0" || widest > 15*time.Second {

@@ -11,32 +11,32 @@ import (
 )
 
 const (
-	// MaxStreams is how many listen at one agent at once.
+	// MaxStreams limits the concurrent streams of one agent.
 	MaxStreams = 100
-	// MaxStreamsEach is how many of them one person, or program, has.
+	// MaxStreamsEach limits the concurrent streams of one caller.
 	MaxStreamsEach = 20
-	// quietFor is after how long without an event a stream shows that it lives.
-	quietFor = 10 * time.Second
-	// streamLife is how long a stream lasts. Who comes back misses nothing, and has to
-	// show anew that it may listen.
-	streamLife = time.Hour
-	// retry is what browsers are told to wait before they come back.
+	// keepAliveInterval is how long a stream may be idle before a keep-alive comment is sent.
+	keepAliveInterval = 10 * time.Second
+	// maxStreamDuration limits how long a stream lasts. The client then authenticates again, and resumes
+	// without losing events.
+	maxStreamDuration = time.Hour
+	// retry is the reconnection delay that browsers are asked to use.
 	retry = time.Second
 )
 
-// ErrTooMany is returned when too many listen already, or one of them too often.
+// ErrTooMany is returned when MaxStreams or MaxStreamsEach is reached.
 var ErrTooMany = errors.New("too many listen to events at this agent already, or this listener has too many streams")
 
-// Stream sends events as server-sent events until the context ends, send fails, or the
-// listener is to come back. With once it ends when all that is kept was sent.
+// Stream sends server-sent events to the caller named by until ctx ends, send fails, or an hour has
+// passed. If once is set, it returns after sending the buffered events.
 func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send func([]byte) error) error {
 	if !l.listen(by) {
 		return ErrTooMany
 	}
 	defer l.leave(by)
-	ctx, cancel := context.WithTimeout(ctx, streamLife)
+	ctx, cancel := context.WithTimeout(ctx, maxStreamDuration)
 	defer cancel()
-	quiet := time.NewTicker(quietFor)
+	quiet := time.NewTicker(keepAliveInterval)
 	defer quiet.Stop()
 	r := &reader{log: l, from: from}
 	piece := fmt.Appendf(nil, "retry: %d\n", retry.Milliseconds())
@@ -46,7 +46,7 @@ func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send 
 			if err := send(piece); err != nil {
 				return err
 			}
-			quiet.Reset(quietFor)
+			quiet.Reset(keepAliveInterval)
 		}
 		piece = nil
 		switch {
@@ -65,7 +65,7 @@ func (l *Log) Stream(ctx context.Context, by string, from From, once bool, send 
 	}
 }
 
-// listen takes a place for one more stream, if there is one.
+// listen registers a new stream, and returns false if a limit is reached.
 func (l *Log) listen(by string) bool {
 	l.listening.Lock()
 	defer l.listening.Unlock()
@@ -86,8 +86,8 @@ func (l *Log) leave(by string) {
 	}
 }
 
-// encode adds the page to a piece that was begun. A piece without an event tells the
-// place alone: a browser keeps it for when it comes back.
+// encode appends the page to piece. If piece has content but the page is empty, it appends only the
+// current ID, from which a browser resumes after reconnecting.
 func (p page) encode(piece []byte) []byte {
 	if len(piece) > 0 && p.gap == nil && len(p.events) == 0 {
 		if p.at.Generation > 0 {
@@ -106,7 +106,7 @@ func (p page) encode(piece []byte) []byte {
 
 func encode(piece []byte, e client.Event) []byte {
 	data, err := json.Marshal(e)
-	if err != nil { // a time before year 0: no listener can do anything with it
+	if err != nil { // Only an out-of-range time causes this, and clients could not use it.
 		return piece
 	}
 	return fmt.Appendf(piece, "id: %s\nevent: %s\ndata: %s\n\n", e.ID, e.Kind, data)

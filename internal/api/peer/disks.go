@@ -5,7 +5,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// MaxDisksBytes is the limit of that question.
+// MaxDisksBytes is the size limit of a DiskRequest.
 const MaxDisksBytes = 4 << 20
 
 // DiskRequest asks a neighbour whether a suspect's VMs are writing to their disks. Only the master

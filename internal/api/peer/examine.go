@@ -4,7 +4,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxExamineBytes is the limit of that question.
+// MaxExamineBytes is the size limit of an ExamineRequest or a NeedsRequest.
 const MaxExamineBytes = 1 << 20
 
 // ExamineRequest asks a host whether it can read the disks of VMs that may be placed on it. Only

@@ -7,13 +7,13 @@ import (
 
 // LockInputs is what a host needs from the ledger to test the release of its locks.
 type LockInputs struct {
-	// Boot is its registered boot, or empty while no results can be recorded.
+	// Boot is the host's registered boot ID, or empty while no results can be recorded.
 	Boot     haven.BootID     `json:"boot,omitempty"`
 	Slot     int              `json:"slot,omitempty"`
 	Recorded ledger.LockTests `json:"recorded"`
 	// Level is the ledger's level, and Unsafe are the NFS servers that failed the safety test of other hosts.
 	Level  int                   `json:"level,omitempty"`
 	Unsafe []ledger.UnsafeServer `json:"unsafe,omitempty"`
-	// Disks are those whose mounts it is to test.
+	// Disks lists the disks whose mounts the host should test.
 	Disks []string `json:"disks,omitempty"`
 }

@@ -2,12 +2,12 @@ package peer
 
 import "github.com/haven-ha/haven/internal/config"
 
-// Pace says which timing and stores an agent runs, if they come from the ledger.
+// Pace identifies the timing and the stores that an agent runs, if its settings come from the ledger.
 type Pace struct {
 	// ID is a digest of the configured values.
 	ID string `json:"id"`
-	// Transition is what the agent holds back after a change, until an Ack has this ID as Settled.
+	// Transition holds the conservative values that the agent uses after a change, until Ack.Settled equals ID.
 	Transition *config.Transition `json:"transition,omitempty"`
-	// Lacks is what the host must still do before the change is complete.
+	// Lacks describes the step that the host has yet to complete for the change.
 	Lacks string `json:"lacks,omitempty"`
 }

@@ -2,7 +2,8 @@ package peer
 
 import "github.com/haven-ha/haven"
 
-// PillRequest asks the master about a pill for the asking host.
+// PillRequest asks the master whether a poison pill for the calling host is still valid. A poison pill
+// is a reset request that the master leaves on the heartbeat stores.
 type PillRequest struct {
 	Boot     haven.BootID     `json:"boot"`
 	Incident haven.IncidentID `json:"incident"`

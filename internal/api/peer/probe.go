@@ -29,7 +29,7 @@ type RaftRole struct {
 	Ready  bool `json:"ready,omitempty"`
 }
 
-// ProbeRequest asks a neighbour to probe a suspect.
+// ProbeRequest asks an agent to probe another host that is suspected to have failed.
 type ProbeRequest struct {
 	Host  haven.HostID         `json:"host"`
 	Kinds []haven.EvidenceKind `json:"kinds"`
@@ -37,10 +37,10 @@ type ProbeRequest struct {
 	Term  haven.Term           `json:"term"`
 }
 
-// ProbeAnswer is what the neighbour found.
+// ProbeAnswer holds the results of the probes.
 type ProbeAnswer struct {
 	Results []ProbeResult `json:"results"`
-	// Beats are the suspect's heartbeats as the neighbour reads them.
+	// Beats are the suspected host's heartbeats, as the probing agent reads them.
 	Beats []BeatView `json:"beats,omitempty"`
 }
 

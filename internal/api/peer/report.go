@@ -29,7 +29,7 @@ type Identity struct {
 // Report is the status that an agent sends to the master several times a second.
 type Report struct {
 	Identity
-	// Removable says that the agent knows of its host's removal, and that its watchdog is disarmed.
+	// Removable is set once the agent knows that its host is being removed, and has disarmed its watchdog.
 	Removable bool `json:"removable,omitempty"`
 	// Highest is the newest term that the agent has seen.
 	Highest haven.Term `json:"highest_term"`
@@ -75,7 +75,7 @@ type Report struct {
 	WatchdogSince uint64 `json:"watchdog_since,omitempty"`
 	// WatchdogRuns is set while the device runs, also before and after its deadline is declared.
 	WatchdogRuns bool `json:"watchdog_runs,omitempty"`
-	// WatchdogStandby repeats that of the last Ack, if the host has a watchdog.
+	// WatchdogStandby echoes Ack.WatchdogStandby, if the host has a watchdog.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
 	// Observer is the health of the agent's own paths. Beats are all hosts' heartbeats as it reads
 	// them from the stores.
@@ -99,7 +99,7 @@ type Report struct {
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
 	// Ledger is the latest mark of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
-	// DiskSums are those of the hosts that the master asked to watch, and its own if they are new.
+	// DiskSums holds the disk checksums of the hosts in Ack.Watch, and this host's own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
 	// Startup lets a master that has just restarted learn that the cluster has not.
 	Startup Startup `json:"startup,omitzero"`
@@ -121,8 +121,8 @@ type Startup struct {
 	Complete bool `json:"complete,omitempty"`
 }
 
-// LedgerMark is the fingerprint of one copy of the ledger, as it was before one log
-// entry. Copies of the same log have the same.
+// LedgerMark is the fingerprint of a copy of the ledger just before one log entry was applied. All
+// copies must have the same fingerprint at the same index.
 type LedgerMark struct {
 	Index uint64 `json:"index"`
 	Sum   string `json:"sum"`
@@ -202,7 +202,8 @@ type Ack struct {
 	Term   haven.Term   `json:"term"`
 	// GuardSum is the checksum of the current GuardList.
 	GuardSum string `json:"guard_sum,omitempty"`
-	// RevokedSum is the master's. An agent that has another one exchanges revocations with it.
+	// RevokedSum is the checksum of the master's revocations. An agent with a different checksum exchanges
+	// revocations with the master.
 	RevokedSum string `json:"revoked_sum,omitempty"`
 	// Settled is the ID of a Pace that all live hosts run.
 	Settled string `json:"settled,omitempty"`
@@ -216,8 +217,8 @@ type Ack struct {
 	Contested bool `json:"contested,omitempty"`
 	// WantInventory requests the inventory and the host's capabilities in the next report.
 	WantInventory bool `json:"want_inventory,omitempty"`
-	// Protected are the protected VMs that the host has defined, SetAside those of
-	// them whose definitions it is to set aside, because they run elsewhere.
+	// Protected lists the protected VMs that are defined on the host. SetAside lists those whose
+	// definitions the host must set aside, because they run elsewhere.
 	Protected []haven.VMStanding `json:"protected,omitempty"`
 	SetAside  []haven.VMID       `json:"set_aside,omitempty"`
 	// ProtectedSHA is the digest of Protected, which is omitted if the report had the same digest.
@@ -240,11 +241,12 @@ type Ack struct {
 	Slot uint16 `json:"slot,omitempty"`
 	// Watchdog is the ledger's record of the agent's watchdog for this boot.
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
-	// WatchdogStandby is the reason why the agent is to stop its watchdog: a reset could help nobody.
-	// If empty, it arms it. An older agent stays armed, and the ledger goes on showing that.
+	// WatchdogStandby, if not empty, asks the agent to stop its watchdog, and explains why a reset would
+	// not help. Otherwise the agent arms it. An older agent stays armed, which the ledger continues to
+	// show.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// HelperCounts says that the helper's heartbeats may keep the watchdog fed: no master that
-	// overlooks them can lead at the ledger's level.
+	// HelperCounts allows the helper's heartbeats to keep the watchdog fed. It is set once the ledger's
+	// level excludes older masters that ignore those heartbeats.
 	HelperCounts bool `json:"helper_counts,omitempty"`
 	// Verified is the time since the master began its latest successful leadership check with a
 	// majority. It is negative if there was none, or if the field is absent.

@@ -10,11 +10,11 @@ import (
 type ReviseRequest struct {
 	VM   haven.VMID `json:"vm"`
 	Term haven.Term `json:"term"`
-	// XML and Facts are the ledger's.
+	// XML and Facts describe the definition in the ledger.
 	XML   []byte        `json:"xml"`
 	Facts haven.VMFacts `json:"facts"`
-	// Own says that changes to this host's persistent definition count. With Replace, that definition
-	// is taken as it is.
+	// Own is set if changes to this host's persistent definition should be adopted. With Replace, that
+	// definition is adopted unchanged.
 	Own     bool `json:"own,omitempty"`
 	Replace bool `json:"replace,omitempty"`
 	// Want is the checksum of the disks that the VM ran with last, if XML has others.
@@ -35,7 +35,7 @@ type ReviseAnswer struct {
 	Later bool `json:"later,omitempty"`
 }
 
-// DiskSums is what the newest heartbeat or inventory of a host says about its VMs' disks.
+// DiskSums holds the disk checksums from a host's newest heartbeat or inventory.
 type DiskSums struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot"`
@@ -59,7 +59,7 @@ type ImageQuery struct {
 	Images []haven.WritableDisk `json:"images"`
 }
 
-// ForeignImages names those that belong to other VMs, and are not based on the VM's disks.
+// ForeignImages names the queried images that belong to other VMs and are not based on this VM's disks.
 type ForeignImages struct {
 	Names []string `json:"names,omitempty"`
 }

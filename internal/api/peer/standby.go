@@ -5,15 +5,17 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// StandbyRequest asks a voter what it could do without the master.
+// StandbyRequest asks a voter whether it could carry out a failover if the master failed.
 type StandbyRequest struct {
-	// Hosts are those whose fence devices it is to report on, at most MaxStandbyHosts.
+	// Hosts lists the hosts whose fence devices to report on, at most MaxStandbyHosts.
 	Hosts []haven.HostID `json:"hosts"`
-	// Watched are the hosts whose disks it is to test, at most as many. Without stores it tests those of all hosts.
+	// Watched lists the hosts whose disks to test, with the same limit. Without stores, the voter tests
+	// the disks of all hosts.
 	Watched []haven.HostID `json:"watched,omitempty"`
-	// Fresh has it test those devices and its lock_release steps first.
+	// Fresh asks the voter to test those devices and its lock_release steps before it answers.
 	Fresh bool `json:"fresh,omitempty"`
-	// Retest has it test all devices soon, also those that refused it: one works again for the master.
+	// Retest asks the voter to test all devices soon, including those that refused it. The master sets it
+	// when a device works again.
 	Retest bool `json:"retest,omitempty"`
 }
 
@@ -23,13 +25,14 @@ const MaxStandbyHosts = 32
 // StandbyAnswer is a voter's own view.
 type StandbyAnswer struct {
 	Devices map[haven.HostID][]client.DeviceWord `json:"devices,omitempty"`
-	// DisksUnseen says for each tested host why it could not find its disks idle; "" if it could.
+	// DisksUnseen gives, for each tested host, the reason why the voter could not detect idle disks, or ""
+	// if it could.
 	DisksUnseen map[haven.HostID]string `json:"disks_unseen,omitempty"`
-	// Unreachable are the other voters that did not answer it.
+	// Unreachable lists the other voters that this voter cannot reach.
 	Unreachable []haven.HostID `json:"unreachable,omitempty"`
-	// StoreVoteError says why it could not lead with the store's vote.
+	// StoreVoteError is the reason why this voter could not become the master with the store's vote.
 	StoreVoteError string `json:"store_vote_error,omitempty"`
-	// NextHops has those that its kernel knows.
+	// NextHops lists the next hops that the voter's kernel knows.
 	NextHops []NextHop `json:"next_hops,omitempty"`
 }
 

@@ -15,7 +15,7 @@ type NeedsAnswer struct {
 	Checks []haven.NeedCheck `json:"checks"`
 }
 
-// StartDetails is what an order brings beside the definition, from ledger level 3 on.
+// StartDetails holds the data that accompanies an order's definition, from ledger level 3 on.
 type StartDetails struct {
 	// Needs are checked before the start. Listed is false when the VM's host could not list them.
 	Needs  []haven.Need `json:"needs,omitempty"`

@@ -16,7 +16,7 @@ const MaxStorageDisks = 1 << 14
 type StorageRequest struct {
 	Disks []storagewatch.Disk `json:"disks"`
 	Term  haven.Term          `json:"term"`
-	// Repeat replaces Disks. It is their DisksSHA, and asks about the same disks as the last request.
+	// Repeat replaces Disks if they are the same as in the previous request. It is their DisksSHA.
 	Repeat string `json:"repeat,omitempty"`
 }
 
@@ -31,9 +31,9 @@ func DisksSHA(disks []storagewatch.Disk) string {
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// StorageAnswer has one result for each mount or device that holds some of them.
+// StorageAnswer has one result for each mount or device that holds some of the disks.
 type StorageAnswer struct {
 	Results []storagewatch.Result `json:"results"`
-	// Repeated means that the host knew the disks that Repeat stands for. Otherwise it has tested none of them.
+	// Repeated is set if the host recognised the digest in Repeat. If it did not, it has tested nothing.
 	Repeated bool `json:"repeated,omitempty"`
 }

@@ -22,10 +22,9 @@ type State struct {
 	expired, suspended atomic.Bool
 }
 
-// Init discards the state, and starts from an agent's first step. The helper must not be using it.
-//
-// Only the record tells of the time before. If it is overdue on a host that still runs, an agent has
-// most likely stopped the device without saving that, so it causes no reset.
+// Init resets the state from the result of an agent's first step. The helper must not be using it.
+// Earlier events are known only from the saved watchdog record. If that is overdue although the host
+// still runs, an agent most likely stopped the device without saving the record, so no reset follows.
 func (s *State) Init(now time.Duration, out watchdog.Output) {
 	if out.Overdue > 0 && now >= out.Life+out.Overdue {
 		out.Life = now

@@ -1,7 +1,7 @@
-// Package handover has the names that haven, havend and haven-helper share.
+// Package handover defines the file paths and hidden arguments that haven, havend and haven-helper share.
 package handover
 
-// WatchdogFile tells the agent's next process what this one left armed. It is on a tmpfs, and
+// WatchdogFile records the state of the watchdog across restarts of the agent. It is on a tmpfs, and
 // RuntimeDirectoryPreserve in the unit keeps its directory.
 const WatchdogFile = "/run/haven/watchdog"
 

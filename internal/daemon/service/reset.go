@@ -12,11 +12,11 @@ import (
 const (
 	sysrqTrigger = "/proc/sysrq-trigger"
 	pidNamespace = "/proc/self/ns/pid"
-	// firstPIDNamespace is the number of the machine's own PID namespace: it is part
-	// of the kernel's interface. In a container it is another one.
+	// firstPIDNamespace is the inode number of the initial PID namespace, which is part of the kernel's
+	// interface. A container has a different one.
 	firstPIDNamespace = 0xEFFFFFFC
-	// resetTakes is how long the kernel is given for what it does at once.
-	resetTakes = time.Second
+	// resetWait is how long to wait for a reset, which should be immediate, before assuming that it failed.
+	resetWait = time.Second
 )
 
 // ResetMachine resets this machine without syncing, unmounting or stopping anything, since any of
@@ -30,7 +30,7 @@ func ResetMachine() error {
 	if rerr := unix.Reboot(unix.LINUX_REBOOT_CMD_RESTART); rerr != nil {
 		err = errors.Join(err, fmt.Errorf("reboot: %w", rerr))
 	}
-	<-time.After(resetTakes)
+	<-time.After(resetWait)
 	return errors.Join(err, errors.New("the machine is still running"))
 }
 
@@ -51,7 +51,7 @@ func sysrqReboot() error {
 	}
 	_, err = f.WriteString("b")
 	if err == nil {
-		<-time.After(resetTakes) // It should not come back from that.
+		<-time.After(resetWait) // The machine should reset during this wait.
 	}
 	return errors.Join(err, f.Close())
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat/rados"
 )
 
-// withCeph says whether this build can use pools of Ceph.
+// withCeph reports whether this build supports stores in Ceph pools.
 const withCeph = true
 
-// tagged returns the kinds that need a build tag.
+// tagged returns the store types that need a build tag.
 func tagged() []storagebeat.Type { return []storagebeat.Type{rados.Type()} }

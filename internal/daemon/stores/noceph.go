@@ -7,10 +7,10 @@ import (
 	"github.com/haven-ha/haven/storagebeat/rados"
 )
 
-// withCeph says whether this build can use pools of Ceph.
+// withCeph reports whether this build supports stores in Ceph pools.
 const withCeph = false
 
-// tagged returns the kinds that need a build tag, which say so when they are opened.
+// tagged returns placeholders for the store types that need a build tag. Opening one fails with an explanation.
 func tagged() []storagebeat.Type {
 	return []storagebeat.Type{{
 		Name: storagebeat.TypeRados,

@@ -1,5 +1,5 @@
-// Package stores lists the kinds of stores that a program is built with. Each
-// program gives the list to the child processes that do its storage I/O.
+// Package stores lists the heartbeat store types that a program is built with. Each program passes the
+// list to the child processes that do its storage I/O.
 package stores
 
 import (
@@ -7,13 +7,13 @@ import (
 	"github.com/haven-ha/haven/storagebeat/block"
 )
 
-// Types returns the kinds of stores that there are, besides the one that a child
-// has anyway: directories. One that this build cannot use says so when it is opened.
+// Types returns all store types except directories, which are built into storagebeat. A type that this
+// build does not support returns an error when it is opened.
 func Types() []storagebeat.Type {
 	return append([]storagebeat.Type{block.Type()}, tagged()...)
 }
 
-// Usable returns the names of the kinds that this build can use.
+// Usable returns the names of the store types that this build supports.
 func Usable() []string {
 	names := []string{storagebeat.TypeDir, storagebeat.TypeBlock}
 	if withCeph {

@@ -51,13 +51,14 @@ func (open Opener) All(cfg *config.Config) (stores []Store, err error) {
 	return stores, nil
 }
 
-// Options say what a Set runs.
+// Options configures a Set.
 type Options struct {
 	Config *config.Live
-	// Stores are those to start with. Open opens later ones; without it the stores stay.
+	// Stores are the initial stores. Open opens those that are added later; if it is nil, the set of
+	// stores never changes.
 	Stores []Store
 	Open   Opener
-	// Monitor completes a configuration that has the store, its hosts and its timing.
+	// Monitor creates a store's monitor from a partial configuration that has the store, its hosts and its timing.
 	Monitor func(storagebeat.MonitorConfig, storagebeat.Device) (*storagebeat.Monitor, error)
 	Log     *slog.Logger
 }

@@ -1,5 +1,5 @@
-// Package prom makes counters, gauges and histograms named haven_…, and serves them. It is the
-// only importer of the Prometheus client, which a program without metrics is spared.
+// Package prom creates and serves counters, gauges and histograms with the prefix haven_. It is the
+// only importer of the Prometheus client, so programs without metrics do not link it.
 package prom
 
 import (
@@ -32,7 +32,7 @@ type Metrics struct {
 	defs []Definition
 }
 
-// Definition says what a metric is, whether or not there is anything to tell of it.
+// Definition describes a registered metric, even one that has no series yet.
 type Definition struct {
 	Name   string // with the prefix
 	Kind   string // counter, gauge or histogram
@@ -40,7 +40,7 @@ type Definition struct {
 	Help   string
 }
 
-// Definitions lists all metrics of Haven's own, by name.
+// Definitions returns Haven's own metrics, sorted by name.
 func (m *Metrics) Definitions() []Definition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -211,7 +211,7 @@ func (h *Histogram) Observe(v float64, labelValues ...string) {
 	}
 }
 
-// valid replaces what is not UTF-8: one bad value would spoil a whole scrape.
+// valid replaces invalid UTF-8 in label values, which would fail the whole scrape.
 func valid(values []string) []string {
 	for i, v := range values {
 		if fixed := strings.ToValidUTF8(v, "?"); fixed != v {

@@ -1,6 +1,5 @@
-// Package redact takes secrets out of text that somebody else wrote: a server's
-// reply, a program's output. Such text may repeat what was sent, and not always
-// letter by letter.
+// Package redact removes secrets from external text, such as a server's reply or a program's output.
+// Such text may echo a secret, possibly escaped or encoded.
 package redact
 
 import (
@@ -19,17 +18,17 @@ import (
 	"unicode/utf8"
 )
 
-// Blot stands where a secret was.
+// Blot replaces a redacted secret.
 const Blot = "[redacted]"
 
-// Text returns the text without the secrets, in any of their Forms, or with any of
-// their characters escaped. Empty secrets are passed over.
+// Text redacts the secrets from text, in any of their Forms or with any of their characters escaped.
+// Empty secrets are ignored.
 func Text(text string, secrets ...string) string {
 	var forms []string
 	for _, s := range secrets {
 		forms = append(forms, Forms(s)...)
 	}
-	// Where two forms begin at one place, the longer one is what was meant.
+	// If two forms match at the same position, the longer one must win.
 	slices.SortStableFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
 	pairs := make([]string, 0, 2*len(forms))
 	for _, f := range forms {
@@ -44,9 +43,8 @@ func Text(text string, secrets ...string) string {
 	return text
 }
 
-// escaped finds a secret of which each character may be escaped or not: what must
-// be escaped is another thing in each place, and to each program. It is nil when
-// there is nothing to look for.
+// escaped returns a pattern that matches the secret with any subset of its characters escaped, since
+// programs differ in what they escape. It returns nil for an empty secret or invalid UTF-8.
 func escaped(secret string) *regexp.Regexp {
 	if secret == "" || !utf8.ValidString(secret) {
 		return nil
@@ -68,19 +66,18 @@ func escaped(secret string) *regexp.Regexp {
 	}
 	e, err := regexp.Compile(b.String())
 	if err != nil {
-		return nil // It is made of quoted characters only.
+		return nil // Not expected: every character is quoted.
 	}
 	return e
 }
 
 var entities = map[rune]string{'&': "amp", '<': "lt", '>': "gt", '"': "quot", '\'': "apos"}
 
-// Holds says whether a form of one of the secrets is in the text.
+// Holds reports whether text contains any of the secrets in a form that Text would redact.
 func Holds(text string, secrets ...string) bool { return Text(text, secrets...) != text }
 
-// Forms lists how a secret may be written, itself first: escaped for a URL, JSON,
-// HTML, a shell or Go, in hexadecimal digits, and in base64, alone or within
-// something longer. The empty secret has none.
+// Forms returns the secret followed by its encodings: escaped for a URL, JSON, HTML, a shell or Go, in
+// hexadecimal, and in base64, alone or as part of longer data. It returns nil for an empty secret.
 func Forms(secret string) []string {
 	if secret == "" {
 		return nil
@@ -115,7 +112,7 @@ func percent(s string) string {
 	return b.String()
 }
 
-// lowerPercent writes the digits of escapes in small letters.
+// lowerPercent converts the hexadecimal digits of percent escapes to lower case.
 func lowerPercent(s string) string {
 	out := []byte(s)
 	for i := 0; i+2 < len(out); i++ {
@@ -151,13 +148,12 @@ func inShell(s string) string {
 	return b.String()
 }
 
-// base64Least is the shortest text in base64 that is looked for: three octets of
-// a secret. Less is found in any text.
-const base64Least = 4
+// minBase64 is the shortest base64 fragment to search for, which encodes three bytes. Shorter
+// fragments would match unrelated text.
+const minBase64 = 4
 
-// inBase64 lists the secret in base64: whole, and the part that does not depend on
-// what stands before and behind it, for each place in a group of three octets
-// where it may begin.
+// inBase64 returns the base64 encodings of the secret. For each of the three possible alignments
+// within longer data, it adds the fragment that does not depend on the surrounding bytes.
 func inBase64(secret string) []string {
 	var forms []string
 	for before := range 3 {
@@ -168,7 +164,7 @@ func inBase64(secret string) []string {
 			if before == 0 {
 				forms = append(forms, text)
 			}
-			if to-from >= base64Least {
+			if to-from >= minBase64 {
 				forms = append(forms, text[from:to])
 			}
 		}
