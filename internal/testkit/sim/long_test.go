@@ -9,20 +9,21 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// holding is what a simulation holds at one moment.
-type holding struct {
+// resourceUse is the number of goroutines and the heap size at one moment.
+type resourceUse struct {
 	goroutines int
 	heap       uint64
 }
 
-func weigh() holding {
+// weigh collects garbage, and returns what is still in use.
+func weigh() resourceUse {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return holding{runtime.NumGoroutine(), m.HeapAlloc}
+	return resourceUse{runtime.NumGoroutine(), m.HeapAlloc}
 }
 
-// leisurely has hosts speak about a fifth as often as they do by default, so that a month takes
+// leisurely makes hosts send messages about a fifth as often as by default, so that a month takes
 // less than an hour.
 func leisurely(yaml string) string {
 	return strings.NewReplacer(
@@ -33,16 +34,17 @@ func leisurely(yaml string) string {
 	).Replace(yaml)
 }
 
-// TestLongLife guards P8: what a cluster holds does not grow with its age. With -args
-// -days N three hosts live for so many days, and each hour one of them loses its power.
+// TestLongLife checks P8: a cluster's memory and goroutines do not grow with its age. With
+// -args -days N, three hosts run for N days, and each hour one of them loses power.
 func TestLongLife(t *testing.T) {
 	if *flagDays == 0 {
-		t.Skip("it takes minutes for each day: make days DAYS=7")
+		t.Skip("it takes minutes for each day: make days")
 	}
-	var all []holding
+	const samplesPerDay, hoursPerSample = 4, 6
+	var all []resourceUse
 	r := sim.Play(t, sim.Scenario{Seed: 1, Config: leisurely, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
-		for range *flagDays {
-			for range 24 {
+		for range *flagDays * samplesPerDay {
+			for range hoursPerSample {
 				h := c.Slave()
 				h.PowerOff(false)
 				c.Recovered(10*time.Minute, h.N())
@@ -52,19 +54,20 @@ func TestLongLife(t *testing.T) {
 			c.DropTranscript()
 			all = append(all, weigh())
 			now := all[len(all)-1]
-			t.Logf("after %d days: %d goroutines, %.1f MiB", len(all), now.goroutines, float64(now.heap)/(1<<20))
+			t.Logf("after %d hours: %d goroutines, %.1f MiB", len(all)*hoursPerSample, now.goroutines, float64(now.heap)/(1<<20))
 		}
 	}})
 	for _, v := range r.Violations {
-		if !strings.HasPrefix(v, "P3") { // That takes the samples of who reaches whom.
+		if !strings.HasPrefix(v, "P3") { // P3 needs samples of connectivity, which this run does not take.
 			t.Error(v)
 		}
 	}
-	first, last := all[0], all[len(all)-1]
+	// The warm-up is the first quarter of the run, and at most one day.
+	first, last := all[min(*flagDays, samplesPerDay)-1], all[len(all)-1]
 	if last.goroutines > first.goroutines+first.goroutines/10 {
-		t.Errorf("P8: %d goroutines after the first day, %d after the last", first.goroutines, last.goroutines)
+		t.Errorf("P8: %d goroutines after the warm-up, %d at the end", first.goroutines, last.goroutines)
 	}
 	if last.heap > 2*first.heap {
-		t.Errorf("P8: %d MiB after the first day, %d after the last", first.heap>>20, last.heap>>20)
+		t.Errorf("P8: %d MiB after the warm-up, %d at the end", first.heap>>20, last.heap>>20)
 	}
 }
