@@ -6,11 +6,11 @@ func liveMutants() []mutant {
 	return []mutant{
 		{
 			name: "a shorter silence applies to an earlier suspicion", promise: "P2", file: transition,
-			old: "if t.waitsFor(r) != \"\" {", new: "if false {", tests: sim,
+			old: "if t.waitsFor(r) != \"\" {", new: "if false {", tests: sim, only: "TestChangeOfTiming",
 		},
 		{
 			name: "a store that no host can write to replaces one that works", promise: "P5", file: transition,
-			old: "if !slices.Contains(works, name) &&", new: "if false &&", tests: sim,
+			old: "if !slices.Contains(works, name) &&", new: "if false &&", tests: sim, only: "TestChangeOfStores",
 		},
 		{
 			name: "heartbeats are expected on a store that a host does not know", promise: "P5", file: "internal/config/transition.go",
@@ -39,7 +39,7 @@ func liveMutants() []mutant {
 		},
 		{
 			name: "a power-off is sent after fencing was switched off", promise: "P4", file: "internal/agent/master/fence/permit.go",
-			old: "action == haven.ActionNone || action == haven.ActionBlink", new: "action == haven.ActionBlink", tests: sim,
+			old: "action == haven.ActionNone || action == haven.ActionBlink", new: "action == haven.ActionBlink", tests: sim, only: "TestChangeOfFencing",
 		},
 	}
 }

@@ -1,5 +1,5 @@
-// Package mutants shows that the tests guard the promises: it plants mistakes that
-// somebody could make in good faith, one at a time, and the tests must notice each.
+// Package mutants checks that the tests protect the safety rules. It compiles plausible
+// mistakes into the code, one in each build, and a test must fail for each.
 package mutants
 
 import (
@@ -25,24 +25,25 @@ var (
 )
 
 const (
-	root = "../../.."
-	// patience is how long the tests of one package may take with a mistake in them.
-	// Those that take longer have noticed nothing: the machine may only be slow.
-	patience = 6 * time.Minute
+	root      = "../../.."
+	simulator = "internal/testkit/sim"
+	// testTimeout is how long the tests of one package may take with a mistake in them.
+	// A timeout does not count as finding the mistake, because the machine may only be slow.
+	testTimeout = 6 * time.Minute
 )
 
-// mutant is a mistake: a place in the code and what would stand there.
+// mutant is a mistake: a piece of source text and its replacement.
 type mutant struct {
-	name    string // what is forgotten, as a person would say it
+	name    string // the effect of the mistake
 	promise string
 	file    string
-	old     string // stands there exactly once
+	old     string // must occur exactly once in file
 	new     string
 	tests   string // the packages that should notice, nearest first
-	only    string // of their tests, as for -run; empty for all
+	only    string // selects their tests, as -run does; empty for all
 }
 
-// TestMutantsFit holds the list against the code.
+// TestMutantsFit checks that each mutant still applies to the code, and has a unique name.
 func TestMutantsFit(t *testing.T) {
 	seen := map[string]bool{}
 	for _, m := range mutants() {
@@ -53,6 +54,9 @@ func TestMutantsFit(t *testing.T) {
 			t.Errorf("%s: it is there twice", m.name)
 		}
 		seen[m.name] = true
+		if m.tests == simulator && m.only == "" {
+			t.Errorf("%s: name its tests, because all of the simulator's take too long", m.name)
+		}
 	}
 }
 
@@ -64,11 +68,16 @@ func TestMutants(t *testing.T) {
 	chosen := regexp.MustCompile(*only)
 	planted := 0
 	for _, m := range mutants() {
-		if !chosen.MatchString(m.name) || (m.tests == "internal/testkit/sim") != *inSim {
+		if !chosen.MatchString(m.name) || (m.tests == simulator) != *inSim {
 			continue
 		}
 		planted++
 		t.Run(m.name, func(t *testing.T) {
+			// Much of a build uses one core. Only tests in virtual time may share the machine:
+			// another test could fail under the load, and so seem to have noticed the mistake.
+			if *inSim {
+				t.Parallel()
+			}
 			begun := time.Now()
 			by, err := m.run(t)
 			if err != nil {
@@ -131,7 +140,7 @@ var (
 
 // noticed runs the tests of a package and returns which one failed first.
 func noticed(ctx context.Context, overlay, pkg, only string) (string, error) {
-	cmd := exec.CommandContext(ctx, "go", "test", "-short", "-vet=off", "-failfast", "-count=1", "-timeout", patience.String(), "-run", only, "-overlay", overlay, "./"+pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-short", "-vet=off", "-failfast", "-count=1", "-timeout", testTimeout.String(), "-run", only, "-overlay", overlay, "./"+pkg)
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	out, err := cmd.CombinedOutput()
@@ -144,7 +153,7 @@ func noticed(ctx context.Context, overlay, pkg, only string) (string, error) {
 	case test != nil:
 		return fmt.Sprintf("`%s.%s`", pkg, test[1]), nil
 	case stuck.Match(out):
-		return "", fmt.Errorf("the tests of %s did not end in %s", pkg, patience)
+		return "", fmt.Errorf("the tests of %s did not end in %s", pkg, testTimeout)
 	case crashed.Match(out):
 		return fmt.Sprintf("`%s` (%s)", pkg, crashed.Find(out)), nil
 	}
