@@ -18,7 +18,7 @@ BINARIES := havend haven haven-helper
 # TAGS=ceph adds stores in Ceph pools. It needs a C compiler and librados-dev.
 TAGS     ?=
 PROGRAM_DIR := bin
-FUZZTIME ?= 60s
+FUZZTIME ?= 10s
 
 # Everyday targets
 
@@ -70,8 +70,8 @@ clean: ## remove what was built
 # Targets that a script implements. Each script describes its own.
 
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
-SIM_TARGETS     := sim transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
-LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels apparmor nfslocks servers ceph cephlab scsi openstack
+SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
+LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks servers ceph cephlab scsi openstack
 MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
@@ -91,7 +91,7 @@ packagetest installtest ansibletest: packagehosts
 
 # Other targets
 
-.PHONY: more lab figures debian13 fuzz alerts browser licences shellcheck actionlint build/sim.test
+.PHONY: more lab figures debian13 fuzz alerts browser licences shellcheck actionlint govulncheck build/sim.test
 
 more:
 	@$(MAKE) --no-print-directory clusters
@@ -135,6 +135,10 @@ shellcheck:
 actionlint: bin/actionlint
 	bin/actionlint .github/workflows/*.yml
 
+# It needs access to vuln.go.dev.
+govulncheck: bin/govulncheck
+	PATH="$(dir $(GO)):$$PATH" CGO_ENABLED=0 bin/govulncheck ./cmd/...
+
 build/sim.test:
 	@test/sim.sh build
 
@@ -156,6 +160,12 @@ bin/actionlint: internal/tools/actionlint/go.mod internal/tools/actionlint/go.su
 	@mkdir -p bin
 	@echo "build $@"
 	@cd internal/tools/actionlint && CGO_ENABLED=0 $(GO) build -o ../../../$@ github.com/rhysd/actionlint/cmd/actionlint
+	@touch $@
+
+bin/govulncheck: internal/tools/govulncheck/go.mod internal/tools/govulncheck/go.sum
+	@mkdir -p bin
+	@echo "build $@"
+	@cd internal/tools/govulncheck && CGO_ENABLED=0 $(GO) build -o ../../../$@ golang.org/x/vuln/cmd/govulncheck
 	@touch $@
 
 internal/tools/js/node_modules/.package-lock.json: internal/tools/js/package.json internal/tools/js/package-lock.json

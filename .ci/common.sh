@@ -15,3 +15,9 @@ become_root() {
 heading() {
 	printf '\n=== %s (after %d s) ===\n' "$1" "$SECONDS"
 }
+
+# refuse MESSAGE reports a mistake in the arguments, and exits.
+refuse() {
+	echo "$1" >&2
+	exit 2
+}

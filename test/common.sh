@@ -3,6 +3,9 @@
 # top directory.
 
 GO=${GO:-go}
+# The simulator is faster if stacks do not shrink, and without post-quantum key exchange.
+# shellcheck disable=SC2034 # sim.sh and unit.sh use it.
+SIM_GODEBUG=gcshrinkstackoff=1,tlsmlkem=0
 
 fail() {
 	echo "$1" >&2
@@ -35,4 +38,22 @@ long_test() {
 # By default, every process with the race detector sleeps for a second before it exits.
 race_test() {
 	GORACE=atexit_sleep_ms=0 GOGC=400 CGO_ENABLED=1 "$GO" test -count=1 -short -vet=off -timeout 20m -race "$@"
+}
+
+# SHARD=K/N divides a long target into N runs, and selects the Kth.
+SHARD=${SHARD:-1/1}
+shard=${SHARD%/*} shards=${SHARD#*/}
+case $SHARD in
+[1-9]/[1-9]) [ "$shard" -le "$shards" ] ;;
+*) false ;;
+esac || fail "SHARD must be K/N with 1 <= K <= N <= 9, such as 1/2, not \"$SHARD\""
+
+# this_shard copies the lines of its input that belong to SHARD.
+this_shard() {
+	sed -n "$shard~${shards}p"
+}
+
+# other_shards copies the remaining lines.
+other_shards() {
+	sed "$shard~${shards}d"
 }

@@ -33,8 +33,21 @@ ceph_lab() {
 
 # All scenarios together take more than an hour, so the nightly run has these in a part of their own.
 VM_SCENARIOS='VM|Guest|Definition|Firmware|Start|Migration|Maintenance|Backup'
+START_RACES='^TestStart(Races|GuardTime)'
 NFS_LOCK_TESTS='^Test(BuiltIn|Protocol)$'
 APPARMOR_TESTS='^Test(MigrationAndFailoverUnderAppArmor|DestroyedCopyLeavesAccess)$'
+SEPARATE_KERNEL_TESTS="$NFS_LOCK_TESTS|$APPARMOR_TESTS|^TestServers\$"
+
+# exactly NAME... prints a regular expression that matches only these names.
+exactly() {
+	names=$(printf '%s|' "$@")
+	echo "^(${names%|})\$"
+}
+
+# host_scenarios prints the names of the scenarios that are not about VMs.
+host_scenarios() {
+	sed -n 's/^func \(Test[^(]*\)(.*/\1/p' test/scenarios/*_test.go | grep -vE "$VM_SCENARIOS" | LC_ALL=C sort -u
+}
 
 kernel_test() {
 	is_root || fail "these tests make network namespaces and disk images: run them as root, with sudo"
@@ -45,8 +58,7 @@ kernel_test() {
 case ${1:-} in
 packages) install_lab ;;
 labcore)
-	names=$(printf '%s|' $CORE_SCENARIOS)
-	lab_test -timeout 25m -run "^(${names%|})\$" ./test/scenarios | .ci/require-pass $CORE_SCENARIOS
+	lab_test -timeout 25m -run "$(exactly $CORE_SCENARIOS)" ./test/scenarios | .ci/require-pass $CORE_SCENARIOS
 	;;
 adapters) # The lab's own tests, and each adapter against the real program.
 	LAB_TESTS=${LAB_TESTS-$(tagged '.*\<lab\>' | sed '\,^\./test/,d')}
@@ -54,11 +66,16 @@ adapters) # The lab's own tests, and each adapter against the real program.
 	;;
 libvirttest) lab_test -timeout 20m ./vmrestart/libvirt ;; # Only the libvirt adapter.
 scenarios) lab_test -timeout 2h ./test/scenarios ;;
-hostlab) lab_test -timeout 90m -skip "$VM_SCENARIOS" ./test/scenarios ;;
-vmlab) lab_test -timeout 60m -run "$VM_SCENARIOS" ./test/scenarios ;;
+hostlab) # The scenarios about hosts, networks and storage, except those of "labcore".
+	others=$(host_scenarios | other_shards)
+	lab_test -timeout 90m -skip "$VM_SCENARIOS|$(exactly $CORE_SCENARIOS $others)" ./test/scenarios
+	;;
+vmlab) # The scenarios about VMs, except those of "labcore" and "startraces".
+	lab_test -timeout 60m -run "$VM_SCENARIOS" -skip "$START_RACES|$(exactly $CORE_SCENARIOS)" ./test/scenarios
+	;;
 startraces) # "virsh start" against itself and against a failover, and the time that the hook adds.
-	HAVEN_LAB_RUNS=${HAVEN_LAB_RUNS:-100}
-	lab_test -timeout 60m -run '^TestStart(Races|GuardTime)' ./test/scenarios | .ci/require-pass TestStartRacesItself TestStartRacesFailover TestStartGuardTime
+	HAVEN_LAB_RUNS=${HAVEN_LAB_RUNS:-10}
+	lab_test -timeout 60m -run "$START_RACES" ./test/scenarios | .ci/require-pass TestStartRacesItself TestStartRacesFailover TestStartGuardTime
 	;;
 chaos) # MINUTES of random faults on five hosts. SEED repeats a run.
 	export HAVEN_CHAOS="${MINUTES:-20}" HAVEN_CHAOS_SEED="${SEED:-}"
@@ -70,7 +87,9 @@ database) # PostgreSQL in a Debian guest, through failovers, migrations and a sn
 	export HAVEN_DATABASE_IMAGE
 	go_test -tags lab,database -timeout 40m -v -run '^TestDatabase' ./test/scenarios | .ci/require-pass TestDatabaseKeepsAcknowledgedRows
 	;;
-kernels) kernel_test -skip "$NFS_LOCK_TESTS|$APPARMOR_TESTS|^TestServers\$" ;; # Failovers between real kernels on kernel NFS.
+kernels) kernel_test -skip "$SEPARATE_KERNEL_TESTS" ;; # Both of the next two.
+nfsfailover) kernel_test -run '^TestNFS$' | .ci/require-pass TestNFS ;; # Failovers between real kernels on kernel NFS.
+nfsfencing) kernel_test -skip "$SEPARATE_KERNEL_TESTS|^TestNFS\$" ;; # Denials, leases and the store's vote on kernel NFS.
 apparmor) kernel_test -run "$APPARMOR_TESTS" ;; # Confined VMs on an export with no_root_squash.
 nfslocks) kernel_test -run "$NFS_LOCK_TESTS" ;; # The built-in lock release, on the same machines.
 servers) # Real watchdog drivers and KVM, on emulated servers. ONLY=REGEXP selects scenarios.

@@ -15,8 +15,10 @@ SEPARATE=${SEPARATE-./internal/testkit/minicluster ./internal/testkit/sim ./test
 PURE=${PURE-. ./detector ./internal/recovery/... ./internal/explain/summary ./test/contract/... ./test/search/mutants}
 
 # plant_bugs FLAG... runs the tests against the bugs in test/search/mutants.
+# Each bug needs a new build, and the compiler is faster with less garbage collection.
 plant_bugs() {
-	go_test -timeout 3h -v -run '^TestMutants$' ./test/search/mutants -args -plant -only "${ONLY:-}" "$@"
+	export GOGC=400 GOMEMLIMIT=2GiB
+	go_test -timeout 3h -parallel 2 -v -run '^TestMutants$' ./test/search/mutants -args -plant -only "${ONLY:-}" "$@"
 }
 
 # except PATTERNS EXCLUDED prints the packages that match PATTERNS but not EXCLUDED.
@@ -89,6 +91,7 @@ mutants) # Plants bugs one at a time; a test must find each. ONLY=REGEXP selects
 	plant_bugs
 	;;
 simmutants) # The same for the bugs that only the simulator finds.
+	export GODEBUG="$SIM_GODEBUG"
 	plant_bugs -sim
 	;;
 *) unknown_target "${1:-}" ;;
