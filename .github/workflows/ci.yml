@@ -15,9 +15,28 @@ defaults:
     shell: bash
 
 jobs:
-  gate:
+  list:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          names=$(.ci/run --list | jq -Rnc '[inputs]')
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
+  gate:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        name: ${{ fromJSON(needs.list.outputs.names) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     container:
       image: golang:1.26-bookworm
       # The lab creates namespaces, mounts and cgroups, and needs orphans to be reaped.
@@ -28,15 +47,15 @@ jobs:
           fetch-depth: 0 # The upgrade test builds earlier versions.
           persist-credentials: false
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.name }}
       - name: Build the release
-        if: github.ref_type == 'tag'
+        if: github.ref_type == 'tag' && matrix.name == 'package'
         run: |
           .ci/install packaging/release-tools.txt
           # A commit can have several tags, as when a release candidate becomes the release.
           make release VERSION="$GITHUB_REF_NAME" PACKAGE_VERSION="$(tr - '~' <<<"${GITHUB_REF_NAME#v}")"
       - uses: actions/upload-artifact@v6
-        if: github.ref_type == 'tag'
+        if: github.ref_type == 'tag' && matrix.name == 'package'
         with:
           name: release
           path: build/release
@@ -76,7 +95,8 @@ jobs:
           GH_TOKEN: ${{ github.token }}
           PRERELEASE: ${{ contains(github.ref_name, '-') }}
         run: >
-          gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes --prerelease="$PRERELEASE"
+          gh release create "$GITHUB_REF_NAME" --verify-tag --prerelease="$PRERELEASE"
+          --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
           build/release/haven* build/release/SHA256SUMS*
 
   # dnf needs a subdirectory, which the downloads of a release cannot have.

@@ -52,10 +52,10 @@ func source(t *testing.T, dir string, deep bool) string {
 	return string(code)
 }
 
-// pages are all pages of the documentation that people write.
+// pages returns the paths of all pages of the documentation.
 func pages(t *testing.T) []string {
 	t.Helper()
-	all := []string{"README.md", "CONTRIBUTING.md"}
+	all := []string{"README.md", "CONTRIBUTING.md", "SECURITY.md", "CHANGELOG.md"}
 	for _, pattern := range []string{"docs/*.md", "docs/*/*.md", "docs/*/*/*.md"} {
 		found, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
@@ -96,8 +96,8 @@ func table(t *testing.T, path, name string) map[string][]string {
 	return rows
 }
 
-// configured is the configuration of a cluster of so many hosts, with nothing in
-// it that has a default.
+// configured returns the configuration of a cluster with the given number of hosts. It sets
+// only the keys that have no default.
 func configured(t *testing.T, hosts int, witness bool) *config.Config {
 	t.Helper()
 	var y strings.Builder
@@ -123,7 +123,7 @@ hosts:
 	return c
 }
 
-// voters is how many hosts vote when a cluster is begun with all of them there.
+// voters returns how many hosts vote if all are present when the cluster bootstraps.
 func voters(t *testing.T, c *config.Config) int {
 	t.Helper()
 	held := election.Promise{Proposer: "h00/0123456789abcdef", Round: 1}
@@ -155,7 +155,7 @@ func constants(t *testing.T, prefix string) []string {
 	return all
 }
 
-// TestHolds makes sure that an operator finds every hold, and no other.
+// TestHolds checks that the troubleshooting page lists exactly the holds that exist.
 func TestHolds(t *testing.T) {
 	rows := table(t, "docs/reference/troubleshooting.md", "holds")
 	for _, hold := range constants(t, "Hold") {
@@ -170,7 +170,7 @@ func TestHolds(t *testing.T) {
 	}
 }
 
-// TestLogMessages: what people are told to look for in the log is what programs write.
+// TestLogMessages checks that the programs log each message that the manual lists.
 func TestLogMessages(t *testing.T) {
 	code := source(t, "internal", true) + source(t, "cmd", true) + source(t, "fencing", false)
 	rows := table(t, "docs/reference/monitoring.md", "messages")
@@ -186,7 +186,7 @@ func TestLogMessages(t *testing.T) {
 	}
 }
 
-// TestEventKinds holds the table of events against the code that makes them.
+// TestEventKinds compares the table of events with the code that creates them.
 func TestEventKinds(t *testing.T) {
 	kinds := map[string]bool{"gap": true, "vm-started": true, "vm-failed": true, "vm-refused": true}
 	made := regexp.MustCompile(`(?:Kind: |Kind, e\.Text = |incidentEvent\(c\.ID, |kind(?:, text)? :?= )"([a-z-]*[a-z])"`)
