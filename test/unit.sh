@@ -18,7 +18,8 @@ PURE=${PURE-. ./detector ./internal/recovery/... ./internal/explain/summary ./te
 # Each bug needs a new build, and the compiler is faster with less garbage collection.
 plant_bugs() {
 	export GOGC=400 GOMEMLIMIT=2GiB
-	go_test -timeout 3h -parallel 2 -v -run '^TestMutants$' ./test/search/mutants -args -plant -only "${ONLY:-}" "$@"
+	go_test -timeout 3h -parallel 2 -v -run '^TestMutants$' ./test/search/mutants \
+		-args -plant -only "${ONLY:-}" -shards "$shards" -shard $((shard - 1)) "$@"
 }
 
 # except PATTERNS EXCLUDED prints the packages that match PATTERNS but not EXCLUDED.

@@ -22,6 +22,9 @@ var (
 	plant = flag.Bool("plant", false, "run the tests against each mistake")
 	inSim = flag.Bool("sim", false, "plant the mistakes that only the simulator notices, instead of the others")
 	only  = flag.String("only", "", "a regular expression for the mistakes to plant")
+
+	shards = flag.Int("shards", 1, "among how many runs the mistakes are divided")
+	shard  = flag.Int("shard", 0, "which of those runs this is, from 0")
 )
 
 const (
@@ -66,12 +69,15 @@ func TestMutants(t *testing.T) {
 		t.Skip("it recompiles the code for each mistake: make mutants simmutants")
 	}
 	chosen := regexp.MustCompile(*only)
-	planted := 0
+	matched := 0
 	for _, m := range mutants() {
 		if !chosen.MatchString(m.name) || (m.tests == simulator) != *inSim {
 			continue
 		}
-		planted++
+		matched++
+		if matched%max(1, *shards) != *shard {
+			continue
+		}
 		t.Run(m.name, func(t *testing.T) {
 			// Much of a build uses one core. Only tests in virtual time may share the machine:
 			// another test could fail under the load, and so seem to have noticed the mistake.
@@ -86,7 +92,7 @@ func TestMutants(t *testing.T) {
 			t.Logf("%s: noticed by %s after %s", m.promise, by, time.Since(begun).Round(time.Second))
 		})
 	}
-	if planted == 0 {
+	if matched == 0 {
 		t.Errorf("no mistake of this target matches %q; check the name, and try both make mutants and make simmutants", *only)
 	}
 }
