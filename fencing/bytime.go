@@ -49,7 +49,7 @@ type TimeCount struct {
 type BeatSight struct {
 	Reader haven.HostID
 	Store  string // its identity; empty when that is not known
-	Name   string // of the store, for people
+	Name   string // of the store, for display
 	// Vouched is set if the record was intact, and the same read returned the reader's own heartbeat.
 	// Otherwise the observation counts only as a sign of life.
 	Vouched bool

@@ -137,7 +137,7 @@ func NewClimb(p ClimbPolicy, names [][]string) *Climb {
 }
 
 // Step takes what happened at now and returns what is to be done. After ClimbStop
-// it returns the same outcome for ever, unless ClimbVoid withdraws a proof: then the
+// it returns the same outcome forever, unless ClimbVoid withdraws a proof: then the
 // next level is tried.
 func (c *Climb) Step(now time.Time, ev ClimbEvent) ClimbEffect {
 	switch {

@@ -99,7 +99,7 @@ func Light(ctx context.Context, d Driver, length time.Duration, permit Permit) e
 	return lamp.Light(ctx, length, permit)
 }
 
-// Permit is asked right before a power command leaves. The caller verifies its
+// Permit is called right before a power command is sent. The caller verifies its
 // leadership in it (P3). An error means that nothing may be sent.
 type Permit func(ctx context.Context) error
 
@@ -117,7 +117,7 @@ func (p Permit) Check(ctx context.Context) error {
 	return nil
 }
 
-// Reading is what one call to a device brought back.
+// Reading is the result of one query of a device's power state.
 type Reading struct {
 	State haven.PowerState `json:"state"`
 	// GUID is the system GUID that the device gave in the same session, or
@@ -153,8 +153,8 @@ func (r Reading) String() string {
 	return s
 }
 
-// GUID is a device's system GUID: 32 hexadecimal digits in the order of the
-// wire. The order has no meaning beyond being stable; see MatchesUUID.
+// GUID is a device's system GUID: 32 hexadecimal digits in wire byte order, which
+// is stable but differs between vendors; see MatchesUUID.
 type GUID string
 
 // NewGUID turns the bytes of the wire into a GUID. It is empty for a placeholder,

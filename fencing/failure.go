@@ -2,22 +2,22 @@ package fencing
 
 import "errors"
 
-// Failure is the kind of a driver's error, for people and for the wire.
+// Failure classifies a driver's error, for display and for the API.
 type Failure string
 
-// The kinds of failures. FailureNone is none.
+// The kinds of failures. FailureNone means success.
 const (
 	FailureNone         Failure = ""
 	FailureAuth         Failure = "auth"          // wrong user name or password
 	FailurePrivilege    Failure = "privilege"     // the account may not switch power
 	FailureUnreachable  Failure = "unreachable"   // no answer
-	FailureBusy         Failure = "busy"          // no session to be had, or it is starting
-	FailureUnsupported  Failure = "unsupported"   // it cannot do what is asked
-	FailureRejected     Failure = "rejected"      // not in its present state
+	FailureBusy         Failure = "busy"          // the device has no free session, or is starting
+	FailureUnsupported  Failure = "unsupported"   // the device does not support the request
+	FailureRejected     Failure = "rejected"      // the command is invalid in the current power state
 	FailureNotPermitted Failure = "not-permitted" // nothing was sent
-	FailureIdentity     Failure = "identity"      // it seems to be another host's
-	FailureNoState      Failure = "no-state"      // it says neither on nor off
-	FailureUnfit        Failure = "unfit"         // a test of its own fails
+	FailureIdentity     Failure = "identity"      // the device seems to belong to another host
+	FailureNoState      Failure = "no-state"      // the device reports neither on nor off
+	FailureUnfit        Failure = "unfit"         // the device's self-test failed
 	FailureOther        Failure = "other"
 )
 
@@ -65,7 +65,7 @@ func (f Failure) Err() error {
 	return nil
 }
 
-// Advice says what a person can do about it, before the device is needed.
+// Advice returns instructions with which an operator can fix the failure.
 func (f Failure) Advice() string {
 	switch f {
 	case FailureAuth:

@@ -179,7 +179,7 @@ func NewRun(p Policy) *Run {
 }
 
 // Step takes what happened at now and returns what is to be done. After DoStop
-// it returns the same outcome for ever.
+// it returns the same outcome forever.
 func (r *Run) Step(now time.Time, ev Event) Effect {
 	if r.outcome != nil {
 		return Effect{Do: DoStop, Outcome: *r.outcome}

@@ -30,7 +30,7 @@ func script(t *testing.T, p fencing.Policy, answers string) (string, fencing.Out
 	run := fencing.NewRun(p)
 	ev := fencing.Event{Kind: fencing.EventStart}
 	reads, commands, split := strings.Cut(answers, "|")
-	// The last answer of each kind is given for ever.
+	// The last answer of each kind is given forever.
 	next := func(words *[]string) string {
 		word := (*words)[0]
 		if len(*words) > 1 {

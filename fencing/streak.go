@@ -6,15 +6,15 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// streak counts readings of "off" that belong together. It is the one place
-// that says what "fresh and repeated" means (P2):
+// streak counts consecutive "off" readings. It defines what "fresh and repeated"
+// means in P2:
 //
-//   - each reading that counts began at least gap after the one before it was
-//     finished, with a request of its own;
-//   - no two neighbours are further apart than window;
-//   - an "on" starts the count again, and so does another GUID: then it was
-//     not one device that spoke;
-//   - an unknown is neither: it does not count and it does not contradict (P5).
+//   - each counted reading is a separate request that began at least gap after the
+//     previous one finished;
+//   - consecutive readings are at most window apart;
+//   - an "on" resets the count, and so does a different GUID, which means that
+//     another device answered;
+//   - an unknown state neither counts nor resets the count (P5).
 type streak struct {
 	gap, window time.Duration
 

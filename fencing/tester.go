@@ -111,8 +111,8 @@ func (p *TestPlan) Done(now time.Time, key string, err error) {
 	p.due[key] = now.Add(time.Duration(float64(wait) * (0.9 + 0.2*p.random())))
 }
 
-// Again has the devices that refused their credentials tested soon: they may be
-// given others now. The rest keep their time.
+// Again schedules an early test of the devices that rejected their credentials, which
+// may have changed. Other devices keep their schedule.
 func (p *TestPlan) Again(now time.Time) {
 	for k, t := range p.due {
 		if !p.busy[k] && t.Sub(now) > p.policy.Every+p.policy.Every/10 {
@@ -143,7 +143,7 @@ type Device struct {
 	Driver Driver // from Gate.Read
 }
 
-// TestResult is what came of one test.
+// TestResult is the result of one device test.
 type TestResult struct {
 	Host    haven.HostID
 	Key     string
@@ -230,7 +230,7 @@ func (t *Tester) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		now := time.Now()
-		if now.Sub(listed) >= time.Second { // With a thousand, some test ends all the time.
+		if now.Sub(listed) >= time.Second { // Limit the rate: with a thousand devices, tests finish constantly.
 			devices, listed = t.list(now, plan), now
 		}
 		for _, k := range plan.Take(now) {
@@ -275,10 +275,10 @@ func (t *Tester) test(ctx context.Context, d Device, last *exam) error {
 	due := last.at.IsZero() || time.Since(last.at) >= t.Policy.AfterRefusal || last.weak != nil
 	r := TestDevice(limited, d, due)
 	if ctx.Err() != nil {
-		return r.Err // being stopped says nothing about the device
+		return r.Err // A cancelled test is not a fault of the device.
 	}
 	if errors.Is(r.Err, ErrOursIsAtIt) {
-		return r.Err // nor does a fence that came first
+		return r.Err // Nor is a test that gave way to fencing.
 	}
 	switch {
 	case r.Err != nil:

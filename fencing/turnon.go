@@ -62,7 +62,7 @@ func TurnOn(ctx context.Context, levels [][]Rung, permit Permit) (detail string,
 		case done && on > 0:
 			return detail, nil
 		case ctx.Err() != nil && on > 0 && !anyOff(devices):
-			return detail, nil // What never answered may be behind what is on.
+			return detail, nil // A device that never answered may be powered through one that is now on.
 		case ctx.Err() != nil:
 			return detail, fmt.Errorf("not all devices reported on in time: %s", detail)
 		}

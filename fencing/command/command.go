@@ -1,12 +1,12 @@
-// Package command is the fence driver for everything that comes with a program:
-// switched power strips, blade chassis, cloud interfaces, a script of one's own,
-// and the fence agents that other cluster software has used for twenty years.
+// Package command is the fence driver that runs an external program: a standard
+// fence agent as used by Pacemaker, or a custom script for a PDU, a blade chassis
+// or a cloud API.
 //
-// A program is run once for each call, in a process group of its own that is
-// killed as a whole when its time is up. Its exit code is heard; what it prints
-// is kept only to explain a failure, shortened, and without the secrets that it
-// was given. Success of a power command proves nothing (P2). A device whose
-// program has no word for "status" can be commanded and proves nothing at all.
+// Each call runs the program in its own process group, which is killed on timeout.
+// The exit code is the result. The output is used only in error messages, truncated
+// and with secrets redacted. A successful power command is not a proof (P2), so a
+// program without a status action cannot confirm a power-off, unless
+// Config.OffTimeout is set.
 package command
 
 import (
@@ -25,7 +25,7 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// Style is how a program is told what to do.
+// Style is the way in which parameters are passed to the program.
 type Style string
 
 // The styles.
@@ -33,22 +33,22 @@ const (
 	// StyleArguments fills in a template of arguments.
 	StyleArguments Style = "arguments"
 	// StyleAgent writes name=value lines to standard input, as fence agents
-	// want it. Nothing secret is on the command line.
+	// expect. No secret appears on the command line.
 	StyleAgent Style = "fence-agents"
 )
 
-// Action is one of the words that a program may know.
+// Action is an operation that a program may support.
 type Action string
 
-// The actions. Every word but status is a command; test must change nothing.
+// The actions. Status and Test must not change the device.
 const (
 	Off      Action = "off"
 	On       Action = "on"
 	Blink    Action = "blink"
-	BlinkOff Action = "blink_off" // puts the light out
+	BlinkOff Action = "blink_off" // turns the identify light off
 	Status   Action = "status"
 	Test     Action = "test"
-	// describe has a fence agent say what it is. It asks no device.
+	// describe makes a fence agent print its metadata. It does not contact the device.
 	describe Action = "metadata"
 )
 
@@ -63,8 +63,8 @@ const (
 // Config describes one device.
 type Config struct {
 	Style Style
-	// Launcher starts programs: a command that ends in Launch, with the program and
-	// its arguments after it.
+	// Launcher is the command line of a process that calls Launch. The program and
+	// its arguments are appended to it.
 	Launcher []string
 	// Program is the absolute path of the program.
 	Program string
@@ -75,24 +75,23 @@ type Config struct {
 	Arguments []string
 	// Options are further name=value pairs of StyleAgent, such as plug=3.
 	Options map[string]string
-	// SecretOptions are asked for each run, and replace the Options of the same names.
+	// SecretOptions are invoked for each run, and override the Options of the same names.
 	SecretOptions map[string]func() (string, error)
-	// Words says how the program calls each action. One that is missing cannot
-	// be done. By default, fence agents are told off, on and status (and monitor
-	// for test), other programs off, on and status.
+	// Words maps each supported action to the program's name for it. The default is
+	// off, on and status, plus monitor as the Test action of a fence agent.
 	Words map[Action]string
-	// ExitOn and ExitOff are the exit codes of status: 0 and 2 by default, as
-	// fence agents have them. Any other code means unknown.
+	// ExitOn and ExitOff are the exit codes of status: by default 0 and 2, as in
+	// fence agents. Any other code means unknown.
 	ExitOn, ExitOff int
 
 	Host         haven.HostID
-	Address      string // as the program wants it; may be empty
+	Address      string // passed to the program unchanged; may be empty
 	Username     string
 	PasswordFile string
-	// Password is asked for each run of StyleAgent, and to keep it out of what
-	// is told; nil when the device has none.
+	// Password is invoked for each run. The password is passed to a fence agent, and
+	// is redacted from any program's output. It is nil if the device has no password.
 	Password func() (string, error)
-	// Storage says that off cuts the host off its storage, and proves no more.
+	// Storage means that off only cuts the host off from its storage, and leaves it running.
 	Storage bool
 	// Timeout bounds one run, by default 20 s, at most 2 min.
 	Timeout time.Duration
@@ -105,13 +104,13 @@ type Config struct {
 
 // Driver is a fencing.Driver for one device.
 type Driver struct {
-	cfg   Config
-	parts parts
-	// slot is taken while a process of this device is there: one that the kernel
-	// does not let go is never joined by a second one (P8).
+	cfg Config
+	ops processOps
+	// slot is held while a process for this device exists, so that processes that
+	// cannot be killed do not pile up (P8).
 	slot chan struct{}
-	// fabric says that the fence agent said of itself that it cuts storage, and Config
-	// does not: its off is no word about power (P2).
+	// fabric is set if the fence agent's metadata shows that it cuts off storage, although
+	// Config.Storage is not set. Its "off" must then not count as a power-off (P2).
 	fabric atomic.Bool
 }
 
@@ -120,7 +119,7 @@ var (
 	_ fencing.Lamp   = (*Driver)(nil)
 )
 
-// New checks the configuration and makes a driver. It runs nothing.
+// New validates the configuration and returns a driver. It runs nothing.
 func New(cfg Config) (*Driver, error) {
 	if cfg.Style == "" {
 		cfg.Style = StyleArguments
@@ -153,38 +152,37 @@ func New(cfg Config) (*Driver, error) {
 	case cfg.Words[Off] == "" && cfg.Words[Blink] == "":
 		return nil, errors.New("command: no off action is configured, so the program cannot fence")
 	}
-	d := &Driver{cfg: cfg, parts: realParts(), slot: make(chan struct{}, 1)}
+	d := &Driver{cfg: cfg, ops: realProcessOps(), slot: make(chan struct{}, 1)}
 	return d, errors.Join(d.checkTemplate(), d.checkOptions())
 }
 
-// Target tells what the program is told to act on. Two devices of one target are
-// one device: then a power-off meant for one host would hit another.
+// Target identifies what the program acts on. If the devices of two hosts have the
+// same target, a power-off meant for one host would hit the other.
 func (d *Driver) Target() string {
 	parts := []string{d.cfg.Program}
 	if d.cfg.Style == StyleAgent {
 		parts = append(parts, d.cfg.Address)
 		for _, name := range slices.Sorted(maps.Keys(d.cfg.Options)) {
-			if !secretOption(name) { // It is told where two devices are one.
+			if !secretOption(name) { // The target appears in messages about duplicates.
 				parts = append(parts, name+"="+d.cfg.Options[name])
 			}
 		}
 		return strings.Join(parts, " ")
 	}
 	for _, arg := range d.cfg.Arguments {
-		filled, _ := fill(arg, d.places("")) // New has tried it
+		filled, _ := fill(arg, d.placeholders("")) // New has validated the template.
 		parts = append(parts, filled)
 	}
 	return strings.Join(parts, " ")
 }
 
-// secretOption says whether an option of a fence agent is a secret: the password of
-// SNMP's privacy, or its community.
+// secretOption reports whether a fence agent's option holds a secret, such as an SNMP
+// privacy password or community.
 func secretOption(name string) bool {
 	return strings.Contains(name, "passw") && !strings.HasSuffix(name, "_script") || strings.Contains(name, "community")
 }
 
-// checkTemplate refuses a template that cannot tell one action from another, or
-// that has a place for something unknown.
+// checkTemplate rejects a template that lacks {action} or has an unknown placeholder.
 func (d *Driver) checkTemplate() error {
 	if d.cfg.Style == StyleAgent {
 		if len(d.cfg.Arguments) > 0 {
@@ -198,28 +196,28 @@ func (d *Driver) checkTemplate() error {
 	if len(d.cfg.Arguments) > argumentsMax {
 		return fmt.Errorf("command: %d arguments: want at most %d", len(d.cfg.Arguments), argumentsMax)
 	}
-	acts, places := false, d.places("")
+	hasAction, placeholders := false, d.placeholders("")
 	for _, arg := range d.cfg.Arguments {
-		places["action"] = ""
-		without, err := fill(arg, places)
+		placeholders["action"] = ""
+		without, err := fill(arg, placeholders)
 		if err != nil {
 			return fmt.Errorf("command: argument %q: %w", arg, err)
 		}
-		places["action"] = "off"
-		with, _ := fill(arg, places)
-		acts = acts || with != without // A doubled brace makes no place.
+		placeholders["action"] = "off"
+		with, _ := fill(arg, placeholders)
+		hasAction = hasAction || with != without // Compare expansions, because {{action}} is not a placeholder.
 		if len(arg) > argumentMax || strings.ContainsRune(arg, 0) {
 			return fmt.Errorf("command: want arguments of at most %d bytes without zero bytes", argumentMax)
 		}
 	}
-	if !acts {
+	if !hasAction {
 		return errors.New("command: no argument contains {action}, so the program cannot distinguish off from status")
 	}
 	return nil
 }
 
-// checkOptions refuses what would break the lines of the agents' protocol, and
-// names that the driver itself sets.
+// checkOptions rejects options that would break the name=value lines, or that the
+// driver sets itself.
 func (d *Driver) checkOptions() error {
 	own := []string{"action", "username", "login", "password", "passwd", "ip", "ipaddr"}
 	for _, name := range slices.Sorted(maps.Keys(d.cfg.Options)) {
@@ -238,8 +236,7 @@ func (d *Driver) checkOptions() error {
 	return nil
 }
 
-// Power asks for the status. What a program without a word for it controls stays
-// unknown for ever.
+// Power runs the status action. It returns ErrNoState if the program has none.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	if d.cfg.Words[Status] == "" {
@@ -263,7 +260,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-// Set runs the program for an action. The permit is asked right before it starts.
+// Set runs the program for an action. It checks the permit right before the start.
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	a, known := map[haven.FenceAction]Action{haven.ActionOff: Off, haven.ActionOn: On, haven.ActionBlink: Blink}[action]
 	if !known {
@@ -275,8 +272,8 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	return d.command(ctx, a, permit)
 }
 
-// Light puts the light out when length is zero, by the word BlinkOff. Any other
-// length is ErrUnsupported: there is no way to tell a program how long.
+// Light runs BlinkOff if length is zero. It returns ErrUnsupported for any other length,
+// because a duration cannot be passed to the program.
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	if length != 0 {
 		return fmt.Errorf("%w: cannot blink for %s: %s takes no duration; leave the duration out", fencing.ErrUnsupported, length, d.cfg.Program)
@@ -297,20 +294,19 @@ func (d *Driver) command(ctx context.Context, a Action, permit fencing.Permit) e
 	return nil
 }
 
-// cutsStorage is what is said of a fence agent that is not what it is taken for.
+// cutsStorage returns the error for a storage fence agent that is configured as a power device.
 func (d *Driver) cutsStorage() error {
 	return fmt.Errorf("the metadata of %s shows that it cuts off storage and leaves the host running: set proves: storage", d.cfg.Program)
 }
 
-// fabricMark is how agents that cut storage, of the resource agents' interface, say so
-// in their metadata: a host's access is given back to it when it starts.
+// fabricMark matches the metadata of fence agents that cut off storage. Their "on" action
+// is automatic, which means that a host restores its own access when it boots.
 var fabricMark = regexp.MustCompile(`<action\s[^>]*\bname="on"[^>]*\bautomatic="1"`)
 
-// Examine has a fence agent say what it is, and runs the program's harmless test,
-// where it has one.
+// Examine checks a fence agent's metadata, and runs the program's Test action if it has one.
 func (d *Driver) Examine(ctx context.Context) error {
 	if d.cfg.Style == StyleAgent && !d.cfg.Storage {
-		// One that does not describe itself says nothing against it.
+		// An agent without metadata passes this check.
 		if code, out, _ := d.output(ctx, describe); code == 0 {
 			d.fabric.Store(fabricMark.Match(out.kept()))
 		}
@@ -324,24 +320,24 @@ func (d *Driver) Examine(ctx context.Context) error {
 	if code, err := d.run(ctx, Test); err != nil && code > 0 {
 		return fmt.Errorf("%w: run %s for its test: %w", fencing.ErrUnfit, d.cfg.Program, err)
 	} else if err != nil {
-		return fmt.Errorf("run %s for its test: %w", d.cfg.Program, err) // it did not end by itself
+		return fmt.Errorf("run %s for its test: %w", d.cfg.Program, err) // no exit code, so inconclusive
 	}
 	return nil
 }
 
-// Identity is empty: a program cannot tell which board it talks to.
+// Identity returns an empty GUID, because a program has no way to report one.
 func (d *Driver) Identity(context.Context) (fencing.GUID, error) { return "", nil }
 
-// places are what the template's places are filled with.
-func (d *Driver) places(a Action) map[string]string {
+// placeholders returns the values of the template's placeholders.
+func (d *Driver) placeholders(a Action) map[string]string {
 	return map[string]string{
 		"action": d.cfg.Words[a], "address": d.cfg.Address, "host": string(d.cfg.Host),
 		"username": d.cfg.Username, "password_file": d.cfg.PasswordFile,
 	}
 }
 
-// fill puts values into the places of one argument. A doubled brace is a brace.
-func fill(arg string, places map[string]string) (string, error) {
+// fill expands the placeholders in one argument. {{ and }} are literal braces.
+func fill(arg string, placeholders map[string]string) (string, error) {
 	var b strings.Builder
 	for i := 0; i < len(arg); i++ {
 		c := arg[i]
@@ -359,9 +355,9 @@ func fill(arg string, places map[string]string) (string, error) {
 			return "", errors.New("unmatched brace; write it twice for a literal brace")
 		}
 		name := arg[i+1 : i+end]
-		value, ok := places[name]
+		value, ok := placeholders[name]
 		if !ok {
-			return "", fmt.Errorf("unknown placeholder {%s}: want {%s}", name, strings.Join(slices.Sorted(maps.Keys(places)), "}, {"))
+			return "", fmt.Errorf("unknown placeholder {%s}: want {%s}", name, strings.Join(slices.Sorted(maps.Keys(placeholders)), "}, {"))
 		}
 		b.WriteString(value)
 		i += end

@@ -140,7 +140,7 @@ func TestHangingProgramIsKilledWithItsChildren(t *testing.T) {
 	}
 }
 
-// alive says whether a process is there and is no zombie that nobody waited for.
+// alive reports whether a process is there and is no zombie that nobody waited for.
 func alive(pid int) bool {
 	if syscall.Kill(pid, 0) != nil {
 		return false
@@ -183,7 +183,7 @@ func TestSecretsAreNotTold(t *testing.T) {
 	var out tail
 	_, _ = out.Write([]byte(strings.Repeat(secret, outputMax/len(secret)+1)[3:]))
 	_, _ = out.Write([]byte("end"))
-	if told := out.told([]string{secret}); strings.Contains(told, secret[3:]) {
+	if told := out.excerpt([]string{secret}); strings.Contains(told, secret[3:]) {
 		t.Errorf("tells %q", told)
 	}
 }
@@ -377,8 +377,8 @@ func FuzzTold(f *testing.F) {
 		}
 		var out tail
 		_, _ = out.Write(data)
-		told := out.told([]string{secret})
-		if strings.Contains(told, secret) || len(told) > toldMax+16 || strings.ContainsFunc(told, func(r rune) bool { return r < ' ' }) {
+		told := out.excerpt([]string{secret})
+		if strings.Contains(told, secret) || len(told) > excerptMax+16 || strings.ContainsFunc(told, func(r rune) bool { return r < ' ' }) {
 			t.Errorf("tells %q of %q", told, data)
 		}
 	})

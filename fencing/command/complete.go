@@ -55,7 +55,7 @@ func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 	if err != nil {
 		return fmt.Errorf("run %s for off: %w", d.cfg.Program, err)
 	}
-	// Somebody else's off may have begun since the status was read.
+	// Another off command may have started since the status was read.
 	if bytes.Contains(out.kept(), []byte("Already OFF")) {
 		return d.wouldNotWait()
 	}

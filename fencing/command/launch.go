@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	// permitFile is the launcher's descriptor on which the word to go on comes.
+	// permitFile is the descriptor from which the launcher reads one byte as permission to exec.
 	permitFile = 3
-	// turnFile is its descriptor on which it says that it turns into the program.
-	// What ends before that word is not the program, and its exit code is no
-	// answer: a launcher that gets no memory or no thread ends with 2, which is
-	// "off" of a fence agent (P2).
-	turnFile = 4
-	// exitNotStarted is the launcher's exit code when the program was not started.
-	// No status has it.
+	// execFile is the descriptor to which the launcher writes one byte just before the
+	// exec. Without that byte, the exit code is the launcher's and must be ignored: a Go
+	// process that runs out of memory or threads exits with 2, which from a fence agent
+	// would mean "off" (P2).
+	execFile = 4
+	// exitNotStarted is the launcher's exit code if the program was not started. It is
+	// outside the range allowed for ExitOn and ExitOff.
 	exitNotStarted = 126
 )
 
-// Launch is the whole life of a launcher: the process between the agent and a
-// program. It turns into the program that args name, with env, and returns an exit code only
-// if it cannot. A program on storage that hangs would hang who starts it, and with
-// it every other start of a process in the agent; here it hangs this process, which
-// can be killed, and which then never comes to the program's first instruction,
-// however late the storage answers.
+// Launch is the main function of the launcher, a process between the agent and a program.
+// It execs args with env, and returns an exit code only if that fails.
+//
+// Starting a program from hung storage would block the agent, and with it every other
+// process start. The launcher blocks instead. It can be killed, and the program then never
+// runs, however late the storage responds.
 func Launch(args, env []string, stderr io.Writer) int {
-	word, turn := os.NewFile(permitFile, "permit"), os.NewFile(turnFile, "turn")
-	if len(args) == 0 || word == nil || turn == nil {
+	proceed, execSignal := os.NewFile(permitFile, "permit"), os.NewFile(execFile, "turn")
+	if len(args) == 0 || proceed == nil || execSignal == nil {
 		return exitNotStarted
 	}
-	syscall.CloseOnExec(turnFile)
-	if n, _ := word.Read(make([]byte, 1)); n != 1 {
-		return exitNotStarted // Who started us gave up, or is gone.
+	syscall.CloseOnExec(execFile)
+	if n, _ := proceed.Read(make([]byte, 1)); n != 1 {
+		return exitNotStarted // The parent has given up or exited.
 	}
-	_ = word.Close() // It was read; the program has no use for it.
-	if _, err := turn.Write([]byte{1}); err != nil {
+	_ = proceed.Close() // The program must not inherit it.
+	if _, err := execSignal.Write([]byte{1}); err != nil {
 		return exitNotStarted
 	}
 	err := syscall.Exec(args[0], args, env)
@@ -48,89 +48,89 @@ func Launch(args, env []string, stderr io.Writer) int {
 	return exitNotStarted
 }
 
-// errNotTurned is returned when the launcher ended before it turned into the program.
-var errNotTurned = errors.New("the program was not started: its launcher exited early")
+// errLauncherExited is returned when the launcher exits before it execs the program.
+var errLauncherExited = errors.New("the program was not started: its launcher exited early")
 
-// parts are what a process is made of; tests put others in their place.
-type parts struct {
+// processOps starts and kills processes. Tests replace the functions.
+type processOps struct {
 	start func(*exec.Cmd) error
 	kill  func(pid int)
 }
 
-func realParts() parts {
-	return parts{
+func realProcessOps() processOps {
+	return processOps{
 		start: (*exec.Cmd).Start,
-		// The group is gone when nothing of it is left, and its number is not used
-		// again while this process has not waited for its leader, or right after.
+		// The error is ignored, because the group may be gone. Its ID is not reused until its
+		// leader has been reaped, nor right afterwards.
 		kill: func(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) },
 	}
 }
 
 // process is one run of a program.
 type process struct {
-	cmd   *exec.Cmd
-	parts parts
+	cmd *exec.Cmd
+	ops processOps
 
 	mu      sync.Mutex
 	pid     int
 	stopped bool
 }
 
-// run runs the program to its end. A start that comes back after stop leads to
-// nothing: the permit for a power command may be long over (P3).
+// run runs the program and waits for it to exit. If the launcher starts only after stop,
+// the program does not run, because the permit for a power command may have expired (P3).
 func (p *process) run() error {
-	permit, word, err := os.Pipe()
+	permit, proceed, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("start: %w", err)
 	}
-	turned, turn, err := os.Pipe()
+	execSeen, execSignal, err := os.Pipe()
 	if err != nil {
-		_, _ = permit.Close(), word.Close()
+		_, _ = permit.Close(), proceed.Close()
 		return fmt.Errorf("start: %w", err)
 	}
-	defer func() { _ = turned.Close() }() // It was read, or nobody asks for it.
-	p.cmd.ExtraFiles = []*os.File{permit, turn}
-	err = p.parts.start(p.cmd)
-	_, _ = permit.Close(), turn.Close()
+	defer func() { _ = execSeen.Close() }()
+	p.cmd.ExtraFiles = []*os.File{permit, execSignal}
+	err = p.ops.start(p.cmd)
+	_, _ = permit.Close(), execSignal.Close()
 	if err != nil {
-		_ = word.Close()
+		_ = proceed.Close()
 		return fmt.Errorf("start: %w", err)
 	}
 	if p.started(p.cmd.Process.Pid) {
-		_, err = word.Write([]byte{1})
+		_, err = proceed.Write([]byte{1})
 	}
-	_ = word.Close() // Without a word before it, this is one too: go away.
+	_ = proceed.Close() // If no byte was written, the EOF makes the launcher exit.
 	werr := p.cmd.Wait()
-	// The launcher's end of this pipe is closed, by its exec or by its end.
-	_ = turned.SetReadDeadline(time.Now().Add(reapFor))
-	switch n, _ := turned.Read(make([]byte, 1)); {
+	// The launcher's end of this pipe has been closed by its exec or exit.
+	_ = execSeen.SetReadDeadline(time.Now().Add(reapFor))
+	switch n, _ := execSeen.Read(make([]byte, 1)); {
 	case n != 1 && werr != nil:
-		return fmt.Errorf("%w: %s", errNotTurned, werr.Error()) // Its exit code must not be found in there.
+		return fmt.Errorf("%w: %s", errLauncherExited, werr.Error()) // Not wrapped, so that callers cannot extract the exit code.
 	case n != 1:
-		return errNotTurned
+		return errLauncherExited
 	case werr != nil || err == nil:
 		return werr
 	}
 	return fmt.Errorf("start: %w", err)
 }
 
-// started notes that the launcher runs, and says whether it may go on.
+// started records the launcher's PID and reports whether it may exec the program.
 func (p *process) started(pid int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pid = pid
 	if p.stopped {
-		p.parts.kill(pid)
+		p.ops.kill(pid)
 	}
 	return !p.stopped
 }
 
-// stop ends the program and all that it started, now or as soon as it runs.
+// stop kills the process group, now or as soon as it has started.
 func (p *process) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stopped = true
 	if p.pid != 0 {
-		p.parts.kill(p.pid)
+		p.ops.kill(p.pid)
 	}
 }

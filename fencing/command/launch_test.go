@@ -45,7 +45,7 @@ func TestStartThatHangs(t *testing.T) {
 	d, runs := marking(t)
 	hang := make(chan struct{})
 	var starts atomic.Int32
-	d.parts.start = func(cmd *exec.Cmd) error {
+	d.ops.start = func(cmd *exec.Cmd) error {
 		starts.Add(1)
 		<-hang
 		return cmd.Start()
@@ -85,8 +85,8 @@ func TestProgramThatDoesNotGo(t *testing.T) {
 	if err := exec.CommandContext(t.Context(), "mkfifo", fifo).Run(); err != nil {
 		t.Fatal(err)
 	}
-	kill := d.parts.kill
-	d.parts.kill = func(int) {}
+	kill := d.ops.kill
+	d.ops.kill = func(int) {}
 	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrUnreachable) || !strings.Contains(err.Error(), "killed but still running") {
 		t.Errorf("a program that does not go: %v", err)
 	}
@@ -98,7 +98,7 @@ func TestProgramThatDoesNotGo(t *testing.T) {
 	}
 	d.slot <- struct{}{}
 	<-d.slot
-	d.parts.kill = kill
+	d.ops.kill = kill
 	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrUnreachable) {
 		t.Errorf("afterwards: %v", err)
 	}

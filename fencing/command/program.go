@@ -29,7 +29,7 @@ func NewProgram(launcher, argv []string, timeout time.Duration) (*Program, error
 		return nil, fmt.Errorf("command: timeout %s: want more than 0 and at most %s", timeout, timeoutMax)
 	}
 	cfg := Config{Style: StyleArguments, Launcher: launcher, Program: argv[0], Timeout: timeout}
-	p := &Program{&Driver{cfg: cfg, parts: realParts(), slot: make(chan struct{}, 1)}}
+	p := &Program{&Driver{cfg: cfg, ops: realProcessOps(), slot: make(chan struct{}, 1)}}
 	return p.With(argv[1:]...), nil
 }
 
@@ -41,7 +41,7 @@ func (p *Program) With(args ...string) *Program {
 	for _, arg := range args {
 		cfg.Arguments = append(cfg.Arguments, literal.Replace(arg))
 	}
-	return &Program{&Driver{cfg: cfg, parts: p.d.parts, slot: p.d.slot}}
+	return &Program{&Driver{cfg: cfg, ops: p.d.ops, slot: p.d.slot}}
 }
 
 // Run runs the program once and returns the end of its output as one printable
@@ -50,11 +50,11 @@ func (p *Program) Run(ctx context.Context) (string, error) {
 	_, out, err := p.d.output(ctx, "")
 	switch {
 	case errors.Is(err, fencing.ErrUnreachable):
-		return "", fmt.Errorf("%s did not finish within %s and was killed%s", p.d.cfg.Program, p.d.cfg.Timeout, out.told(nil))
+		return "", fmt.Errorf("%s did not finish within %s and was killed%s", p.d.cfg.Program, p.d.cfg.Timeout, out.excerpt(nil))
 	case errors.Is(err, fencing.ErrBusy):
 		return "", fmt.Errorf("%s was not started: its previous run has not ended", p.d.cfg.Program)
 	case err != nil:
 		return "", fmt.Errorf("%s: %w", p.d.cfg.Program, err)
 	}
-	return strings.TrimPrefix(out.told(nil), ": "), nil
+	return strings.TrimPrefix(out.excerpt(nil), ": "), nil
 }

@@ -18,26 +18,25 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-// Bounds of what is kept of a program.
+// Limits on a program's output and cleanup.
 const (
-	outputMax = 16 << 10 // bytes that are kept; the rest is thrown away
-	toldMax   = 300      // bytes of it that an error tells
-	// escapedMost is how many times longer a secret may be when it is escaped.
-	escapedMost = 6
-	// reapFor is how long a killed program is waited for. One that the kernel does
-	// not let go, in a system call on dead storage, is left behind, and the device
-	// is busy until it is gone.
+	outputMax  = 16 << 10 // bytes kept from the end of the output
+	excerptMax = 300      // bytes of output quoted in an error
+	// escapeFactor is the maximum factor by which escaping lengthens a secret.
+	escapeFactor = 6
+	// reapFor bounds the wait for a killed program. A process that is stuck in a system
+	// call on hung storage is abandoned, and the device is busy until it exits.
 	reapFor = 2 * time.Second
 )
 
-// run runs the program for one action and returns its exit code, and an error for
-// any but zero. The code is -1 when there is none.
+// run runs the program for one action. It returns the exit code, or -1 if there is
+// none, and an error unless the code is zero.
 func (d *Driver) run(ctx context.Context, a Action) (int, error) {
 	code, _, err := d.output(ctx, a)
 	return code, err
 }
 
-// output is run with what the program printed.
+// output is like run, but also returns the program's output.
 func (d *Driver) output(ctx context.Context, a Action) (int, *tail, error) {
 	out := &tail{}
 	code, err := d.runInto(ctx, a, out)
@@ -51,7 +50,7 @@ func (d *Driver) runInto(ctx context.Context, a Action, out *tail) (int, error) 
 	if err != nil {
 		return -1, err
 	}
-	return d.execute(ctx, args, input, out, out, func() string { return out.told(secrets) })
+	return d.execute(ctx, args, input, out, out, func() string { return out.excerpt(secrets) })
 }
 
 // execute runs the program until it ends or ctx does. detail returns what to append to
@@ -62,14 +61,14 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 	cmd.Dir, cmd.Env = "/", []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), stdout, stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	// What the program left running in the background may hold its output open.
+	// A background child of the program may keep the output pipes open.
 	cmd.WaitDelay = reapFor
 	select {
 	case d.slot <- struct{}{}:
 	default:
 		return -1, fmt.Errorf("%w: its previous run has not exited", fencing.ErrBusy)
 	}
-	p := &process{cmd: cmd, parts: d.parts}
+	p := &process{cmd: cmd, ops: d.ops}
 	ended := make(chan error, 1)
 	go func() {
 		err := p.run()
@@ -92,7 +91,7 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 		}
 		return -1, fmt.Errorf("%w: timed out, %s", fencing.ErrUnreachable, gone)
 	}
-	p.stop() // what it left behind
+	p.stop() // Kill any remaining children.
 	var exit *exec.ExitError
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay):
@@ -103,8 +102,8 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 	return exit.ExitCode(), fmt.Errorf("%w%s", exit, detail())
 }
 
-// prepare makes the arguments and the standard input of one run, and lists what
-// must not be told.
+// prepare returns the arguments and standard input for one run, and the secrets to
+// redact from its output.
 func (d *Driver) prepare(a Action) (args []string, input string, secrets []string, err error) {
 	password := ""
 	if d.cfg.Password != nil {
@@ -133,7 +132,7 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 		return nil, input, secrets, err
 	}
 	for _, arg := range d.cfg.Arguments {
-		filled, err := fill(arg, d.places(a))
+		filled, err := fill(arg, d.placeholders(a))
 		if err != nil {
 			return nil, "", nil, err
 		}
@@ -142,16 +141,15 @@ func (d *Driver) prepare(a Action) (args []string, input string, secrets []strin
 	return args, "", secrets, nil
 }
 
-// lines is what a fence agent reads: name=value lines, in the names that all
-// agents have understood since the first ones, beside which newer agents have
-// others for the same things.
+// lines returns a fence agent's standard input. It uses the legacy option names
+// (ipaddr, login, passwd), which both old and new agents accept.
 func (d *Driver) lines(a Action, password string, pairs map[string]string) (string, error) {
 	pairs["action"] = d.cfg.Words[a]
 	if d.cfg.SBD {
 		d.liftAgentTimeout(pairs)
 	}
 	if a == describe {
-		return "action=" + string(describe) + "\n", nil // It needs nothing, least of all a password.
+		return "action=" + string(describe) + "\n", nil // Metadata needs no options, so the password is not sent.
 	}
 	for name, value := range map[string]string{"ipaddr": d.cfg.Address, "login": d.cfg.Username, "passwd": password} {
 		if strings.ContainsAny(value, "\n\x00") {
@@ -184,23 +182,22 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// kept returns what was kept.
+// kept returns a copy of the buffered output.
 func (t *tail) kept() []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return bytes.Clone(t.data)
 }
 
-// told returns the last lines for an error, in one line of printable text, without
-// the secrets. A secret that was cut in two at the beginning of what was kept is
-// not found any more, so the beginning is thrown away first: as much as the longest
-// way to write one takes.
-func (t *tail) told(secrets []string) string {
+// excerpt returns the end of the output as one printable line for an error, with the
+// secrets redacted. Truncated output may begin with part of a secret, which redaction
+// would miss, so excerpt first drops the length of the longest escaped secret.
+func (t *tail) excerpt(secrets []string) string {
 	data := t.kept()
 	if len(data) >= outputMax {
 		cut := 0
 		for _, s := range secrets {
-			cut = max(cut, escapedMost*len(s))
+			cut = max(cut, escapeFactor*len(s))
 		}
 		data = data[min(cut, len(data)):]
 	}
@@ -212,8 +209,8 @@ func (t *tail) told(secrets []string) string {
 		return r
 	}, text)
 	text = strings.Join(strings.Fields(text), " ")
-	if len(text) > toldMax {
-		text = "…" + strings.ToValidUTF8(text[len(text)-toldMax:], "")
+	if len(text) > excerptMax {
+		text = "…" + strings.ToValidUTF8(text[len(text)-excerptMax:], "")
 	}
 	if text == "" {
 		return ""

@@ -11,11 +11,11 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// work is what a call does in its session.
-type work func(context.Context, *session) error
+// sessionFunc is the part of a call that runs inside an open session.
+type sessionFunc func(context.Context, *session) error
 
 // do runs f in the kept session, or in a new one if there is none or it no longer works.
-func (d *Driver) do(ctx context.Context, what string, f work) error {
+func (d *Driver) do(ctx context.Context, what string, f sessionFunc) error {
 	cred, err := d.credentials()
 	if err != nil {
 		return fmt.Errorf("%s: %w", d, err)
@@ -35,24 +35,24 @@ func (d *Driver) do(ctx context.Context, what string, f work) error {
 	case errors.Is(err, fencing.ErrNotPermitted):
 	case ctx.Err() != nil:
 		err = ctx.Err()
-	case errors.Is(err, errSilent):
-		d.bePatient()
+	case errors.Is(err, errNoResponse):
+		d.raiseTimeout()
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		d.bePatient()
+		d.raiseTimeout()
 		err = fmt.Errorf("%w: %w", fencing.ErrUnreachable, context.DeadlineExceeded)
 	}
 	return &fencing.BMCError{Address: d.Address(), Err: fmt.Errorf("%s: %s: %w", d, what, err)}
 }
 
-// connect runs f in a new session. It proposes the next suite after a refusal, and tries again with a fresh
-// socket and more patience after silence.
-func (d *Driver) connect(ctx context.Context, cred credentials, f work) error {
-	order, known, timeout, limit := d.habits()
+// connect runs f in a new session. If the BMC refuses a cipher suite, connect proposes the next one. If the
+// BMC does not answer, connect retries with a new socket and a longer timeout.
+func (d *Driver) connect(ctx context.Context, cred credentials, f sessionFunc) error {
+	order, known, timeout, limit := d.connectParams()
 	ctx, giveUp := context.WithCancel(ctx)
 	defer giveUp()
 	unanswered := time.AfterFunc(limit, giveUp)
 	defer unanswered.Stop()
-	for silences := 0; ; {
+	for timeouts := 0; ; {
 		ses, err := d.login(ctx, order[0], cred, timeout, func() { unanswered.Stop() })
 		if err == nil {
 			err = d.use(ctx, ses, f)
@@ -67,10 +67,10 @@ func (d *Driver) connect(ctx context.Context, cred credentials, f work) error {
 			return ctx.Err()
 		case (refused || errors.Is(err, errSuite)) && len(order) > 1:
 			order, known = order[1:], false
-		case errors.Is(err, errSilent) && silences+1 < d.cfg.Attempts:
-			silences++
+		case errors.Is(err, errNoResponse) && timeouts+1 < d.cfg.Attempts:
+			timeouts++
 			if timeout *= 2; !known {
-				timeout = max(timeout, d.slowAnswer())
+				timeout = max(timeout, d.slowTimeout())
 			}
 			// Some devices ignore a suite that they do not know.
 			if !known && len(order) > 1 && order[0].anyPrivilege == order[1].anyPrivilege {
@@ -85,15 +85,15 @@ func (d *Driver) connect(ctx context.Context, cred credentials, f work) error {
 	}
 }
 
-// login opens a session on a fresh socket. It calls heard for each datagram from the device.
-func (d *Driver) login(ctx context.Context, s suite, cred credentials, timeout time.Duration, heard func()) (*session, error) {
+// login opens a session on a new socket. It calls onRead for each datagram from the device.
+func (d *Driver) login(ctx context.Context, s suite, cred credentials, timeout time.Duration, onRead func()) (*session, error) {
 	conn, err := d.cfg.Net.DialContext(ctx, "udp", d.addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", fencing.ErrUnreachable, err)
 	}
 	begun := time.Now()
 	stop := bind(ctx, conn)
-	ses, err := open(ctx, watchedConn{conn, heard}, s, cred, timeout)
+	ses, err := open(ctx, watchedConn{conn, onRead}, s, cred, timeout)
 	stop()
 	if err != nil {
 		_ = conn.Close()
@@ -104,12 +104,12 @@ func (d *Driver) login(ctx context.Context, s suite, cred credentials, timeout t
 }
 
 // use runs f in an open session, and then keeps or closes the session.
-func (d *Driver) use(ctx context.Context, ses *session, f work) error {
+func (d *Driver) use(ctx context.Context, ses *session, f sessionFunc) error {
 	stop := bind(ctx, ses.conn)
 	err := f(ctx, ses)
 	stop()
 	if err == nil {
-		d.learn(ses)
+		d.recordSuccess(ses)
 	}
 	d.release(ctx, ses, err)
 	return err
@@ -118,19 +118,19 @@ func (d *Driver) use(ctx context.Context, ses *session, f work) error {
 // watchedConn reports each datagram that it reads.
 type watchedConn struct {
 	net.Conn
-	heard func()
+	onRead func()
 }
 
 func (c watchedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if err == nil {
-		c.heard()
+		c.onRead()
 	}
 	return n, err
 }
 
-// bind makes a read on the socket end when the context does. The function it
-// returns unbinds, after which no more deadlines are set behind one's back.
+// bind interrupts reads on conn when ctx ends. The returned function undoes the
+// binding: once it has returned, bind no longer changes the read deadline.
 func bind(ctx context.Context, conn net.Conn) func() {
 	done := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -164,35 +164,35 @@ func (d *Driver) credentials() (credentials, error) {
 	return c, nil
 }
 
-// habits returns the suites to propose, and whether the first of them is known to
-// work; how long an answer is waited for, and how long a silent device. A device
-// whose suite is known and that is silent is not asked to negotiate again; one
-// that refuses it is, for it may have been replaced.
-func (d *Driver) habits() (order []suite, known bool, timeout, limit time.Duration) {
+// connectParams returns the suites in the order to propose them, whether the first
+// has worked before, the timeout for one response, and the time limit for a device
+// that does not answer at all. A suite that has worked is kept after a timeout, but
+// not after a refusal, because the device may have been replaced.
+func (d *Driver) connectParams() (order []suite, known bool, timeout, limit time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	timeout, limit = d.patience, d.cfg.Timeout
+	timeout, limit = d.responseTimeout, d.cfg.Timeout
 	if timeout > d.cfg.PacketTimeout {
-		limit = min(SessionMax, max(limit, answers*timeout))
+		limit = min(SessionMax, max(limit, responsesPerCall*timeout))
 	}
 	if !d.known {
-		// A slow device must not look unreachable at first contact: leave time for a patient second attempt.
+		// A slow device must not look unreachable at first contact: leave time for a second, longer attempt.
 		limit = min(SessionMax, max(limit, 7*d.cfg.PacketTimeout))
 	}
 	others := slices.DeleteFunc(slices.Clone(d.suites), func(s suite) bool { return s == d.first })
 	return append([]suite{d.first}, others...), d.known, timeout, limit
 }
 
-// slowAnswer is how long an answer is waited for once the usual timeout has passed.
-func (d *Driver) slowAnswer() time.Duration { return min(patienceMax, 5*d.cfg.PacketTimeout) }
+// slowTimeout returns the response timeout to use once the usual one has expired.
+func (d *Driver) slowTimeout() time.Duration { return min(responseTimeoutMax, 5*d.cfg.PacketTimeout) }
 
-// learn keeps the suite that worked, and the patience that the device needs.
-func (d *Driver) learn(ses *session) {
+// recordSuccess remembers the suite that worked, and adapts the response timeout to the slowest response.
+func (d *Driver) recordSuccess(ses *session) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.first, d.known = ses.suite, true
-	d.patience = max(d.cfg.PacketTimeout, min(2*ses.slowest, patienceMax))
-	ses.timeout = d.patience
+	d.responseTimeout = max(d.cfg.PacketTimeout, min(2*ses.slowest, responseTimeoutMax))
+	ses.timeout = d.responseTimeout
 }
 
 // loginFailed makes the next call start with another proposal if this one may be why the user was refused. The
@@ -208,9 +208,9 @@ func (d *Driver) loginFailed(s suite, err error) {
 	}
 }
 
-// bePatient makes the next call more patient than the one that timed out.
-func (d *Driver) bePatient() {
+// raiseTimeout doubles the response timeout for the next call, up to responseTimeoutMax.
+func (d *Driver) raiseTimeout() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.patience = max(d.patience, min(2*d.patience, patienceMax))
+	d.responseTimeout = max(d.responseTimeout, min(2*d.responseTimeout, responseTimeoutMax))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/types"
 )
 
-// request is a command of go-ipmi's.
+// request is implemented by go-ipmi's request types.
 type request interface {
 	Pack() []byte
 	Command() types.Command
@@ -31,7 +31,7 @@ func (s *session) command(ctx context.Context, req request) ([]byte, error) {
 func (s *session) query(ctx context.Context, req request, limit time.Duration) ([]byte, error) {
 	begun, waiting := time.Now(), unanswered{}
 	res, err := s.send(ctx, req, s.timeout, waiting)
-	if errors.Is(err, errSilent) && s.timeout < limit {
+	if errors.Is(err, errNoResponse) && s.timeout < limit {
 		res, err = s.send(ctx, &app.GetDeviceIDRequest{}, limit-s.timeout, waiting)
 		if err == nil && res.RequesterSequence == s.requests {
 			delete(waiting, s.requests)

@@ -1,12 +1,12 @@
-// Package ipmi is the fence driver for boards that speak IPMI 2.0 over the
-// network (RMCP+).
+// Package ipmi is the fence driver for BMCs that support IPMI 2.0 over LAN (RMCP+).
 //
-// Each call is one session on one fresh socket, unless Config.KeepSession keeps
-// that of a slow device. The cipher suite is 17, or 3 where the device refuses
-// 17; what worked is kept per device. The privilege is Operator by default. A
-// call tells a silent device (ErrUnreachable) from one that refuses the
-// credentials (ErrAuth), from one without a free session (ErrBusy), and takes
-// nothing for an answer that is not authentic.
+// Each call opens one session on a new socket, unless Config.KeepSession keeps the
+// session of a slow device open. The driver uses cipher suite 17, falls back to 3,
+// and remembers which suite worked. It requests Operator privilege by default.
+//
+// Errors distinguish a device that does not answer (ErrUnreachable), one that
+// rejects the credentials (ErrAuth) and one without a free session (ErrBusy).
+// Responses to commands are ignored unless they are authenticated.
 package ipmi
 
 import (
@@ -26,23 +26,23 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// SessionMax bounds every call, without closing the session (300 ms).
+// SessionMax bounds every call, excluding the logout (300 ms).
 const SessionMax = 25 * time.Second
 
 const (
 	defaultPort = 623
-	// closeTimeout is how long the goodbye may take.
+	// closeTimeout bounds the logout.
 	closeTimeout = 300 * time.Millisecond
-	// patienceMax is the most that a slow device is given for one answer. Those
-	// that are known need 3 s.
-	patienceMax = 4 * time.Second
-	// answers is how many answers a session needs, and one to spare.
-	answers     = 6
-	usernameMax = 16 // of IPMI
-	passwordMax = 20 // of IPMI 2.0
-	kgMax       = 20
-	identifyFor = 15 // seconds that the identify light blinks
-	identifyMax = 255
+	// responseTimeoutMax caps the adaptive timeout for one response. The slowest
+	// known devices need 3 s.
+	responseTimeoutMax = 4 * time.Second
+	// responsesPerCall is the number of responses that a call needs, plus one as a margin.
+	responsesPerCall = 6
+	usernameMax      = 16 // limit set by IPMI
+	passwordMax      = 20 // limit set by IPMI 2.0
+	kgMax            = 20
+	identifyFor      = 15 // seconds that the identify light blinks
+	identifyMax      = 255
 )
 
 // Config describes one device.
@@ -54,11 +54,11 @@ type Config struct {
 	Address string
 	// Username is 1 to 16 bytes.
 	Username string
-	// Password is asked for each session, so that a changed file is noticed.
-	// It gives at most 20 bytes. What it returns is never logged or put into
-	// an error.
+	// Password returns the password, at most 20 bytes. Every call invokes it, so
+	// that a changed password file takes effect. The password never appears in a
+	// log or an error.
 	Password func() (string, error)
-	// KG gives the BMC key for two-key logins, at most 20 bytes; nil for none.
+	// KG returns the BMC key for two-key logins, at most 20 bytes. It may be nil.
 	KG func() ([]byte, error)
 	// Suites are the cipher suites to try, in order: 17, 3 or both. By
 	// default 17, then 3.
@@ -66,13 +66,13 @@ type Config struct {
 	// PacketTimeout is how long one answer may take at the first attempt, by
 	// default 800 ms. It at least doubles with each further attempt.
 	PacketTimeout time.Duration
-	// Attempts is how many fresh sessions a call may use when answers do not
-	// come, by default 3.
+	// Attempts is the number of sessions that a call may try if responses time
+	// out, by default 3.
 	Attempts int
 	// Timeout bounds a call in which the device does not answer at all; by default
-	// 10 s. Once it has answered, the call may take SessionMax. After a call that
-	// timed out the next one is more patient, up to 4 s for an answer and SessionMax
-	// in all, until the device has shown that it is quick. Until a call has
+	// 10 s. Once the device has answered, the call may take SessionMax. After a call
+	// has timed out, later calls wait longer (up to 4 s per response and SessionMax
+	// in total) until the device responds quickly again. Until a call has
 	// succeeded, the bound is at least 7 times PacketTimeout.
 	Timeout time.Duration
 	// Administrator requests that privilege instead of Operator, for devices that
@@ -87,21 +87,21 @@ type Config struct {
 	KeepSession bool
 }
 
-// Driver is a fencing.Driver for one device. It is safe for use by several
-// goroutines, but devices are not: see fencing.Gate.
+// Driver is a fencing.Driver for one device. It is safe for concurrent use, but
+// BMCs handle concurrent calls badly; see fencing.Gate.
 type Driver struct {
 	cfg    Config
 	addr   netip.AddrPort
 	suites []suite // in the order in which they are proposed
 	slot   *slot.Slot[session]
 
-	mu        sync.Mutex
-	first     suite         // is proposed before the others
-	known     bool          // first has worked
-	patience  time.Duration // for one answer at the first attempt
-	slow      bool          // the last call left its session open
-	heldUntil time.Time
-	renewAt   time.Time // sessions that were opened before this are not reused
+	mu              sync.Mutex
+	first           suite         // the suite to propose first
+	known           bool          // that suite has worked before
+	responseTimeout time.Duration // for one response in a call's first attempt
+	slow            bool          // the last call left its session open
+	heldUntil       time.Time
+	renewAt         time.Time // sessions that were opened before this are not reused
 }
 
 var (
@@ -109,7 +109,7 @@ var (
 	_ fencing.Lamp   = (*Driver)(nil)
 )
 
-// New checks the configuration and makes a driver. It does not talk to the device.
+// New validates the configuration and returns a driver. It does not contact the device.
 func New(cfg Config) (*Driver, error) {
 	addr, err := netx.AddrPort(cfg.Address, defaultPort)
 	if err != nil {
@@ -136,7 +136,7 @@ func New(cfg Config) (*Driver, error) {
 	if cfg.PacketTimeout < 0 || cfg.Attempts < 0 || cfg.Timeout < cfg.PacketTimeout || cfg.Timeout > SessionMax {
 		return nil, fmt.Errorf("ipmi: want packet timeout <= timeout <= %s and at least 1 attempt", SessionMax)
 	}
-	d := &Driver{cfg: cfg, addr: addr, patience: cfg.PacketTimeout, slot: slot.New(logout)}
+	d := &Driver{cfg: cfg, addr: addr, responseTimeout: cfg.PacketTimeout, slot: slot.New(logout)}
 	for _, id := range cfg.Suites {
 		s, ok := knownSuite(id)
 		if !ok {
@@ -152,22 +152,22 @@ func New(cfg Config) (*Driver, error) {
 	return d, nil
 }
 
-// Address returns the device's address and port in one normal form: the key
-// for fencing.Gate and fencing.CrossCheck.
+// Address returns the device's address and port in canonical form, which is the
+// key for fencing.Gate and fencing.CrossCheck.
 func (d *Driver) Address() string {
 	return netip.AddrPortFrom(d.addr.Addr().Unmap(), d.addr.Port()).String()
 }
 
-// String names the board, without its credentials.
+// String names the BMC, without its credentials.
 func (d *Driver) String() string { return "ipmi " + d.Address() }
 
 // Power reads the chassis power state.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
-		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, d.slowAnswer())
+		data, err := s.query(ctx, &chassis.GetChassisStatusRequest{}, d.slowTimeout())
 		switch {
-		case errors.Is(err, fencing.ErrBusy): // it let us in, and might still take a command
+		case errors.Is(err, fencing.ErrBusy): // The login worked, so the BMC might still accept a command.
 			return fmt.Errorf("%w: %s", fencing.ErrNoState, err.Error())
 		case err != nil:
 			return err
@@ -180,7 +180,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 		if res.PowerIsOn {
 			r.State = haven.PowerOn
 		}
-		r.GUID, r.Restore = fencing.NewGUID(s.guid), restores(res.PowerRestorePolicy)
+		r.GUID, r.Restore = fencing.NewGUID(s.guid), restorePolicy(res.PowerRestorePolicy)
 		r.Finish = time.Now()
 		return nil
 	})
@@ -190,9 +190,9 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-// restores reads the power restore policy: two bits, of which the fourth value says
-// that it is not known.
-func restores(p chassis.PowerRestorePolicy) fencing.Restore {
+// restorePolicy converts IPMI's two-bit power restore policy. The fourth value means
+// unknown, and yields the empty string.
+func restorePolicy(p chassis.PowerRestorePolicy) fencing.Restore {
 	switch p & 3 {
 	case chassis.PowerRestorePolicyAlwaysOff:
 		return fencing.RestoreStayOff
@@ -204,8 +204,8 @@ func restores(p chassis.PowerRestorePolicy) fencing.Restore {
 	return ""
 }
 
-// Set sends one power command: off is the hard power-off, never the graceful
-// one.
+// Set sends one power command. ActionOff is a hard power-off, never a graceful
+// shutdown.
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	var req request
 	switch action {
@@ -227,7 +227,7 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 			err = permit.Check(ctx)
 		}
 		if err != nil && sent {
-			// A refusal would say that nothing went out, and nobody knows.
+			// Do not wrap err: it would imply that no command was sent, but an earlier attempt may have arrived.
 			return fmt.Errorf("%w: no response to the command, and resending it was not permitted: %s", fencing.ErrUnreachable, err.Error())
 		} else if err != nil {
 			return err
@@ -238,7 +238,7 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 	})
 }
 
-// Light makes the identify light blink for up to 255 s, or puts it out.
+// Light blinks the identify light for up to 255 s. A length of zero turns it off.
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	seconds := (length + time.Second - 1) / time.Second
 	if length < 0 || seconds > identifyMax {
@@ -253,8 +253,8 @@ func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing
 	})
 }
 
-// Identity returns the system GUID: the one of the handshake, or, where the
-// device leaves that empty, the one it tells when asked.
+// Identity returns the system GUID from the handshake or, if that is empty, from
+// the Get System GUID command.
 func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 	var id fencing.GUID
 	err := d.do(ctx, "read guid", func(ctx context.Context, s *session) error {
@@ -263,7 +263,7 @@ func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 		}
 		data, err := s.command(ctx, &app.GetSystemGUIDRequest{})
 		if errors.Is(err, fencing.ErrUnsupported) || errors.Is(err, fencing.ErrRejected) {
-			return nil // many boards have none
+			return nil // Many BMCs have no GUID.
 		}
 		if err != nil {
 			return err

@@ -25,7 +25,7 @@ const secret = "s3cret-pa55word!"
 
 var guid = [16]byte{0xa1, 0x23, 0x45, 0x67, 0x89, 0xab, 0xcd, 0xef, 0xa1, 0x23, 0x45, 0x67, 0x89, 0xab, 0xcd, 0x01}
 
-func board(t testing.TB, change func(*ipmitest.Config)) *ipmitest.BMC {
+func startBMC(t testing.TB, change func(*ipmitest.Config)) *ipmitest.BMC {
 	t.Helper()
 	cfg := ipmitest.Config{
 		Accounts: []ipmitest.Account{
@@ -46,7 +46,7 @@ func board(t testing.TB, change func(*ipmitest.Config)) *ipmitest.BMC {
 	return b
 }
 
-// driver makes a patient driver: on a loaded machine an answer may be late.
+// driver returns a driver with long timeouts, because responses may be late on a loaded machine.
 func driver(t testing.TB, addr string, change func(*ipmi.Config)) *ipmi.Driver {
 	t.Helper()
 	cfg := ipmi.Config{
@@ -67,7 +67,7 @@ func driver(t testing.TB, addr string, change func(*ipmi.Config)) *ipmi.Driver {
 	return d
 }
 
-// hasty makes a driver that takes short silence for silence.
+// hasty sets a short packet timeout.
 func hasty(cfg *ipmi.Config) { cfg.PacketTimeout, cfg.Timeout = 200*time.Millisecond, 20*time.Second }
 
 func wantPower(t *testing.T, d *ipmi.Driver, want haven.PowerState) fencing.Reading {
@@ -82,7 +82,7 @@ func wantPower(t *testing.T, d *ipmi.Driver, want haven.PowerState) fencing.Read
 func TestPowerAndSet(t *testing.T) {
 	for _, suite := range []int{17, 3} {
 		t.Run(fmt.Sprint("suite ", suite), func(t *testing.T) {
-			b := board(t, func(c *ipmitest.Config) { c.Suites = []int{suite} })
+			b := startBMC(t, func(c *ipmitest.Config) { c.Suites = []int{suite} })
 			d := driver(t, b.Addr(), nil)
 			before := time.Now()
 			r := wantPower(t, d, haven.PowerOn)
@@ -149,11 +149,11 @@ func TestAddress(t *testing.T) {
 	}
 }
 
-// Suite 17 is tried first, 3 only when 17 is refused or met with silence; what
-// worked is kept.
+// Suite 17 is tried first, and 3 only if 17 is refused or ignored. The working suite is
+// remembered.
 func TestSuiteNegotiation(t *testing.T) {
 	t.Run("refused", func(t *testing.T) {
-		b := board(t, func(c *ipmitest.Config) { c.Suites = []int{3} })
+		b := startBMC(t, func(c *ipmitest.Config) { c.Suites = []int{3} })
 		d := driver(t, b.Addr(), nil)
 		wantPower(t, d, haven.PowerOn)
 		if n := b.Logins(); n != 2 {
@@ -165,7 +165,7 @@ func TestSuiteNegotiation(t *testing.T) {
 		}
 	})
 	t.Run("met with silence", func(t *testing.T) {
-		b := board(t, nil)
+		b := startBMC(t, nil)
 		b.SetFaults(func(f *ipmitest.Faults) {
 			f.Rewrite = func(p []byte) [][]byte {
 				if p[5] == 0x11 && p[16+12+4] == 3 { // an Open Session Response for SHA-256
@@ -183,7 +183,7 @@ func TestSuiteNegotiation(t *testing.T) {
 		}
 	})
 	t.Run("board replaced", func(t *testing.T) {
-		old := board(t, nil)
+		old := startBMC(t, nil)
 		d := driver(t, old.Addr(), nil)
 		wantPower(t, d, haven.PowerOn)
 		addr := old.Addr()
@@ -196,7 +196,7 @@ func TestSuiteNegotiation(t *testing.T) {
 		wantPower(t, d, haven.PowerOn)
 	})
 	t.Run("neither", func(t *testing.T) {
-		b := board(t, func(c *ipmitest.Config) { c.Suites = []int{3} })
+		b := startBMC(t, func(c *ipmitest.Config) { c.Suites = []int{3} })
 		d := driver(t, b.Addr(), func(c *ipmi.Config) { c.Suites = []int{17} })
 		if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrUnsupported) {
 			t.Errorf("err = %v", err)
@@ -204,8 +204,7 @@ func TestSuiteNegotiation(t *testing.T) {
 	})
 }
 
-// Every timeout that may be configured makes a driver: one that is shorter than the usual
-// patience for a packet, too.
+// Every configurable timeout is accepted, including one below the default packet timeout.
 func TestShortTimeout(t *testing.T) {
 	cfg := ipmi.Config{Net: netx.Real{}, Address: "127.0.0.1", Username: "u", Password: func() (string, error) { return "", nil }}
 	for _, cfg.Timeout = range []time.Duration{200 * time.Millisecond, ipmi.SessionMax} {
@@ -215,15 +214,15 @@ func TestShortTimeout(t *testing.T) {
 	}
 }
 
-// Suite 0 authenticates nobody: it cannot be configured, and a device or
-// somebody on the wire cannot talk the driver into it.
+// Suite 0 has no authentication. It cannot be configured, and neither the device nor a
+// man in the middle can negotiate it.
 func TestNeverSuiteZero(t *testing.T) {
 	for _, id := range []int{0, 1, 2, 6, 18} {
 		if _, err := ipmi.New(ipmi.Config{Net: netx.Real{}, Address: "127.0.0.1", Username: "u", Password: func() (string, error) { return "", nil }, Suites: []int{id}}); err == nil {
 			t.Errorf("suite %d was accepted", id)
 		}
 	}
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	b.SetFaults(func(f *ipmitest.Faults) {
 		f.Rewrite = func(p []byte) [][]byte {
 			if p[5] == 0x11 {
@@ -262,7 +261,7 @@ func TestRefusals(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			b := board(t, tt.board)
+			b := startBMC(t, tt.board)
 			if tt.faults != nil {
 				b.SetFaults(tt.faults)
 			}
@@ -293,12 +292,12 @@ func password(p string) func(*ipmi.Config) {
 	return func(c *ipmi.Config) { c.Password = func() (string, error) { return p, nil } }
 }
 
-// Both keys must be right, with either suite, whatever bytes the board's key has.
+// Both keys must be right, with either suite, whatever bytes the BMC's key has.
 func TestTwoKeyLogin(t *testing.T) {
 	keys := [][]byte{[]byte("board key"), {0xff, 0, 1, 0}, []byte("twenty bytes it has.")}
 	for _, suite := range []int{17, 3} {
 		for i, key := range keys {
-			b := board(t, func(c *ipmitest.Config) { c.KG, c.Suites = key, []int{suite} })
+			b := startBMC(t, func(c *ipmitest.Config) { c.KG, c.Suites = key, []int{suite} })
 			kg := key
 			d := driver(t, b.Addr(), func(c *ipmi.Config) { c.KG = func() ([]byte, error) { return kg, nil } })
 			wantPower(t, d, haven.PowerOn)
@@ -308,16 +307,16 @@ func TestTwoKeyLogin(t *testing.T) {
 			}
 		}
 	}
-	without := board(t, nil)
+	without := startBMC(t, nil)
 	d := driver(t, without.Addr(), func(c *ipmi.Config) { c.KG = func() ([]byte, error) { return keys[0], nil } })
 	if _, err := d.Power(t.Context()); !errors.Is(err, fencing.ErrAuth) {
 		t.Errorf("a key for a board that has none: %v", err)
 	}
 }
 
-// The light blinks for as long as was asked, and is put out.
+// The light blinks for the requested time, and can be turned off.
 func TestLight(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b.Addr(), nil)
 	gate := fencing.NewGate()
 	lamp := gate.Fence(d.Address(), d).(fencing.Lamp)
@@ -344,7 +343,7 @@ func TestLight(t *testing.T) {
 }
 
 func TestOnlySingleCommandsAreSet(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b.Addr(), nil)
 	for _, a := range []haven.FenceAction{haven.ActionReboot, haven.ActionNone, haven.ActionStatus, haven.ActionTest, "frob"} {
 		if err := d.Set(t.Context(), a, nil); !errors.Is(err, fencing.ErrUnsupported) {
@@ -356,10 +355,10 @@ func TestOnlySingleCommandsAreSet(t *testing.T) {
 	}
 }
 
-// A silent device is unreachable, never unauthorised, and contexts end calls
-// under their own names.
-func TestSilence(t *testing.T) {
-	b := board(t, nil)
+// A device that does not answer yields ErrUnreachable, never ErrAuth. A call whose context
+// ends returns the context's error.
+func TestSilentBMCIsUnreachable(t *testing.T) {
+	b := startBMC(t, nil)
 	b.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
 	t.Run("timeouts", func(t *testing.T) {
 		_, err := driver(t, b.Addr(), hasty).Power(t.Context())
@@ -388,7 +387,7 @@ func TestSilence(t *testing.T) {
 		}
 	})
 	t.Run("port closed", func(t *testing.T) {
-		closed := board(t, nil)
+		closed := startBMC(t, nil)
 		_ = closed.Close()
 		if _, err := driver(t, closed.Addr(), nil).Power(t.Context()); !errors.Is(err, fencing.ErrUnreachable) {
 			t.Errorf("err = %v", err)
@@ -408,12 +407,12 @@ func (noNetwork) DialContext(context.Context, string, string) (net.Conn, error) 
 	return nil, errors.New("network is unreachable")
 }
 
-// Lost and late packets cost a fresh session, whichever packet it is; an
-// answer to an earlier one is never taken for that to a later one.
+// Any lost or late packet leads to a new session. A late response is never matched to a
+// later request.
 func TestLossAndDelay(t *testing.T) {
 	for n := range 6 {
 		t.Run(fmt.Sprint("answer lost: ", n), func(t *testing.T) {
-			b := board(t, nil)
+			b := startBMC(t, nil)
 			var sent atomic.Int32
 			b.SetFaults(func(f *ipmitest.Faults) {
 				f.Rewrite = func(p []byte) [][]byte {
@@ -428,7 +427,7 @@ func TestLossAndDelay(t *testing.T) {
 		})
 	}
 	t.Run("slower than the first timeout", func(t *testing.T) {
-		b := board(t, nil)
+		b := startBMC(t, nil)
 		b.SetFaults(func(f *ipmitest.Faults) { f.Delay = 150 * time.Millisecond })
 		d := driver(t, b.Addr(), func(c *ipmi.Config) {
 			c.PacketTimeout, c.Attempts, c.Timeout = 100*time.Millisecond, 5, 25*time.Second
@@ -436,7 +435,7 @@ func TestLossAndDelay(t *testing.T) {
 		wantPower(t, d, haven.PowerOn)
 	})
 	t.Run("every answer comes three times", func(t *testing.T) {
-		b := board(t, nil)
+		b := startBMC(t, nil)
 		b.SetFaults(func(f *ipmitest.Faults) { f.Rewrite = func(p []byte) [][]byte { return [][]byte{p, p, p} } })
 		d := driver(t, b.Addr(), nil)
 		for range 5 {
@@ -444,7 +443,7 @@ func TestLossAndDelay(t *testing.T) {
 		}
 	})
 	t.Run("answer to the command lost", func(t *testing.T) {
-		b := board(t, nil)
+		b := startBMC(t, nil)
 		b.SetFaults(func(f *ipmitest.Faults) { f.LoseCommandReply = true })
 		d := driver(t, b.Addr(), hasty)
 		if err := d.Set(t.Context(), haven.ActionOff, nil); !errors.Is(err, fencing.ErrUnreachable) {
@@ -454,7 +453,7 @@ func TestLossAndDelay(t *testing.T) {
 		wantPower(t, driver(t, b.Addr(), nil), haven.PowerOff)
 	})
 	t.Run("firmware restarts between calls", func(t *testing.T) {
-		b := board(t, nil)
+		b := startBMC(t, nil)
 		d := driver(t, b.Addr(), nil)
 		wantPower(t, d, haven.PowerOn)
 		if err := b.Restart(); err != nil {
@@ -466,7 +465,7 @@ func TestLossAndDelay(t *testing.T) {
 
 // P3: the permit is asked when the session is open, before each command.
 func TestPermit(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b.Addr(), nil)
 	asked := 0
 	denied := errors.New("lost the lead")
@@ -489,8 +488,8 @@ func TestPermit(t *testing.T) {
 	if n := len(b.Commands()); n < 2 || asked < n {
 		t.Errorf("%d commands with %d permits", n, asked)
 	}
-	// A command went out, its answer is lost, and the permit is withdrawn before it is
-	// sent again: nobody is told that nothing was sent.
+	// The response to a command is lost, and the permit is withdrawn before the retry. The
+	// error must not claim that nothing was sent.
 	asked = 0
 	before := len(b.Commands())
 	b.SetFaults(func(f *ipmitest.Faults) { *f = ipmitest.Faults{LoseCommandReply: true} })
@@ -509,7 +508,7 @@ func TestPermit(t *testing.T) {
 func TestPasswordIsNeverShown(t *testing.T) {
 	var out bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	faults := []func(*ipmitest.Faults){
 		func(*ipmitest.Faults) {},
 		func(f *ipmitest.Faults) { f.Dead = true },
@@ -543,10 +542,10 @@ func TestPasswordIsNeverShown(t *testing.T) {
 	}
 }
 
-// P8: no call leaves a goroutine, a socket or a session slot behind. The board
-// has four slots, as small boards do.
+// P8: no call leaves a goroutine, a socket or a session slot behind. The BMC
+// has four slots, as small BMCs do.
 func TestNothingLeaks(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	good := driver(t, b.Addr(), nil)
 	wrong := driver(t, b.Addr(), password("wrong"))
 	viewer := driver(t, b.Addr(), func(c *ipmi.Config) { c.Username = "viewer" })
@@ -563,7 +562,7 @@ func TestNothingLeaks(t *testing.T) {
 			_, _ = viewer.Power(t.Context())
 		case 4:
 			b.SetFaults(func(f *ipmitest.Faults) { f.Dead = true })
-			_, _ = driver(t, b.Addr(), impatient).Power(t.Context()) // one that goes on would learn patience
+			_, _ = driver(t, b.Addr(), impatient).Power(t.Context()) // A reused driver would raise its timeout.
 			b.SetFaults(func(f *ipmitest.Faults) { f.Dead = false })
 		}
 	}
@@ -594,7 +593,7 @@ func openFiles(t *testing.T) int {
 
 // P4: another BMC takes over the address between a reading and the command.
 func TestCommandChecksGUID(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b.Addr(), nil)
 	expectPresent := func() context.Context {
 		r, err := d.Power(t.Context())

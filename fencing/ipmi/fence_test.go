@@ -13,8 +13,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 )
 
-// quickPolicy is the default one with less patience, so that the cases that
-// end in nothing end soon.
+// quickPolicy is the default policy with shorter timeouts, so that failing cases end soon.
 func quickPolicy() fencing.Policy {
 	p := fencing.DefaultPolicy()
 	p.Resend, p.Sends, p.Settle, p.Total = 600*time.Millisecond, 3, time.Second, 15*time.Second
@@ -22,8 +21,8 @@ func quickPolicy() fencing.Policy {
 	return p
 }
 
-// The whole way over the wire: what is proved off is off, unless the board
-// itself lies; and a board that cannot be believed proves nothing.
+// End to end: a host that is proved off is off, unless the BMC reports a false state. An
+// unreliable BMC yields no proof.
 func TestFenceOverTheWire(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -57,7 +56,7 @@ func TestFenceOverTheWire(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, func(c *ipmitest.Config) {
+			b := startBMC(t, func(c *ipmitest.Config) {
 				c.Off = tt.off
 				if tt.config != nil {
 					tt.config(c)
@@ -82,9 +81,9 @@ func TestFenceOverTheWire(t *testing.T) {
 	}
 }
 
-// What is read early is a proof only of a device that is known.
+// A reading taken before fencing is a proof only if the device is trusted.
 func TestEarlyReadingOverTheWire(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b.Addr(), nil)
 	trust := &fencing.Trust{}
 	trust.Alive("boot", time.Now())
@@ -111,7 +110,7 @@ func TestEarlyReadingOverTheWire(t *testing.T) {
 }
 
 func BenchmarkReading(b *testing.B) {
-	bmc := board(b, nil)
+	bmc := startBMC(b, nil)
 	d := driver(b, bmc.Addr(), nil)
 	for b.Loop() {
 		if _, err := d.Power(context.Background()); err != nil {
@@ -121,9 +120,9 @@ func BenchmarkReading(b *testing.B) {
 }
 
 // BenchmarkOffToProof is the time from the decision to fence to the proof, on
-// a board that obeys at once: read, off, and two readings 300 ms apart.
+// a BMC that obeys at once: read, off, and two readings 300 ms apart.
 func BenchmarkOffToProof(b *testing.B) {
-	bmc := board(b, nil)
+	bmc := startBMC(b, nil)
 	d := driver(b, bmc.Addr(), nil)
 	for b.Loop() {
 		bmc.SetPower(true)

@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing/ipmi/ipmitest"
 )
 
-// statusOff is the answer to Get Chassis Status that says "off", for every
+// statusOff is the answer to Get Chassis Status that says "off", forevery
 // request number that a short session may use.
 func statusOff(requests ...uint8) [][]byte {
 	var out [][]byte
@@ -45,8 +45,8 @@ func forgeries(genuine []byte) [][]byte {
 		flipped[len(flipped)-1] ^= 1
 		out = append(out, flipped)
 	}
-	// Flags of a sealed packet around rubbish of all lengths: what is decrypted
-	// before it is checked runs past its end.
+	// Garbage of every length, flagged as sealed. Decrypting it before verifying it would
+	// read past its end.
 	both := types.PayloadFlagAuthenticated | types.PayloadFlagEncrypted
 	rng := rand.New(rand.NewPCG(1, 2))
 	for n := range 70 {
@@ -60,11 +60,11 @@ func forgeries(genuine []byte) [][]byte {
 }
 
 // P2: only an authentic answer says "off". A forger who sees each answer of
-// the board and sends any number of datagrams before it changes nothing, and
+// the BMC and sends any number of datagrams before it changes nothing, and
 // does not bring the process down.
 func TestForgedReplies(t *testing.T) {
 	for _, suite := range []int{17, 3} {
-		b := board(t, func(c *ipmitest.Config) { c.Suites = []int{suite} })
+		b := startBMC(t, func(c *ipmitest.Config) { c.Suites = []int{suite} })
 		b.SetFaults(func(f *ipmitest.Faults) {
 			f.Rewrite = func(p []byte) [][]byte { return append(forgeries(p), p) }
 		})
@@ -79,7 +79,7 @@ func TestForgedReplies(t *testing.T) {
 // takes an unauthenticated datagram for an answer. If this test fails after
 // an upgrade, the library has learnt to check, and session.go can shrink.
 func TestLibraryClientBelievesForgedReplies(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	addr := netip.MustParseAddrPort(b.Addr())
 	c, err := client.NewClient(addr.Addr().String(), int(addr.Port()), "haven", secret)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/types"
 )
 
-// scripted is a socket on which a board answers each packet with one more datagram.
+// scripted is a socket that answers each packet with one scripted datagram.
 type scripted struct {
 	net.Conn
 	answer func(sent []byte) []byte
@@ -30,9 +30,8 @@ func (c *scripted) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// FuzzHandshake: whoever does not know the password opens no session, whatever is
-// answered to the messages of the handshake. The answers have the right header, tag and
-// session, which a fuzzer does not find.
+// FuzzHandshake checks that no handshake succeeds with a peer that lacks the password. The
+// test supplies the right header, tag and session ID, which the fuzzer would not find.
 func FuzzHandshake(f *testing.F) {
 	f.Add([]byte{0, 4, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 8, 3, 0, 0, 0, 1, 0, 0, 8, 4, 0, 0, 0, 2, 0, 0, 8, 1, 0, 0, 0}, make([]byte, 72), make([]byte, 24), true)
 	f.Add([]byte{0, 4, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 8, 1, 0, 0, 0, 1, 0, 0, 8, 1, 0, 0, 0, 2, 0, 0, 8, 1, 0, 0, 0}, make([]byte, 60), make([]byte, 20), false)
@@ -68,8 +67,8 @@ func FuzzHandshake(f *testing.F) {
 	})
 }
 
-// FuzzReply: what an authentic board answers to a command is taken only when it
-// answers this very command, and a seal that is damaged anywhere is none.
+// FuzzReply checks that an authentic response is accepted only for the matching command,
+// and that a packet with any signed byte damaged is rejected.
 func FuzzReply(f *testing.F) {
 	off := protocol.BuildIPMIResponse(0x00, 0x01, 1, 0x00, []byte{0, 0, 0, 0})
 	f.Add(off, 0, byte(0))
@@ -92,7 +91,7 @@ func FuzzReply(f *testing.F) {
 		if flip != 0 && at >= 0 {
 			damaged := append([]byte(nil), packet...)
 			damaged[at%len(damaged)] ^= flip
-			// The first four octets are not signed, and mean nothing but the protocol.
+			// The first four bytes only identify the protocol, and are not signed.
 			if _, ok := ours.unseal(damaged); ok && at%len(damaged) >= rmcpHeader {
 				t.Fatalf("octet %d was changed, and nobody saw it", at%len(damaged))
 			}
@@ -102,7 +101,7 @@ func FuzzReply(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// The header of a message, and a sum over what follows it, which some boards leave out.
+		// The header of a message, and a sum over what follows it, which some BMCs leave out.
 		if len(plain) < 7 || plain[1]>>2 != 0x01 || plain[4]>>2 != 1 || plain[5] != 0x01 || plain[6] != 0 || len(data) != max(0, len(plain)-8) {
 			t.Fatalf("%x was taken for an answer with the data %x", plain, data)
 		}

@@ -15,13 +15,13 @@ const (
 	// renewAfter is the age at which a held session is replaced. Only a login finds a password that was
 	// changed at the device, or a GUID that has appeared.
 	renewAfter = 5 * time.Minute
-	// commandsSpare is the most that a call and the logout send.
+	// commandsSpare is the maximum number of commands that one call and the logout send.
 	commandsSpare = 4
 )
 
-// Hold makes the calls of the next length of time leave their session open until then, so that a reading in
-// an emergency needs no login. It returns false, and has no effect, unless Config.KeepSession is set and the
-// last call had a working session whose login was slow.
+// Hold makes calls leave their session open until length from now, so that a power reading during a failover
+// needs no login. It returns false, and has no effect, unless Config.KeepSession is set and the last call had
+// a working session whose login was slow.
 //
 // Hold sends nothing. Follow it with a call, and repeat both well within the 60 s after which a device drops
 // an idle session.
@@ -35,7 +35,7 @@ func (d *Driver) Hold(length time.Duration) bool {
 	return d.slow
 }
 
-// Close closes the session that is kept, if any. Later calls work, and keep none.
+// Close closes the kept session, if any. Later calls still work, but keep no session open.
 func (d *Driver) Close() error {
 	d.slot.Close()
 	return nil

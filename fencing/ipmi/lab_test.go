@@ -56,7 +56,7 @@ func simulator(t *testing.T, kg []byte) *ipmitest.Sim {
 	}
 }
 
-// ipmitool runs the tool against a board, as an operator.
+// ipmitool runs the tool against a BMC, as an operator.
 func ipmitool(t *testing.T, addr, suite string, args ...string) string {
 	t.Helper()
 	if _, err := exec.LookPath("ipmitool"); err != nil {
@@ -76,9 +76,8 @@ func ipmitool(t *testing.T, addr, suite string, args ...string) string {
 	return string(out)
 }
 
-// TestLabSecondReader holds what the driver says of a board that is not ours
-// against what ipmitool says of it, and the chassis itself, after each change that
-// either of them makes.
+// TestLabSecondReader compares the driver's readings of ipmi_sim with those of ipmitool
+// and with the real state, after each change that either client makes.
 func TestLabSecondReader(t *testing.T) {
 	kg := []byte("kg-of-the-lab")
 	for _, tt := range []struct {
@@ -155,8 +154,8 @@ func TestLabIPMISim(t *testing.T) {
 		}
 	})
 	t.Run("what a weak account's test says is what its command meets", func(t *testing.T) {
-		// This simulator gives a session whatever level it asks for, the user's own
-		// limit aside. A test must not warn of what would work, nor the reverse.
+		// This simulator grants any requested privilege, regardless of the user's limit. A device
+		// test must warn exactly when a power command would fail.
 		weak := driver(t, addr, func(c *ipmi.Config) { c.Username = "viewer" })
 		_, tested := weak.Power(t.Context())
 		commanded := weak.Set(t.Context(), haven.ActionOn, nil)
@@ -192,11 +191,11 @@ func TestLabIPMISim(t *testing.T) {
 	})
 }
 
-// The board of the tests and of the demo is one that ipmitool can talk to.
+// ipmitool can talk to the BMC that the tests and the demo use.
 func TestLabIPMITool(t *testing.T) {
 	kg := []byte("board key")
 	for _, key := range [][]byte{nil, kg} {
-		b := board(t, func(c *ipmitest.Config) { c.KG = key })
+		b := startBMC(t, func(c *ipmitest.Config) { c.KG = key })
 		var two []string
 		if key != nil {
 			two = []string{"-k", string(key)}

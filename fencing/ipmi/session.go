@@ -34,11 +34,11 @@ const (
 	commandsMax = 60
 )
 
-// errSilent is returned when no acceptable answer came within the timeout of
-// one packet. It may be cured by a fresh session.
-var errSilent = fmt.Errorf("%w within the timeout", fencing.ErrUnreachable)
+// errNoResponse is returned when no valid response arrives within the packet
+// timeout. A new session may succeed.
+var errNoResponse = fmt.Errorf("%w within the timeout", fencing.ErrUnreachable)
 
-// errSuite is returned when the device does not speak a cipher suite.
+// errSuite is returned when the device does not support a cipher suite.
 var errSuite = fmt.Errorf("%w: cipher suite", fencing.ErrUnsupported)
 
 // suite is one cipher suite of IPMI 2.0 in terms of its algorithms.
@@ -58,8 +58,8 @@ type refusedProposal struct{ error }
 
 func (r refusedProposal) Unwrap() error { return r.error }
 
-// The suites that are spoken: SHA-256 first, SHA-1 for older boards. Both
-// authenticate and encrypt. Suite 0, which does neither, cannot be expressed.
+// knownSuite returns a supported cipher suite: 17 (SHA-256), or 3 (SHA-1) for older
+// BMCs. Both authenticate and encrypt. Suite 0 does neither and is not supported.
 func knownSuite(id int) (suite, bool) {
 	switch id {
 	case 17:
@@ -70,7 +70,7 @@ func knownSuite(id int) (suite, bool) {
 	return suite{}, false
 }
 
-// credentials are what a session is opened with. The session does not keep them.
+// credentials holds the login parameters. The session does not keep them.
 type credentials struct {
 	username string
 	password string
@@ -86,11 +86,10 @@ func (c credentials) privilege() types.PrivilegeLevel {
 	return types.PrivilegeLevelOperator
 }
 
-// session is one RMCP+ session over one socket of its own, used by one
-// goroutine. It is built on go-ipmi's codecs and key derivation but not on its
-// client: that one takes replies without checking that they are authentic,
-// so that one forged datagram could say "off" for a host that lives, or panic
-// the process from within a goroutine of the library. See TestForgedReplies.
+// session is one RMCP+ session on its own socket, used by one goroutine at a time.
+// It uses go-ipmi's codecs and key derivation, but not its client, which does not
+// authenticate replies: one forged datagram could report a running host as off, or
+// cause a panic in one of the library's goroutines. See TestForgedReplies.
 type session struct {
 	conn    net.Conn
 	timeout time.Duration // of one exchange
@@ -101,7 +100,7 @@ type session struct {
 	k1, k2           []byte
 	sequence         uint32
 	requests         uint8
-	slowest          time.Duration // answer so far
+	slowest          time.Duration // longest response time so far
 	buf              [packetMax]byte
 
 	opened    time.Time
@@ -109,9 +108,9 @@ type session struct {
 	login     [sha256.Size]byte // digest of the credentials
 }
 
-// open runs the RMCP+ handshake. None of its messages is sent twice: a second
-// RAKP 1 would change the device's secrets under us and look like a wrong
-// password. A lost packet costs a fresh session instead.
+// open runs the RMCP+ handshake. It never retransmits: a second RAKP 1 would make
+// the device generate new secrets, which would look like a wrong password. After
+// a lost packet the caller starts a new session instead.
 func open(ctx context.Context, conn net.Conn, s suite, cred credentials, timeout time.Duration) (*session, error) {
 	ses := &session{conn: conn, timeout: timeout, suite: s}
 	var random [20]byte
@@ -144,11 +143,11 @@ func open(ctx context.Context, conn net.Conn, s suite, cred credentials, timeout
 	}
 	ses.k1, ses.k2 = k1, k2
 	if err := ses.rakp34(ctx, consoleRand, bmcRand, role3, cred.username, kuid, sik); err != nil {
-		ses.farewell() // its answer may be lost and the session be open
+		ses.sendClose() // The session may be open, with only the response lost.
 		return nil, err
 	}
-	// A session may start as User; control needs Operator. Asking for it in each
-	// session finds an account without the privilege before the outage.
+	// A session may start with User privilege, but power control needs Operator. Requesting
+	// it in every session reveals a misconfigured account before an outage does.
 	if err := ses.raisePrivilege(ctx, cred.privilege()); err != nil {
 		ses.close(ctx)
 		return nil, err
@@ -192,8 +191,8 @@ func (s *session) openSession(ctx context.Context, level types.PrivilegeLevel) e
 		}
 		return fmt.Errorf("open session with suite %d: %w", s.suite.id, err)
 	}
-	// A device, or somebody in between, that answers with weaker algorithms
-	// than were asked for would have us talk in the open.
+	// Reject other algorithms than those proposed, so that neither the device nor a
+	// man in the middle can downgrade the session.
 	if types.AuthAlg(res.AuthAlg) != s.suite.auth || types.IntegrityAlg(res.IntegrityAlg) != s.suite.integ ||
 		types.CryptAlg(res.CryptAlg) != s.suite.crypt || res.ManagedSystemSessionID == 0 {
 		return fmt.Errorf("open session: %w %d was requested, but the BMC chose other algorithms", errSuite, s.suite.id)
@@ -224,8 +223,8 @@ func (s *session) rakp12(ctx context.Context, consoleRand [16]byte, role uint8, 
 		return [16]byte{}, fmt.Errorf("log in: %w", err)
 	}
 	if len(want) == 0 || !crypto.Equal(want, res.KeyExchangeAuthenticationCode) {
-		// The password is wrong. Saying so frees the device's session slot, and
-		// no other suite is tried: that would be a second failed login.
+		// The password is wrong. Aborting frees the device's session slot. No other
+		// suite is tried, because that would be a second failed login.
 		s.abort(types.RmcpStatusCodeInvalidIntegrityCheckValue)
 		return [16]byte{}, fmt.Errorf("log in: %w: wrong user name or password", fencing.ErrAuth)
 	}
@@ -254,25 +253,25 @@ func (s *session) rakp34(ctx context.Context, consoleRand, bmcRand [16]byte, rol
 	return nil
 }
 
-// farewell sends the goodbye and does not wait for an answer.
-func (s *session) farewell() {
+// sendClose sends Close Session without waiting for the response.
+func (s *session) sendClose() {
 	req := &app.CloseSessionRequest{SessionID: s.bmcID}
 	if packet, err := s.next(req); err == nil {
 		_, _ = s.conn.Write(packet)
 	}
 }
 
-// abort ends a handshake in the way of the specification; nothing answers it
-// that is worth waiting for.
+// abort cancels a handshake as the specification prescribes, with an error status
+// in RAKP 3. It does not wait for a response.
 func (s *session) abort(code types.RmcpStatusCode) {
 	req := rmcpplus.RAKPMessage3{MessageTag: 3, RmcpStatusCode: code, ManagedSystemSessionID: s.bmcID}
 	_, _ = s.conn.Write(protocol.BuildRMCPPlusPacket(uint8(types.PayloadTypeRAKPMessage3), 0, 0, 0, req.Pack()))
 }
 
-// setup sends one handshake message and waits for the answer of the matching
-// type and tag that unpack takes, or for a refusal. Late answers to earlier
-// messages are passed over. Some devices cut a refusal off after its status, and
-// OpenBMC refuses an unknown user with tag 0.
+// setup sends one handshake message and waits for a refusal, or for a response
+// that has the matching type and tag and that unpack accepts. Late responses to
+// earlier messages are ignored. Some devices truncate a refusal after its status,
+// and OpenBMC refuses an unknown user with tag 0.
 func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, payload []byte, unpack func([]byte) error) error {
 	packet := protocol.BuildRMCPPlusPacket(uint8(t), 0, 0, 0, payload)
 	status := types.RmcpStatusCodeNoErrors
@@ -291,9 +290,9 @@ func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, pay
 		}
 		status = types.RmcpStatusCode(body[1])
 		if status != types.RmcpStatusCodeNoErrors {
-			return (body[0] == tag || body[0] == 0) && (len(body) < 8 || s.mine(body))
+			return (body[0] == tag || body[0] == 0) && (len(body) < 8 || s.hasOwnID(body))
 		}
-		return body[0] == tag && len(body) >= 8 && s.mine(body) && unpack(body) == nil
+		return body[0] == tag && len(body) >= 8 && s.hasOwnID(body) && unpack(body) == nil
 	})
 	if err == nil && status != types.RmcpStatusCodeNoErrors {
 		return statusError(status)
@@ -301,9 +300,9 @@ func (s *session) setup(ctx context.Context, t types.PayloadType, tag uint8, pay
 	return err
 }
 
-// mine says whether a handshake answer carries our session id; a refusal may
-// leave it out.
-func (s *session) mine(body []byte) bool {
+// hasOwnID reports whether a handshake response carries this session's ID. A refusal
+// may carry zero instead.
+func (s *session) hasOwnID(body []byte) bool {
 	id := binary.LittleEndian.Uint32(body[4:8])
 	return id == s.consoleID || (id == 0 && body[1] != 0)
 }
@@ -351,8 +350,8 @@ func (s *session) seal(plain []byte) ([]byte, error) {
 	return append(p, code...), nil
 }
 
-// unseal returns the message in a packet if the packet is authentic. It checks
-// before it decrypts, and never panics, whatever comes.
+// unseal returns the message in a packet if the packet is authentic. It verifies
+// the packet before decrypting it, and does not panic on malformed input.
 func (s *session) unseal(p []byte) ([]byte, bool) {
 	if !isRMCPPlus(p) {
 		return nil, false
@@ -382,9 +381,9 @@ func isRMCPPlus(p []byte) bool {
 	return len(p) >= rmcpHeader+sessionHeader && p[0] == types.RmcpVersion && p[3]&0x1f == 0x07 && p[4] == byte(types.AuthTypeRMCPPlus)
 }
 
-// exchange sends a packet once and reads until one is accepted, the timeout is
-// over or the context ends. The reader's context must be bound to the socket
-// by the caller, so that a cancelled one ends the read.
+// exchange sends a packet once and reads until accept returns true, the timeout
+// expires or ctx ends. The caller must bind ctx to the socket, so that
+// cancellation interrupts the read.
 func (s *session) exchange(ctx context.Context, packet []byte, timeout time.Duration, accept func([]byte) bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -393,7 +392,7 @@ func (s *session) exchange(ctx context.Context, packet []byte, timeout time.Dura
 		return fmt.Errorf("set deadline: %w", err)
 	}
 	if err := ctx.Err(); err != nil {
-		return err // it ended while the deadline was pushed out again
+		return err // The new deadline may have overwritten the one that bind set.
 	}
 	sent := time.Now()
 	if _, err := s.conn.Write(packet); err != nil {
@@ -410,15 +409,15 @@ func (s *session) exchange(ctx context.Context, packet []byte, timeout time.Dura
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			return errSilent
+			return errNoResponse
 		default:
 			return fmt.Errorf("receive: %w: %w", fencing.ErrUnreachable, err)
 		}
 	}
 }
 
-// close ends the session at the device, so that its slot is free. It has a
-// short time of its own: the session may end because the caller's is over.
+// close logs out, which frees the device's session slot. It has its own short
+// timeout, because ctx may already have expired.
 func (s *session) close(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
@@ -426,7 +425,7 @@ func (s *session) close(ctx context.Context) {
 	_, _ = s.command(ctx, &app.CloseSessionRequest{SessionID: s.bmcID})
 }
 
-// statusError sorts the status codes of the handshake.
+// statusError maps a handshake status code to a fencing error.
 func statusError(c types.RmcpStatusCode) error {
 	var kind error
 	switch c {
@@ -435,7 +434,7 @@ func statusError(c types.RmcpStatusCode) error {
 	case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole:
 		kind = fencing.ErrBusy
 	case types.RmcpStatusCodeInvalidSessionID, types.RmcpStatusCodeInactiveSessionID:
-		kind = fencing.ErrBusy // it dropped the session half-way to make room
+		kind = fencing.ErrBusy // The BMC dropped the half-open session to make room.
 	case types.RmcpStatusCodeInvalidRole, types.RmcpStatusCodeUnauthorizedRoleOfPriLevel:
 		kind = fencing.ErrPrivilege
 	case types.RmcpStatusCodeInvalidNameLength, types.RmcpStatusCodeUnauthorizedName,
@@ -445,13 +444,13 @@ func statusError(c types.RmcpStatusCode) error {
 		types.RmcpStatusCodeNoMatchingAuthPayload, types.RmcpStatusCodeNoMatchingIntegrityPayload,
 		types.RmcpStatusCodeInvalidConfidentAlg, types.RmcpStatusCodeNoCipherSuiteMatch, types.RmcpStatusCodeIllegalParameter:
 		kind = errSuite
-	default: // a code of the vendor's own
+	default: // vendor-specific code
 		kind = fencing.ErrUnsupported
 	}
 	return fmt.Errorf("%w: status %#02x, %s", kind, uint8(c), c)
 }
 
-// completionError sorts the completion codes of commands.
+// completionError maps a command's completion code to a fencing error.
 func completionError(c types.CompletionCode) error {
 	// Most of the hundred codes belong to other commands.
 	//exhaustive:ignore

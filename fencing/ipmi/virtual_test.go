@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// wires is a network without sockets between an agent and boards, so that the
+// wires is a network without sockets between an agent and BMCs, so that the
 // real protocol runs in virtual time.
 type wires struct {
 	*simnet.Process
@@ -38,7 +38,7 @@ func newWires(t testing.TB, seed uint64, link simnet.Link) *wires {
 	return &wires{own.Process(), n, netip.MustParseAddr("10.1.0.11")}
 }
 
-// serve puts a board on the wires.
+// serve starts a BMC on the network.
 func (w *wires) serve(t testing.TB, change func(*ipmitest.Config)) *ipmitest.BMC {
 	t.Helper()
 	m := w.net.Add(w.board)
@@ -65,7 +65,7 @@ func (w *wires) serve(t testing.TB, change func(*ipmitest.Config)) *ipmitest.BMC
 	return b
 }
 
-// driver makes a driver as an agent has it that was given no times.
+// driver returns a driver with the agent's default timeouts.
 func (w *wires) driver(t testing.TB, change func(*ipmi.Config)) *ipmi.Driver {
 	t.Helper()
 	return driver(t, w.board.String(), func(c *ipmi.Config) {
@@ -115,8 +115,8 @@ func realPolicy() fencing.Policy {
 	return p
 }
 
-// The faults that boards are known for, each for as long as it lasts in the field,
-// over real sessions and with the shipped times.
+// Known BMC faults, with realistic durations, over real sessions and with the default
+// timeouts.
 func TestFaultsInVirtualTime(t *testing.T) {
 	always := func(f func(*ipmitest.Faults)) func(*ipmitest.BMC) {
 		return func(b *ipmitest.BMC) { b.SetFaults(f) }
@@ -204,7 +204,7 @@ func TestFaultsInVirtualTime(t *testing.T) {
 	}
 }
 
-// onlyOff looks at what the chassis was told during a fence.
+// onlyOff checks that the chassis received no command other than off.
 func onlyOff(t testing.TB, b *ipmitest.BMC) {
 	t.Helper()
 	for _, c := range b.Commands() {
@@ -214,13 +214,13 @@ func onlyOff(t testing.TB, b *ipmitest.BMC) {
 	}
 }
 
-// A password that is changed in the middle of a fence: the file is read for each
-// session, so the two may differ for a moment. When they do, the run ends after two
-// refusals, for accounts get locked; the next one finds both the same.
+// The password changes during fencing. The file is read for each session, so it may briefly
+// differ from the BMC's. The run then ends after two refusals, to avoid locking the account,
+// and a later run succeeds once both match.
 func TestPasswordChangedInTheMiddle(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		file time.Duration // when the file follows the board
+		file time.Duration // when the file follows the BMC
 		runs int           // until it is proved; 0 for never
 		text string        // of the first
 	}{
@@ -235,7 +235,7 @@ func TestPasswordChangedInTheMiddle(t *testing.T) {
 				w := newWires(t, 1, simnet.Link{Latency: time.Millisecond})
 				b := w.serve(t, nil)
 				b.SetFaults(func(f *ipmitest.Faults) { f.Lag = 8 * time.Second })
-				at := time.Now().Add(3 * time.Second) // off is sent, and not yet told
+				at := time.Now().Add(3 * time.Second) // Off has been sent, but is not reported yet.
 				time.AfterFunc(3*time.Second, func() {
 					if err := b.SetPassword("haven", changed); err != nil {
 						t.Error(err)
@@ -269,8 +269,8 @@ func TestPasswordChangedInTheMiddle(t *testing.T) {
 	}
 }
 
-// The power comes back by itself in the middle: no proof rests on readings around
-// the "on" that was read, and off is sent again.
+// The power returns during fencing. No proof may combine readings from before and after
+// the "on", and off is sent again.
 func TestPowerRestoredInTheMiddle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires(t, 1, simnet.Link{Latency: time.Millisecond})
@@ -280,7 +280,7 @@ func TestPowerRestoredInTheMiddle(t *testing.T) {
 		out, err := fencing.Execute(t.Context(), restoring{d, func() {
 			if times < 3 {
 				times++
-				b.SetPower(true) // right behind the reading's back
+				b.SetPower(true) // right after the reading
 			}
 		}}, realPolicy(), nil, slog.New(slog.DiscardHandler))
 		if err != nil || !out.Proved || b.On() || times != 3 || out.Sent != 4 {
@@ -289,7 +289,7 @@ func TestPowerRestoredInTheMiddle(t *testing.T) {
 	})
 }
 
-// restoring does something after each reading of off.
+// restoring runs a hook after each reading of off.
 type restoring struct {
 	fencing.Driver
 	after func()
@@ -303,9 +303,9 @@ func (r restoring) Power(ctx context.Context) (fencing.Reading, error) {
 	return x, err
 }
 
-// The patience that a slow board needs is learnt once, and unlearnt when the board
-// is quick; a dead board does not keep it for ever.
-func TestPatience(t *testing.T) {
+// The driver raises its timeout for a slow BMC and lowers it when the BMC is fast again.
+// Calls to a dead BMC stay bounded.
+func TestTimeoutAdaptsToSlowBMC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires(t, 1, simnet.Link{Latency: time.Millisecond})
 		b := w.serve(t, nil)
@@ -389,7 +389,7 @@ func TestWireCarriesOnlyOff(t *testing.T) {
 				defer time.AfterFunc(e.at, e.do).Stop()
 			}
 			d := w.driver(t, nil)
-			// Somebody else reads all the while: it never gets to send anything.
+			// A concurrent reader must never send a power command.
 			gate := fencing.NewGate()
 			other := make(chan struct{})
 			go func() {
@@ -413,7 +413,7 @@ func TestWireCarriesOnlyOff(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// A status that lags tells of an off that was, after the power came back.
+			// A lagging status may still report off after the power has returned.
 			if out.Proved && b.On() && (f.Lag == 0 || time.Since(start) < restored) {
 				t.Errorf("P2: proved off, and it is on: %v\n%s", out, strings.Join(out.Steps, "\n"))
 			}

@@ -1,17 +1,18 @@
-// Package redfish is the fence driver for boards that speak Redfish: JSON over
-// HTTPS, as the DMTF wrote it down (DSP0266).
+// Package redfish is the fence driver for BMCs that support Redfish (DMTF DSP0266).
 //
-// Each call has a fresh connection. A driver has one session at a time, and
-// deletes it whatever happened: boards have few, and keep a forgotten one for
-// half an hour. A slow login or logout goes on after its call. The board's certificate is always verified,
-// against an authority or against the pin of its key. Off is ForceOff; nothing
-// here can express a graceful shutdown or a push of the button. Only the states
-// On and Off are states: one in between, or none, is an error (P2).
+// Each call uses a new connection. A driver has one session at a time and deletes
+// it even after an error, because BMCs have few sessions and keep an abandoned one
+// for half an hour. A slow login or logout continues after its call has returned.
+// The BMC's certificate is always verified, against a CA or a pinned public key.
 //
-// The client is our own, one request after the other on one socket. That of the
-// standard library follows redirects, reads proxies from the environment, sends
-// requests again by itself and leaves goroutines behind, none of which is wanted
-// of a power command.
+// Power-off always uses ForceOff, never a graceful shutdown or a button press.
+// Only On and Off count as power states. A transitional or missing state is an
+// error (P2).
+//
+// The package has its own HTTP client, which sends one request at a time on one
+// socket. The client of net/http is unsuitable for power commands: it follows
+// redirects, takes proxies from the environment, retries requests and leaves
+// goroutines running.
 package redfish
 
 import (
@@ -32,15 +33,15 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// Login is how a call shows who it is.
+// Login is the method by which the driver authenticates to the BMC.
 type Login string
 
 // The ways to log in.
 const (
 	// LoginSession opens a session and deletes it again.
 	LoginSession Login = "session"
-	// LoginBasic sends user and password with each request, for boards whose
-	// sessions do not work or are always taken.
+	// LoginBasic sends the user name and password with each request. It is for BMCs
+	// whose sessions are broken or always exhausted.
 	LoginBasic Login = "basic"
 )
 
@@ -52,12 +53,12 @@ const (
 	passwordMax    = 256
 )
 
-// Goodbye is how much longer than its timeout a call may take at most, because
-// it waits for the logout.
-const Goodbye = 2 * goodbyePart
+// Goodbye is the maximum time by which a call may exceed its timeout while it
+// waits for the logout.
+const Goodbye = 2 * logoutWait
 
-// ErrCertificate is returned when the board did not show the certificate that is
-// asked of it. Then nothing was sent to it, neither password nor command.
+// ErrCertificate is returned when the BMC's certificate fails verification. Neither
+// a password nor a command is sent over such a connection.
 var ErrCertificate = fmt.Errorf("%w: its certificate is not accepted", fencing.ErrUnsupported)
 
 // Config describes one device.
@@ -69,32 +70,29 @@ type Config struct {
 	Address string
 	// Username is 1 to 64 bytes. The account needs the role Operator.
 	Username string
-	// Password is asked for each call, so that a changed file is noticed. What
-	// it returns is never logged or put into an error.
+	// Password returns the password. Every call invokes it, so that a changed password
+	// file takes effect. The password never appears in a log or an error.
 	Password func() (string, error)
 	// System is the path of the computer system, such as /redfish/v1/Systems/1.
-	// Without it the board must have exactly one.
+	// Without it the BMC must have exactly one.
 	System string
-	// Roots gives the authorities that the board's certificate must come from;
-	// it is asked for each call. Nil when Pin is set alone.
+	// Roots returns the CAs that may sign the BMC's certificate. It is invoked for
+	// each connection, and is nil if only Pin is used.
 	Roots func() (*x509.CertPool, error)
-	// Name is the name that a certificate from Roots must be for; by default
-	// the address.
+	// Name is the server name to verify when Roots is set; by default the address.
 	Name string
-	// Pin is the SHA-256 of the certificate's public key (its
-	// SubjectPublicKeyInfo), as 64 hexadecimal digits. Alone it accepts a
-	// certificate that is self-signed, expired or for another name. With Roots
-	// both must be right. A pin also allows RSA key exchange. A certificate with a
-	// negative serial number needs GODEBUG x509negativeserial=1, which Haven's
-	// go.mod sets.
+	// Pin is the SHA-256 of the certificate's public key (its SubjectPublicKeyInfo),
+	// as 64 hexadecimal digits. Without Roots, the certificate may be self-signed,
+	// expired or for another name. With Roots, both checks must pass. A pin also
+	// allows RSA key exchange. A certificate with a negative serial number needs
+	// GODEBUG x509negativeserial=1, which Haven's go.mod sets.
 	Pin string
 	// Login is by default LoginSession.
 	Login Login
-	// Timeout bounds one call without the Goodbye, by default 15 s, at most
-	// 60 s. Slow boards need 3 s for each of four or five answers.
+	// Timeout bounds one call, excluding the logout; by default 15 s, at most 60 s.
+	// A call makes four or five requests, and slow BMCs need 3 s for each.
 	Timeout time.Duration
-	// Plain speaks HTTP without TLS. It is for tests: the address must be a
-	// loopback one.
+	// Plain uses HTTP without TLS. It is for tests, and requires a loopback address.
 	Plain bool
 	// KeepSession keeps the session of a BMC whose login or logout takes a second
 	// or more for 3 s after each call, so that the next call reuses it. The caller
@@ -102,8 +100,8 @@ type Config struct {
 	KeepSession bool
 }
 
-// Driver is a fencing.Driver for one device. It is safe for use by several
-// goroutines, but devices are not: see fencing.Gate.
+// Driver is a fencing.Driver for one device. It is safe for concurrent use, but
+// BMCs handle concurrent calls badly; see fencing.Gate.
 type Driver struct {
 	cfg  Config
 	addr netip.AddrPort
@@ -114,7 +112,7 @@ type Driver struct {
 	mu         sync.Mutex
 	found      string // path of the only system, once it is known
 	sessions   string // path of the session collection
-	slowLogout bool   // the last one was
+	slowLogout bool   // the last logout was slow
 }
 
 var (
@@ -122,7 +120,7 @@ var (
 	_ fencing.Lamp   = (*Driver)(nil)
 )
 
-// New checks the configuration and makes a driver. It does not talk to the device.
+// New validates the configuration and returns a driver. It does not contact the device.
 func New(cfg Config) (*Driver, error) {
 	addr, err := netx.AddrPort(cfg.Address, defaultPort)
 	if err != nil {
@@ -166,13 +164,13 @@ func New(cfg Config) (*Driver, error) {
 	return d, nil
 }
 
-// Address returns the device's address and port in one normal form.
+// Address returns the device's address and port in canonical form.
 func (d *Driver) Address() string {
 	return netip.AddrPortFrom(d.addr.Addr().Unmap(), d.addr.Port()).String()
 }
 
-// Target names what is powered: for fencing.CrossCheck. One chassis controller
-// may have a system for each of several hosts.
+// Target identifies the controlled system for fencing.CrossCheck. It includes the
+// system's path, because one chassis controller may serve several hosts.
 func (d *Driver) Target() string {
 	if d.cfg.System == "" {
 		return d.Address()
@@ -180,11 +178,11 @@ func (d *Driver) Target() string {
 	return d.Address() + d.cfg.System
 }
 
-// String names the board, without its credentials.
+// String names the BMC, without its credentials.
 func (d *Driver) String() string { return "redfish " + d.Target() }
 
-// Power reads the power state. A system that is on its way from one state to
-// the other is an error, ErrNoState: only On and Off are told.
+// Power reads the power state. It returns ErrNoState for any state other than On
+// and Off, such as PoweringOff.
 func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	r := fencing.Reading{State: haven.PowerUnknown, Start: time.Now()}
 	err := d.do(ctx, "read power", func(ctx context.Context, s *session) error {
@@ -196,7 +194,7 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 		if err != nil {
 			return err
 		}
-		r.State, r.GUID, r.Restore = state, parseUUID(sys.UUID), sys.restores()
+		r.State, r.GUID, r.Restore = state, parseUUID(sys.UUID), sys.restorePolicy()
 		r.Finish = time.Now()
 		return nil
 	})
@@ -206,8 +204,8 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-// Set sends one command: off is ForceOff, never the graceful one. The light that
-// blinks for ActionBlink does so until it is put out, here or at the board.
+// Set sends one command. ActionOff is ForceOff, never a graceful shutdown. After
+// ActionBlink the light blinks until it is turned off, with Light or at the BMC.
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	switch action {
 	case haven.ActionOff:
@@ -219,21 +217,21 @@ func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fenci
 			return d.reset(ctx, s, haven.PowerOn, permit, "On", "ForceOn")
 		})
 	case haven.ActionBlink:
-		return d.do(ctx, "blink", func(ctx context.Context, s *session) error { return d.shine(ctx, s, light.blinking, permit) })
+		return d.do(ctx, "blink", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.blinkPatches, permit) })
 	case haven.ActionNone, haven.ActionReboot, haven.ActionStatus, haven.ActionTest:
 		return fmt.Errorf("%w: action %q is not one command", fencing.ErrUnsupported, action)
 	}
 	return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, action)
 }
 
-// Light puts the light out when length is zero. All else is ErrUnsupported, and
-// nothing is sent: Redfish has no light for a time, and one that a caller meant to
-// put out later would blink on when the caller died.
+// Light turns the identify light off if length is zero. Otherwise it sends nothing and
+// returns ErrUnsupported: Redfish has no timed blink, and emulating one would leave
+// the light on if this process died.
 func (d *Driver) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	if length != 0 {
 		return fmt.Errorf("%s: %w: cannot blink for %s: Redfish takes no duration; leave it out, and turn the light off afterwards", d, fencing.ErrUnsupported, length)
 	}
-	return d.do(ctx, "turn the identify light off", func(ctx context.Context, s *session) error { return d.shine(ctx, s, light.dark, permit) })
+	return d.do(ctx, "turn the identify light off", func(ctx context.Context, s *session) error { return d.setLight(ctx, s, light.offPatches, permit) })
 }
 
 // Identity returns the system's UUID.
@@ -249,7 +247,7 @@ func (d *Driver) Identity(ctx context.Context) (fencing.GUID, error) {
 	return id, err
 }
 
-// reset sends the first of the given reset types that the system takes.
+// reset sends the first of the given reset types that the system supports.
 func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, permit fencing.Permit, types ...string) error {
 	sys, err := d.system(ctx, s)
 	if err != nil {
@@ -271,7 +269,7 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 		i = slices.IndexFunc(types, func(t string) bool { return slices.Contains(allowed, t) })
 	}
 	if i < 0 {
-		// Some boards offer only what makes sense in the present state.
+		// Some BMCs offer only what makes sense in the present state.
 		if state, err := sys.power(); err == nil && state == goal {
 			return fmt.Errorf("%w: the system is already %s and does not offer %s in that state", fencing.ErrRejected, state, types[0])
 		}
@@ -284,15 +282,15 @@ func (d *Driver) reset(ctx context.Context, s *session, goal haven.PowerState, p
 	return res.task()
 }
 
-// allowed lists the reset types that the system takes, or nothing where it does
-// not say.
+// allowed returns the reset types that the system supports, or nil if the BMC does
+// not list them.
 func (d *Driver) allowed(ctx context.Context, s *session, sys *system) ([]string, error) {
 	a := sys.Actions.reset()
 	if len(a.Allowable) > 0 || a.ActionInfo == "" {
 		return a.Allowable, nil
 	}
 	var info actionInfo
-	if shown, err := s.show(ctx, a.ActionInfo, &info); err != nil {
+	if shown, err := s.getOptional(ctx, a.ActionInfo, &info); err != nil {
 		return nil, fmt.Errorf("read the action's values: %w", err)
 	} else if !shown {
 		return nil, nil
@@ -300,9 +298,9 @@ func (d *Driver) allowed(ctx context.Context, s *session, sys *system) ([]string
 	return info.resetTypes(), nil
 }
 
-// shine changes the system's light, or that of its chassis, in the first way that
-// it takes.
-func (d *Driver) shine(ctx context.Context, s *session, ways func(light) []any, permit fencing.Permit) error {
+// setLight changes the identify light of the system or, if it has none, of its chassis.
+// It tries the request bodies from patches in order until the BMC supports one.
+func (d *Driver) setLight(ctx context.Context, s *session, patches func(light) []any, permit fencing.Permit) error {
 	sys, err := d.system(ctx, s)
 	if err != nil {
 		return err
@@ -321,7 +319,7 @@ func (d *Driver) shine(ctx context.Context, s *session, ways func(light) []any, 
 		}
 		light.header = res.etag
 	}
-	changes := ways(light)
+	changes := patches(light)
 	if len(changes) == 0 {
 		return fmt.Errorf("%w: it has no indicator light", fencing.ErrUnsupported)
 	}
@@ -334,8 +332,8 @@ func (d *Driver) shine(ctx context.Context, s *session, ways func(light) []any, 
 	return err
 }
 
-// patch changes a resource. The condition is sent when it is asked for: some
-// boards refuse one that they did not.
+// patch modifies a resource. It sends If-Match only after the BMC has demanded it,
+// because some BMCs reject the header.
 func (d *Driver) patch(ctx context.Context, s *session, path, etag string, body any, permit fencing.Permit) error {
 	q := request{method: "PATCH", path: path, body: body, permit: permit, command: true}
 	_, err := s.request(ctx, q)
@@ -366,7 +364,7 @@ func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
 	}
 	res, err := s.request(ctx, request{method: "GET", path: path})
 	if err != nil {
-		d.forget()
+		d.forgetSystem()
 		return nil, fmt.Errorf("read the system: %w", err)
 	}
 	sys := &system{path: path}
@@ -385,9 +383,9 @@ func (d *Driver) system(ctx context.Context, s *session) (*system, error) {
 	return sys, nil
 }
 
-// forget makes the next call look for the system again: the board, or its
-// firmware, may be another one now.
-func (d *Driver) forget() {
+// forgetSystem makes the next call discover the system's path again, in case the BMC
+// or its firmware has been replaced.
+func (d *Driver) forgetSystem() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.found = ""

@@ -40,9 +40,9 @@ func config(change func(*redfishtest.Config)) redfishtest.Config {
 	return cfg
 }
 
-// board runs one on a loopback socket. In the end it must have seen nothing that
-// the standard does not have, and no session may be left.
-func board(t testing.TB, change func(*redfishtest.Config)) *redfishtest.Service {
+// startBMC runs a BMC on loopback. At cleanup, it must have recorded no violation of the
+// standard, and have no session left.
+func startBMC(t testing.TB, change func(*redfishtest.Config)) *redfishtest.Service {
 	t.Helper()
 	b, err := redfishtest.Start("127.0.0.1:0", config(change))
 	if err != nil {
@@ -52,8 +52,8 @@ func board(t testing.TB, change func(*redfishtest.Config)) *redfishtest.Service 
 	return b
 }
 
-// pipeBoard runs one in virtual time, without sockets.
-func pipeBoard(t testing.TB, change func(*redfishtest.Config)) (*redfishtest.Service, netx.Stack) {
+// pipeBMC runs a BMC in virtual time, without sockets.
+func pipeBMC(t testing.TB, change func(*redfishtest.Config)) (*redfishtest.Service, netx.Stack) {
 	t.Helper()
 	p := redfishtest.NewPipe()
 	b, err := redfishtest.Serve(p, config(change))
@@ -125,7 +125,7 @@ func TestPowerAndSet(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, tt.board)
+			b := startBMC(t, tt.board)
 			d := driver(t, b, tt.driver)
 			before := time.Now()
 			r := wantPower(t, d, haven.PowerOn)
@@ -209,8 +209,8 @@ func TestNew(t *testing.T) {
 	}
 }
 
-// A board that is not verified is sent nothing: neither password nor command (P2:
-// else anything at its address could say off).
+// A BMC that fails verification receives neither a password nor a command. Otherwise
+// any device at its address could report off (P2).
 func TestCertificates(t *testing.T) {
 	now := time.Now()
 	certificate := func(from, to time.Time, names ...string) *tls.Certificate {
@@ -258,7 +258,7 @@ func TestCertificates(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, func(c *redfishtest.Config) { c.Certificate = tt.shown })
+			b := startBMC(t, func(c *redfishtest.Config) { c.Certificate = tt.shown })
 			d := driver(t, b, func(c *redfish.Config) { c.Pin, c.Roots, c.Name = tt.pin(b), tt.roots, tt.dns })
 			if tt.ok {
 				wantPower(t, d, haven.PowerOn)
@@ -278,8 +278,8 @@ func TestCertificates(t *testing.T) {
 	}
 }
 
-// What stands in the way is told apart, because it is cured differently; and no
-// error holds the password, although boards quote it.
+// Each cause of a refusal has its own error, because each needs a different fix. No error
+// contains the password, although BMCs quote it.
 func TestRefusals(t *testing.T) {
 	read := func(d *redfish.Driver) error { _, err := d.Power(context.Background()); return err }
 	off := func(d *redfish.Driver) error { return d.Set(context.Background(), haven.ActionOff, nil) }
@@ -343,7 +343,7 @@ func TestRefusals(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, tt.board)
+			b := startBMC(t, tt.board)
 			if tt.faults != nil {
 				tt.faults(b)
 			}
@@ -365,8 +365,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A redirection is followed on the board itself only: the password and the
-// command are for no other.
+// Redirects are followed only within the BMC, so that the password and the command reach
+// no other address.
 func TestRedirect(t *testing.T) {
 	thief, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -388,7 +388,7 @@ func TestRedirect(t *testing.T) {
 			}
 		}
 	}()
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	tests := []struct{ name, to, want string }{
 		{"another port", "https://" + thief.Addr().String() + "/redfish/v1/Systems/1", "another address"},
 		{"another scheme", "http://" + b.Addr() + "/redfish/v1/Systems/1", "another address"},
@@ -399,7 +399,7 @@ func TestRedirect(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			// An empty header is none, so this one cannot be set as a fault.
+			// An empty Redirect disables the fault, so this case cannot be set directly.
 			to := tt.to
 			if to == "" {
 				to = "#"
@@ -440,7 +440,7 @@ func TestBlink(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, func(c *redfishtest.Config) { c.Light, c.WantMatch = tt.light, tt.match })
+			b := startBMC(t, func(c *redfishtest.Config) { c.Light, c.WantMatch = tt.light, tt.match })
 			d := driver(t, b, nil)
 			if err := d.Set(t.Context(), haven.ActionBlink, nil); err != nil {
 				t.Fatal(err)
@@ -448,7 +448,7 @@ func TestBlink(t *testing.T) {
 			if got := strings.Join(b.Commands(), ", "); got != tt.want || !b.On() {
 				t.Errorf("board got %q, on %v", got, b.On())
 			}
-			for range 2 { // It may be dark already.
+			for range 2 { // Turning the light off is idempotent.
 				if err := d.Light(t.Context(), 0, nil); err != nil {
 					t.Fatal(err)
 				}
@@ -460,10 +460,10 @@ func TestBlink(t *testing.T) {
 	}
 }
 
-// Redfish times no light: one is refused before anything is sent, and none is lit
-// that nobody might put out. Nothing leaves without the permit (P3).
+// Redfish has no timed blink, so a duration is rejected before anything is sent. No command
+// is sent without the permit (P3).
 func TestLight(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b, nil)
 	for _, length := range []time.Duration{30 * time.Second, time.Nanosecond, -time.Second} {
 		asked := false
@@ -479,16 +479,16 @@ func TestLight(t *testing.T) {
 	if got := b.Commands(); len(got) > 0 {
 		t.Errorf("board got %q", got)
 	}
-	none := board(t, func(c *redfishtest.Config) { c.Light = redfishtest.LightNone })
+	none := startBMC(t, func(c *redfishtest.Config) { c.Light = redfishtest.LightNone })
 	if err := driver(t, none, nil).Light(t.Context(), 0, nil); !errors.Is(err, fencing.ErrUnsupported) || !strings.Contains(err.Error(), "no indicator light") {
 		t.Errorf("without a light: %v", err)
 	}
 }
 
-// The permit is asked when everything else is done, and again before each
-// repetition; without it nothing leaves (P3).
+// The permit is checked right before the command and before each retry. Without it nothing
+// is sent (P3).
 func TestPermit(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b, nil)
 	no := errors.New("not the master any more")
 	for _, a := range []haven.FenceAction{haven.ActionOff, haven.ActionOn, haven.ActionBlink} {
@@ -503,7 +503,7 @@ func TestPermit(t *testing.T) {
 	asked := 0
 	err := d.Set(t.Context(), haven.ActionOff, func(context.Context) error {
 		asked++
-		if asked == 1 { // The board wants this one again.
+		if asked == 1 { // Make the BMC ask for a retry.
 			b.SetFaults(func(f *redfishtest.Faults) { f.Busy, f.RetryAfter = 1, "0" })
 			return nil
 		}
@@ -518,8 +518,8 @@ func TestPermit(t *testing.T) {
 	}
 }
 
-// A board that asks for a short pause gets it, within the call's bound; one that
-// asks for more, or for ever, does not hold the call up.
+// A short Retry-After is honoured within the call's timeout. A long or endlessly repeated
+// one does not delay the call.
 func TestRetryAfter(t *testing.T) {
 	tests := []struct {
 		name, after string
@@ -538,7 +538,7 @@ func TestRetryAfter(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, stack := pipeBoard(t, nil)
+				b, stack := pipeBMC(t, nil)
 				defer inspect(t, b)
 				b.SetFaults(func(f *redfishtest.Faults) { f.Busy, f.RetryAfter = tt.times, tt.after })
 				start := time.Now()
@@ -551,8 +551,8 @@ func TestRetryAfter(t *testing.T) {
 	}
 }
 
-// Every call ends with its context or its timeout and the goodbye, whatever the
-// board does, and leaves no session that it could have deleted (P8).
+// Every call ends by its context or timeout, plus the time for the logout, and leaves no
+// session that it could have deleted (P8).
 func TestCallsAreBoundedAndSessionsDeleted(t *testing.T) {
 	tests := []struct {
 		name   string
@@ -572,7 +572,7 @@ func TestCallsAreBoundedAndSessionsDeleted(t *testing.T) {
 		for _, login := range []redfish.Login{redfish.LoginSession, redfish.LoginBasic} {
 			t.Run(tt.name+", "+string(login), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					b, stack := pipeBoard(t, nil)
+					b, stack := pipeBMC(t, nil)
 					b.SetFaults(func(f *redfishtest.Faults) { *f = tt.faults })
 					d := driver(t, b, func(c *redfish.Config) { c.Net, c.Login, c.Timeout = stack, login, 10*time.Second })
 					ctx, cancel := context.WithCancel(t.Context())
@@ -588,7 +588,7 @@ func TestCallsAreBoundedAndSessionsDeleted(t *testing.T) {
 					if took := time.Since(start); !errors.Is(err, tt.want) || took > tt.most || r.State != haven.PowerUnknown {
 						t.Errorf("%v, %v after %s; want %v within %s", r, err, took, tt.want, tt.most)
 					}
-					// The board may still be at the deletion.
+					// The logout may still be running.
 					time.Sleep(10 * time.Second)
 					if _, ever := b.Sessions(); login == redfish.LoginSession && strings.HasPrefix(tt.name, "caller gives up") && ever != 1 {
 						t.Errorf("%d sessions ever: the case shows nothing", ever)
@@ -601,7 +601,7 @@ func TestCallsAreBoundedAndSessionsDeleted(t *testing.T) {
 }
 
 func BenchmarkReading(b *testing.B) {
-	s := board(b, nil)
+	s := startBMC(b, nil)
 	d := driver(b, s, nil)
 	for b.Loop() {
 		if _, err := d.Power(context.Background()); err != nil {
@@ -612,7 +612,7 @@ func BenchmarkReading(b *testing.B) {
 
 // P4: another BMC takes over the address between a reading and the command.
 func TestCommandChecksGUID(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b, nil)
 	expectPresent := func() context.Context {
 		r, err := d.Power(t.Context())

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
 )
 
-// An account that may read and not switch is found without switching anything; its
-// readings go on. What a board does not show speaks against no account.
-func TestExamine(t *testing.T) {
+// Examine detects a read-only account without switching power, and readings still work.
+// An account that the BMC does not expose passes.
+func TestExamineDetectsReadOnlyAccount(t *testing.T) {
 	as := func(r redfishtest.Role) func(*redfishtest.Config) {
 		return func(c *redfishtest.Config) { c.Accounts[0].Role = r }
 	}
@@ -37,7 +37,7 @@ func TestExamine(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			b := board(t, tt.board)
+			b := startBMC(t, tt.board)
 			d := driver(t, b, func(c *redfish.Config) {
 				if tt.basic {
 					c.Login = redfish.LoginBasic

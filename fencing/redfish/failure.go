@@ -13,16 +13,16 @@ import (
 	"github.com/haven-ha/haven/internal/obs/redact"
 )
 
-// errCondition is returned when a change needs an If-Match, or another one.
+// errCondition is returned when a request's If-Match header is missing or does not match.
 var errCondition = fmt.Errorf("%w: the BMC requires a matching ETag (If-Match)", fencing.ErrUnsupported)
 
-// idsMax bounds the message ids that are kept of an answer.
+// idsMax bounds the number of message IDs taken from a response.
 const idsMax = 8
 
 var idForm = regexp.MustCompile(`^[A-Za-z0-9_.-]+$`)
 
-// extended is the body of an answer that is an error (DSP0266 §8.6).
-type extended struct {
+// errorBody is the body of an error response (DSP0266 §8.6).
+type errorBody struct {
 	Error struct {
 		Code string    `json:"code"`
 		Info []message `json:"@Message.ExtendedInfo"`
@@ -34,10 +34,10 @@ type message struct {
 	ID string `json:"MessageId"`
 }
 
-// messageIDs lists the message ids in a body. The messages' text is not taken: it
-// quotes what was sent, passwords too.
+// messageIDs returns the message IDs in a response body. The message text is dropped
+// because it may quote the request, including the password.
 func messageIDs(body []byte, secrets ...string) []string {
-	var e extended
+	var e errorBody
 	if json.Unmarshal(body, &e) != nil {
 		return nil
 	}
@@ -53,36 +53,36 @@ func messageIDs(body []byte, secrets ...string) []string {
 	return ids[:min(len(ids), idsMax)]
 }
 
-// What messages mean, by the last part of their id, wherever their status code
-// does not tell: the standard's own and those of Dell, HPE and others.
+// These lists classify errors whose HTTP status is ambiguous, by the last part of the
+// message ID. They cover standard messages and those of Dell, HPE and other vendors.
 var (
-	// busyWords: no session to be had, or the board is starting.
-	busyWords = []string{
+	// busyMessages mean that no session is free, or that the BMC is starting.
+	busyMessages = []string{
 		"SessionLimitExceeded", "CreateLimitReachedForResource", "CreateLimitReached", "RAC0218", "MaxSessionsReached",
 		"ServiceTemporarilyUnavailable", "ServiceShuttingDown", "ServiceInUnknownState", "ResourceInStandby", "ResourceInUse",
 		"ServerNotReady", "POSTInProgress", "OperationTimeout",
 	}
-	authWords = []string{
+	authMessages = []string{
 		"UnauthorizedLoginAttempt", "ResourceAtUriUnauthorized",
 		"AccessDenied", "AccountForSessionNoLongerExists", "PasswordChangeRequired", "AuthenticationTokenRequired",
 	}
-	privilegeWords = []string{"InsufficientPrivilege", "InsufficientPrivilegeForOperation", "NoPrivilege"}
-	// malformedWords: it does not take such a request in any state.
-	malformedWords = []string{
+	privilegeMessages = []string{"InsufficientPrivilege", "InsufficientPrivilegeForOperation", "NoPrivilege"}
+	// malformedMessages mean that the request is invalid in any power state.
+	malformedMessages = []string{
 		"ActionParameterNotSupported", "ActionParameterUnknown", "ActionParameterMissing", "ActionParameterValueFormatError",
 		"ActionParameterValueNotInList", "ActionParameterValueTypeError", "PropertyValueNotInList", "PropertyNotWritable", "PropertyUnknown",
 		"PropertyMissing", "MalformedJSON", "UnrecognizedRequestBody", "QueryNotSupported", "PropertyValueTypeError", "PropertyValueFormatError",
 	}
 )
 
-func says(ids []string, words []string) bool {
+func hasMessage(ids []string, names []string) bool {
 	return slices.ContainsFunc(ids, func(id string) bool {
-		return slices.Contains(words, id[strings.LastIndexByte(id, '.')+1:])
+		return slices.Contains(names, id[strings.LastIndexByte(id, '.')+1:])
 	})
 }
 
-// failure says what an answer other than a success means. Reset is whether it is
-// one to a power command, where a refusal mostly means "off already".
+// failure maps an error response to a fencing error. reset is true for a power
+// command, where a rejection usually means that the system is already off.
 func failure(status int, ids []string, reset, loggedIn bool) error {
 	cause := fmt.Errorf("HTTP status %d", status)
 	if len(ids) > 0 {
@@ -90,22 +90,22 @@ func failure(status int, ids []string, reset, loggedIn bool) error {
 	}
 	kind := fencing.ErrUnsupported
 	switch {
-	case says(ids, busyWords):
+	case hasMessage(ids, busyMessages):
 		kind = fencing.ErrBusy
-	case says(ids, privilegeWords):
+	case hasMessage(ids, privilegeMessages):
 		kind = fencing.ErrPrivilege
 	case status == http.StatusUnauthorized && loggedIn:
-		// It gave us the session a moment ago: it has lost its sessions since.
+		// The login has just succeeded, so the BMC must have dropped the session.
 		kind = fencing.ErrBusy
-	case status == http.StatusForbidden && loggedIn && !says(ids, authWords):
-		kind = fencing.ErrPrivilege // who it is was taken a moment ago
-	case status == http.StatusUnauthorized, status == http.StatusForbidden, says(ids, authWords):
+	case status == http.StatusForbidden && loggedIn && !hasMessage(ids, authMessages):
+		kind = fencing.ErrPrivilege // The credentials were accepted at login.
+	case status == http.StatusUnauthorized, status == http.StatusForbidden, hasMessage(ids, authMessages):
 		kind = fencing.ErrAuth
 	case status == http.StatusPreconditionFailed, status == http.StatusPreconditionRequired:
 		return fmt.Errorf("%w (%w)", errCondition, cause)
 	case status == http.StatusConflict:
 		kind = fencing.ErrRejected
-	case status == http.StatusBadRequest && reset && !says(ids, malformedWords):
+	case status == http.StatusBadRequest && reset && !hasMessage(ids, malformedMessages):
 		kind = fencing.ErrRejected
 	case status == http.StatusNotImplemented:
 	case status >= 500, status == http.StatusTooManyRequests, status == http.StatusRequestTimeout:
@@ -114,8 +114,8 @@ func failure(status int, ids []string, reset, loggedIn bool) error {
 	return fmt.Errorf("%w (%w)", kind, cause)
 }
 
-// task looks at an answer that accepts a command for later, or reports its end.
-// It is not waited for: whether the host is off is read, not believed.
+// task returns an error if the response holds a failed Task. It does not wait for a
+// running task, because the caller confirms a power-off by reading the power state.
 func (a *answer) task() error {
 	var t struct {
 		State  string `json:"TaskState"`
@@ -130,8 +130,8 @@ func (a *answer) task() error {
 	return nil
 }
 
-// decode reads a resource. A body that is none comes from boards that are
-// starting, so it is worth another try.
+// decode parses the response body. BMCs send malformed bodies while they start, so
+// a parse error is returned as ErrBusy, which callers retry.
 func (a *answer) decode(into any) error {
 	err := json.Unmarshal(a.body, into)
 	var syntax *json.SyntaxError

@@ -17,8 +17,7 @@ import (
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
 )
 
-// fence is the whole way with the real policy, but for the time of one session,
-// which is the driver's.
+// fence runs a complete fence with the default policy and the driver's session timeout.
 func fence(t testing.TB, d *redfish.Driver) fencing.Outcome {
 	t.Helper()
 	p := fencing.DefaultPolicy()
@@ -30,8 +29,8 @@ func fence(t testing.TB, d *redfish.Driver) fencing.Outcome {
 	return out
 }
 
-// The whole way over the wire, in virtual time: what is proved off is off, by two
-// readings; and a board that cannot be believed proves nothing.
+// End to end, in virtual time: a proof needs two readings and means that the host is off.
+// An unreliable BMC yields no proof.
 func TestFenceOverTheWire(t *testing.T) {
 	heal := func(after time.Duration, f func(*redfishtest.Faults)) func(*redfishtest.Service) {
 		return func(b *redfishtest.Service) {
@@ -89,7 +88,7 @@ func TestFenceOverTheWire(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, stack := pipeBoard(t, func(c *redfishtest.Config) {
+				b, stack := pipeBMC(t, func(c *redfishtest.Config) {
 					c.Off = tt.off
 					if tt.config != nil {
 						tt.config(c)
@@ -118,25 +117,25 @@ func TestFenceOverTheWire(t *testing.T) {
 				if took := time.Since(start); took > fencing.DefaultPolicy().Total+15*time.Second+redfish.Goodbye {
 					t.Errorf("took %s", took)
 				}
-				time.Sleep(10 * time.Second) // It may still be at the last deletion.
+				time.Sleep(10 * time.Second) // The last logout may still be running.
 				inspect(t, b)
 			})
 		})
 	}
 }
 
-// The host boots by itself in the middle: on, off, on never gives a proof that
-// rests on readings around the "on" that was read.
+// The host powers on again during fencing. No proof may combine readings from before and
+// after the "on".
 func TestPowerRestoredInTheMiddle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, stack := pipeBoard(t, nil)
+		b, stack := pipeBMC(t, nil)
 		d := driver(t, b, func(c *redfish.Config) { c.Net = stack })
 		offs := 0
 		b.SetFaults(func(f *redfishtest.Faults) {
 			f.Rewrite = func(body []byte) []byte {
 				if strings.Contains(string(body), `"PowerState":"Off"`) && offs < 3 {
 					offs++
-					b.SetPower(true) // right behind the reading's back
+					b.SetPower(true) // right after the reading
 				}
 				return body
 			}
@@ -149,10 +148,10 @@ func TestPowerRestoredInTheMiddle(t *testing.T) {
 	})
 }
 
-// What is read early is a proof only of a device that is known: another system at
-// the address proves nothing.
+// A reading taken before fencing is a proof only if the device is trusted. Another system
+// at the same address yields no proof.
 func TestWrongHost(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	d := driver(t, b, nil)
 	trust := &fencing.Trust{}
 	trust.Alive("boot", time.Now())
@@ -176,7 +175,7 @@ func TestWrongHost(t *testing.T) {
 	}
 }
 
-// P2: nothing but the word Off is off, and nothing but On is on.
+// P2: only the exact values Off and On count as power states.
 func TestOnlyStableStatesCount(t *testing.T) {
 	words := []string{"On", "Off", "PoweringOn", "PoweringOff", "Paused", "off", "OFF", "Off ", " Off", "Of", "0", "false", "null", "Unknown", "Disabled", "StandbyOffline"}
 	p := redfishtest.NewPipe()
@@ -205,8 +204,8 @@ func TestOnlyStableStatesCount(t *testing.T) {
 	})
 }
 
-// P2 over random faults: whatever is wrong, a proof means off, and no session is
-// left whose token was told in time.
+// P2 under random faults: a proof means that the host is off, and every session whose
+// token arrived in time is deleted.
 func TestFenceProvesOnlyWhatIsOff(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		pick := func(name string, of ...time.Duration) time.Duration { return rapid.SampledFrom(of).Draw(rt, name) }
@@ -223,7 +222,7 @@ func TestFenceProvesOnlyWhatIsOff(t *testing.T) {
 		}
 		healed := pick("healed", time.Second, 10*time.Second, time.Hour)
 		synctest.Test(t, func(t *testing.T) {
-			b, stack := pipeBoard(t, func(c *redfishtest.Config) { c.SessionsMax = 1 })
+			b, stack := pipeBMC(t, func(c *redfishtest.Config) { c.SessionsMax = 1 })
 			b.SetFaults(func(g *redfishtest.Faults) { *g = f })
 			defer time.AfterFunc(healed, func() { b.SetFaults(func(g *redfishtest.Faults) { *g = redfishtest.Faults{Lag: g.Lag} }) }).Stop()
 			out := fence(t, driver(t, b, func(c *redfish.Config) { c.Net = stack }))
@@ -240,9 +239,9 @@ func TestFenceProvesOnlyWhatIsOff(t *testing.T) {
 }
 
 // BenchmarkOffToProof is the time from the decision to fence to the proof, on a
-// board that obeys at once: read, off, and two readings 300 ms apart.
+// BMC that obeys at once: read, off, and two readings 300 ms apart.
 func BenchmarkOffToProof(b *testing.B) {
-	s := board(b, nil)
+	s := startBMC(b, nil)
 	d := driver(b, s, nil)
 	for b.Loop() {
 		s.SetPower(true)
@@ -252,9 +251,9 @@ func BenchmarkOffToProof(b *testing.B) {
 	}
 }
 
-// A fence of a board with another key ends at once, so that the ladder goes on.
+// Fencing fails at once if the BMC has another key, so that the next level is tried.
 func TestFenceWithWrongPin(t *testing.T) {
-	b := board(t, nil)
+	b := startBMC(t, nil)
 	out := fence(t, driver(t, b, func(c *redfish.Config) { c.Pin = strings.Repeat("0", 64) }))
 	if out.Proved || out.Sent != 0 || out.Sessions > 2 || !errors.Is(out.Err, redfish.ErrCertificate) {
 		t.Errorf("%v\n%s", out, strings.Join(out.Steps, "\n"))

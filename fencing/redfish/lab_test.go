@@ -16,9 +16,8 @@ import (
 	"github.com/haven-ha/haven/fencing/redfish/redfishtest"
 )
 
-// TestSecondReader holds the board of these tests against a client that is not
-// ours, the DMTF's own: it reads what the driver did, and the driver what it did.
-// A board that only our driver understands would prove nothing.
+// TestSecondReader checks the test BMC with the DMTF's own client. Each client must see
+// the other's changes, which shows that the BMC is not merely tailored to this driver.
 func TestSecondReader(t *testing.T) {
 	if _, err := exec.LookPath("redfishtool"); err != nil {
 		t.Skip("redfishtool is not installed")

@@ -26,7 +26,7 @@ func (l *link) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// serviceRoot is what is needed of the ServiceRoot.
+// serviceRoot holds the relevant fields of the ServiceRoot.
 type serviceRoot struct {
 	Systems        link `json:"Systems"`
 	SessionService link `json:"SessionService"`

@@ -163,7 +163,7 @@ func (d *Driver) release(s *session) {
 		s.close()
 		d.slot.Keep(s, slot.Linger)
 	default:
-		d.slot.End(s, goodbyePart)
+		d.slot.End(s, logoutWait)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// canned is a network whose every connection says the same bytes.
+// canned is a network on which every connection returns the same bytes.
 type canned struct {
 	netx.Stack
 	answer []byte
@@ -35,9 +35,8 @@ func (c *cannedConn) Write(p []byte) (int, error)   { return len(p), nil }
 func (c *cannedConn) Close() error                  { return nil }
 func (c *cannedConn) SetDeadline(t time.Time) error { return nil }
 
-// plainly reads a body with a dumb second reader: off is a property of exactly
-// that name with exactly that value.
-func plainly(body []byte) (any, bool) {
+// referenceState is an independent parser that returns the property named exactly PowerState.
+func referenceState(body []byte) (any, bool) {
 	var m map[string]any
 	if json.Unmarshal(body, &m) != nil {
 		return nil, false
@@ -46,7 +45,7 @@ func plainly(body []byte) (any, bool) {
 	return state, ok
 }
 
-// FuzzSystem: whatever a board sends as its system, only On and Off are states.
+// FuzzSystem checks that only On and Off yield a power state, for any system resource.
 func FuzzSystem(f *testing.F) {
 	for _, s := range []string{
 		`{"@odata.type":"#ComputerSystem.v1_13_0.ComputerSystem","PowerState":"Off","UUID":"a1234567-89ab-cdef-a123-456789abcd01"}`,
@@ -71,7 +70,7 @@ func FuzzSystem(f *testing.F) {
 			return
 		}
 		state, err := sys.power()
-		want, ok := plainly(body)
+		want, ok := referenceState(body)
 		if ok && want == "Off" != (state == haven.PowerOff) || !ok && state != haven.PowerUnknown || ok && want == "On" != (state == haven.PowerOn) {
 			t.Errorf("%s: %s, %v; the plain reader has %v, %v", body, state, err, want, ok)
 		}
@@ -81,7 +80,7 @@ func FuzzSystem(f *testing.F) {
 		if p, err := localPath(sys.Actions.Reset.Target); err == nil && !strings.HasPrefix(p, root) {
 			t.Errorf("path %q", p)
 		}
-		_, _ = sys.light.blinking(), sys.light.dark()
+		_, _ = sys.light.blinkPatches(), sys.light.offPatches()
 		_ = a.task()
 		for _, id := range messageIDs(body, "secret") {
 			if len(id) > 80 || !idForm.MatchString(id) || strings.Contains(id, "secret") {
@@ -91,8 +90,8 @@ func FuzzSystem(f *testing.F) {
 	})
 }
 
-// FuzzAnswer: whatever bytes come back, a call ends, and says off only where the
-// answer's body does.
+// FuzzAnswer checks that a call ends for any response, and reports off only if the body
+// does.
 func FuzzAnswer(f *testing.F) {
 	off := `{"@odata.type":"#ComputerSystem.v1_13_0.ComputerSystem","PowerState":"Off"}`
 	for _, s := range []string{
@@ -126,7 +125,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-func TestAnswersThatAreNone(t *testing.T) {
+func TestMalformedResponsesAreErrors(t *testing.T) {
 	tests := []struct {
 		name, answer string
 		want         error
@@ -155,8 +154,7 @@ func TestAnswersThatAreNone(t *testing.T) {
 	}
 }
 
-// Of what a board says only the ids of its messages are told, and none with a
-// secret in it.
+// Only message IDs are taken from an error response, and none that contains a secret.
 func TestMessageIDs(t *testing.T) {
 	body := `{"error":{"code":"Base.1.8.GeneralError","@Message.ExtendedInfo":[{"MessageId":"X.hunter2","Message":"hunter2"},{"MessageId":"Base.1.8.Told"},
 		{"MessageId":"with blanks"},{"MessageId":"` + strings.Repeat("x", 100) + `"}]},"@Message.ExtendedInfo":[{"MessageId":"Other.1.Id"}]}`
@@ -165,7 +163,7 @@ func TestMessageIDs(t *testing.T) {
 	}
 }
 
-func TestFailure(t *testing.T) {
+func TestErrorResponsesAreClassified(t *testing.T) {
 	tests := []struct {
 		name            string
 		status          int

@@ -18,12 +18,12 @@ const (
 	root    = "/redfish/v1"
 )
 
-// system is what is needed of a ComputerSystem.
+// system holds the relevant fields of a ComputerSystem.
 type system struct {
 	Type       string  `json:"@odata.type"`
 	UUID       string  `json:"UUID"`
 	PowerState *string `json:"-"`
-	Restore    any     `json:"PowerRestorePolicy"` // of any type: a reading must not fail by it
+	Restore    any     `json:"PowerRestorePolicy"` // untyped, so that an odd value cannot fail a reading
 	Actions    actions `json:"Actions"`
 	Links      struct {
 		Chassis []link `json:"Chassis"`
@@ -33,7 +33,7 @@ type system struct {
 	path  string
 }
 
-// actions are those of a system.
+// actions is the Actions property of a system.
 type actions struct {
 	Reset      resetAction `json:"#ComputerSystem.Reset"`
 	CiscoReset resetAction `json:"#System.Reset"` // Cisco IMC 3
@@ -52,10 +52,10 @@ func (a actions) reset() resetAction {
 	return a.Reset
 }
 
-// UnmarshalJSON reads the system, and the light that stands among its properties.
-// The power state is taken from the property of exactly that name: by itself the
-// standard library takes one in other letters too, and the last of them. Any other
-// property of the wrong type counts as missing, so that it cannot prevent fencing.
+// UnmarshalJSON decodes the system and its identify light. PowerState is matched
+// case-sensitively, because encoding/json would take the last property of that name
+// in any case. Any other property of the wrong type counts as missing, so that it
+// cannot prevent fencing.
 func (s *system) UnmarshalJSON(data []byte) error {
 	type plain system // without this method
 	var exact map[string]json.RawMessage
@@ -70,8 +70,8 @@ func (s *system) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// check refuses what is not a computer system: a chassis and a manager have a
-// power state too, and it says nothing about the host.
+// check rejects a resource that is not a ComputerSystem. A chassis or a manager also
+// has a PowerState, but it is not the host's.
 func (s *system) check() error {
 	name, _, _ := strings.Cut(strings.TrimPrefix(s.Type, "#"), ".")
 	if name != "ComputerSystem" && !strings.HasSuffix(name, "_ComputerSystem") { // Cisco IMC 3 adds a prefix.
@@ -80,8 +80,8 @@ func (s *system) check() error {
 	return nil
 }
 
-// power is the state where that is On or Off, and an error for all else: a
-// system that is being switched off may still write.
+// power returns the state if it is On or Off, and an error otherwise. A system that
+// is powering off may still write to its disks.
 func (s *system) power() (haven.PowerState, error) {
 	if s.PowerState == nil {
 		return haven.PowerUnknown, fmt.Errorf("%w: the system has no PowerState", fencing.ErrNoState)
@@ -97,22 +97,22 @@ func (s *system) power() (haven.PowerState, error) {
 	return haven.PowerUnknown, fmt.Errorf("%w: its PowerState is not a Redfish value", fencing.ErrNoState)
 }
 
-// restores is what the board does when lost power returns.
-func (s *system) restores() fencing.Restore {
-	word, _ := s.Restore.(string)
+// restorePolicy returns what the BMC does when power returns after an outage.
+func (s *system) restorePolicy() fencing.Restore {
+	value, _ := s.Restore.(string)
 	return map[string]fencing.Restore{
 		"AlwaysOff": fencing.RestoreStayOff, "LastState": fencing.RestorePrevious, "AlwaysOn": fencing.RestoreOn,
-	}[word]
+	}[value]
 }
 
-// light is the indicator of a system or a chassis. Newer boards have Location,
+// light is the indicator of a system or a chassis. Newer BMCs have Location,
 // older ones LED, some both.
 type light struct {
 	Location *bool   `json:"LocationIndicatorActive"`
 	LED      *string `json:"IndicatorLED"`
 	Tag      string  `json:"@odata.etag"`
 
-	header string // ETag of the answer
+	header string // the response's ETag header
 }
 
 func (l light) any() bool { return l.Location != nil || l.LED != nil }
@@ -124,8 +124,8 @@ func (l light) etag() string {
 	return l.Tag
 }
 
-// blinking lists what may make it blink, best first.
-func (l light) blinking() []any {
+// blinkPatches returns the PATCH bodies that may make the light blink, in order of preference.
+func (l light) blinkPatches() []any {
 	var c []any
 	if l.Location != nil {
 		c = append(c, map[string]bool{"LocationIndicatorActive": true})
@@ -136,8 +136,8 @@ func (l light) blinking() []any {
 	return c
 }
 
-// dark lists what may put it out, in the order of blinking.
-func (l light) dark() []any {
+// offPatches returns the PATCH bodies that may turn the light off, in order of preference.
+func (l light) offPatches() []any {
 	var c []any
 	if l.Location != nil {
 		c = append(c, map[string]bool{"LocationIndicatorActive": false})
@@ -184,7 +184,7 @@ func (c collection) only() (string, error) {
 	return p, nil
 }
 
-// parseUUID reads a UUID in the usual form. It is empty for anything else.
+// parseUUID parses a hexadecimal UUID. It returns the empty GUID for invalid input.
 func parseUUID(s string) fencing.GUID {
 	b, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(b) != 16 {
@@ -193,8 +193,8 @@ func parseUUID(s string) fencing.GUID {
 	return fencing.NewGUID([16]byte(b))
 }
 
-// localPath takes the path of a reference; a host in it is not looked at, for all
-// requests go to the one address. It must be one of a Redfish resource.
+// localPath returns the path of a link, which must be below the Redfish root. A host
+// in the link is ignored, because all requests go to the configured address.
 func localPath(ref string) (string, error) {
 	u, err := url.Parse(ref)
 	if err != nil || len(ref) > pathMax {

@@ -24,13 +24,13 @@ import (
 const (
 	bodyMax   = 1 << 20
 	headerMax = 64 << 10
-	// goodbyePart is how long a call waits for its logout.
-	goodbyePart = 1500 * time.Millisecond
+	// logoutWait is how long a call waits for its logout.
+	logoutWait = 1500 * time.Millisecond
 	// redirectsMax and busyMax bound how often one request is sent again.
 	redirectsMax = 3
 	busyMax      = 2
-	// retryAfterMax is the longest pause that a BMC may ask for within a call.
-	// One that asks for more is busy; the caller has its own pauses.
+	// retryAfterMax is the longest Retry-After that a call waits for. With a longer
+	// one the call returns ErrBusy, and the caller decides when to retry.
 	retryAfterMax  = 5 * time.Second
 	sessionsPath   = root + "/SessionService/Sessions"
 	interimMax     = 5
@@ -44,12 +44,12 @@ type session struct {
 	d        *Driver
 	password string
 
-	token    string // of the session, or empty
-	location string // of the session, for its deletion
+	token    string // session token; empty if not logged in
+	location string // path of the session, for the logout
 
 	slowLogin   bool
 	undeletable bool // the BMC refused the logout, or named no path for it
-	status      int  // of the last answer
+	status      int  // HTTP status of the last response
 	commanded   bool // a command may have been sent in this call
 
 	conn   net.Conn
@@ -64,12 +64,12 @@ type request struct {
 	body         any
 	ifMatch      string
 	anonymous    bool // without authentication: the login and the service root
-	command      bool // the permit is asked right before it leaves, each time
+	command      bool // the permit is checked right before each send
 	reset        bool // a power command
 	permit       fencing.Permit
 }
 
-// answer is one HTTP answer with a success status.
+// answer is an HTTP response with its body.
 type answer struct {
 	status int
 	header http.Header
@@ -77,9 +77,9 @@ type answer struct {
 	body   []byte
 }
 
-// request sends a request and takes its answer. A request is sent again when the
-// BMC closed an idle connection, names another path on itself, or asks for a
-// short pause; the permit is requested again each time.
+// request sends a request and returns a successful response, or an error. It resends
+// the request if the BMC closed an idle connection, redirects to another local path,
+// or asks for a short delay. A command's permit is checked again each time.
 func (s *session) request(ctx context.Context, q request) (*answer, error) {
 	s.status = 0
 	var body []byte
@@ -96,7 +96,7 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 			continue
 		}
 		if errors.Is(err, fencing.ErrNotPermitted) && idles > 0 {
-			// A refusal would say that nothing went out, and nobody knows.
+			// Do not wrap err: it would imply that no command was sent, but the first attempt may have arrived.
 			return nil, fmt.Errorf("%w, and resending the command was not permitted: %s", errIdle, err.Error())
 		}
 		if err != nil {
@@ -124,9 +124,8 @@ func (s *session) request(ctx context.Context, q request) (*answer, error) {
 	}
 }
 
-// redirect returns the path that a redirection leads to. It must be on the same
-// address and must keep the method: what was meant for this BMC, a password or
-// a power command, goes to no other.
+// redirect returns the target path of a redirect. The redirect must keep the address
+// and the method, so that a password or a power command never reaches another device.
 func (s *session) redirect(q request, res *answer) (string, error) {
 	keeps := res.status == http.StatusTemporaryRedirect || res.status == http.StatusPermanentRedirect || q.method == http.MethodGet && res.status != http.StatusNotModified
 	u, err := url.Parse(res.header.Get("Location"))
@@ -146,7 +145,7 @@ func (s *session) redirect(q request, res *answer) (string, error) {
 	return p, nil
 }
 
-// isAt says whether the URL is one of this device.
+// isAt reports whether u points to this device.
 func (d *Driver) isAt(u *url.URL) bool {
 	port := uint64(defaultPort)
 	if u.Port() != "" {
@@ -162,8 +161,8 @@ func (d *Driver) isAt(u *url.URL) bool {
 	return err == nil && a.Unmap() == d.addr.Addr().Unmap() || d.cfg.Name != "" && u.Hostname() == d.cfg.Name
 }
 
-// retryAfter reads how long the BMC wants to be left alone, if it is short. A
-// date is of no use: its clock may show anything.
+// retryAfter returns the delay in the Retry-After header if it is at most retryAfterMax.
+// The date form is ignored, because the BMC's clock may be wrong.
 func retryAfter(h http.Header) (time.Duration, bool) {
 	n, err := strconv.Atoi(h.Get(retryAfterName))
 	if d := time.Duration(n) * time.Second; err == nil && n >= 0 && n <= int(retryAfterMax/time.Second) {
@@ -172,7 +171,7 @@ func retryAfter(h http.Header) (time.Duration, bool) {
 	return 0, false
 }
 
-// waitToRetry waits for d, and reports whether ctx has time left. It does not wait in vain.
+// waitToRetry waits for d and reports whether ctx is still live. It returns at once if ctx would expire first.
 func waitToRetry(ctx context.Context, d time.Duration) bool {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) <= d {
 		return false
@@ -200,7 +199,7 @@ func (s *session) exchange(ctx context.Context, q request, body []byte) (*answer
 		s.commanded = true
 	}
 	stop := bind(ctx, s.conn)
-	res, keep, err := s.speak(q, body)
+	res, keep, err := s.roundTrip(q, body)
 	stop()
 	if err != nil || !keep {
 		s.close()
@@ -209,15 +208,15 @@ func (s *session) exchange(ctx context.Context, q request, body []byte) (*answer
 	return res, err
 }
 
-// speak writes the request and reads the answer, and says whether the connection
-// can carry another.
-func (s *session) speak(q request, body []byte) (*answer, bool, error) {
-	req, err := s.head(q, body)
+// roundTrip writes the request and reads the response. It also reports whether the
+// connection can be reused.
+func (s *session) roundTrip(q request, body []byte) (*answer, bool, error) {
+	req, err := s.newRequest(q, body)
 	if err != nil {
 		return nil, false, err
 	}
 	idle := func(err error) error {
-		// Without one byte of an answer on a connection that was good before.
+		// A reused connection that fails before the first response byte was probably closed while idle.
 		if s.used {
 			return fmt.Errorf("%w: %w", errIdle, err)
 		}
@@ -235,7 +234,7 @@ func (s *session) speak(q request, body []byte) (*answer, bool, error) {
 		return nil, false, err
 	}
 	defer func() { _ = res.Body.Close() }()
-	s.wire.N = bodyMax + headerMax // and what chunks need around them
+	s.wire.N = bodyMax + headerMax // with room for chunk framing
 	data, err := io.ReadAll(io.LimitReader(res.Body, bodyMax+1))
 	switch {
 	case len(data) > bodyMax || s.wire.N <= 0:
@@ -248,7 +247,7 @@ func (s *session) speak(q request, body []byte) (*answer, bool, error) {
 	return &answer{status: res.StatusCode, header: res.Header, etag: res.Header.Get("ETag"), body: data}, keep, nil
 }
 
-// readHead reads the head of the answer, after those that only say "wait".
+// readHead reads the response headers, skipping informational (1xx) responses.
 func (s *session) readHead(req *http.Request) (*http.Response, error) {
 	for range interimMax {
 		res, err := http.ReadResponse(s.reader, req)
@@ -273,12 +272,12 @@ func (s *session) scheme() string {
 	return "https"
 }
 
-// authority is the address without a zone, which is of no concern to the BMC.
+// authority returns the address without its IPv6 zone, which has only local meaning.
 func (d *Driver) authority() string {
 	return netip.AddrPortFrom(d.addr.Addr().Unmap().WithZone(""), d.addr.Port()).String()
 }
 
-func (s *session) head(q request, body []byte) (*http.Request, error) {
+func (s *session) newRequest(q request, body []byte) (*http.Request, error) {
 	u := s.scheme() + "://" + s.d.authority() + q.path
 	req, err := http.NewRequest(q.method, u, bytes.NewReader(body))
 	if err != nil {
@@ -334,8 +333,8 @@ func (s *session) connect(ctx context.Context) error {
 	return nil
 }
 
-// close drops the connection. The farewell of TLS is left out: it can hang for
-// seconds, and the session is deleted by its own request.
+// close drops the connection without a TLS close_notify, which can block for
+// seconds. It does not delete the session; see logout.
 func (s *session) close() {
 	if s.conn == nil {
 		return

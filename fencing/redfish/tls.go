@@ -13,14 +13,14 @@ import (
 	"github.com/haven-ha/haven/internal/netx/bmckey"
 )
 
-// tls is how the board is verified: before anything is sent to it.
+// tls returns a TLS configuration that verifies the BMC against the CAs, the pin or both.
 func (d *Driver) tls() (*tls.Config, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1"}}
 	if d.pin != nil {
 		cfg.VerifyConnection, cfg.CipherSuites = d.verifyPin, bmckey.CipherSuites()
 	}
 	if d.cfg.Roots == nil {
-		cfg.InsecureSkipVerify = true // VerifyConnection is instead of it.
+		cfg.InsecureSkipVerify = true // VerifyConnection checks the pin instead.
 		return cfg, nil
 	}
 	pool, err := d.cfg.Roots()
@@ -30,7 +30,7 @@ func (d *Driver) tls() (*tls.Config, error) {
 	if pool == nil {
 		return nil, errors.New("load CA certificates: none found")
 	}
-	cfg.RootCAs = pool // Nil would mean those of this machine.
+	cfg.RootCAs = pool // A nil pool would select the system's CAs.
 	cfg.ServerName = d.addr.Addr().Unmap().WithZone("").String()
 	if d.cfg.Name != "" {
 		cfg.ServerName = d.cfg.Name
@@ -48,7 +48,7 @@ func (d *Driver) verifyPin(state tls.ConnectionState) error {
 	return nil
 }
 
-// handshakeError tells a wrong certificate from a broken connection.
+// handshakeError distinguishes a rejected certificate, incompatible TLS and a broken connection.
 func handshakeError(err error) error {
 	var verify *tls.CertificateVerificationError
 	var invalid x509.CertificateInvalidError
@@ -56,7 +56,7 @@ func handshakeError(err error) error {
 	case fencing.PresentedPin(err) != "", errors.As(err, &verify), errors.As(err, &invalid):
 		return fmt.Errorf("%w: %w", ErrCertificate, err)
 	}
-	var alert *net.OpError // as the library tells alerts, which have no other type
+	var alert *net.OpError // crypto/tls reports alerts as this type.
 	var record tls.RecordHeaderError
 	if errors.As(err, &alert) && strings.HasSuffix(alert.Op, " error") || errors.As(err, &record) {
 		return fmt.Errorf("%w: TLS handshake failed (Haven needs TLS 1.2, and a pin if the BMC has only RSA key exchange): %w", fencing.ErrUnsupported, err)

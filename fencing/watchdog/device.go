@@ -13,25 +13,25 @@ import (
 
 // Errors of a device.
 var (
-	// ErrBusy is returned when somebody else has the device open, such as
+	// ErrBusy is returned when another process has the device open, such as
 	// systemd's RuntimeWatchdog or sbd.
 	ErrBusy = errors.New("another process has the watchdog open, such as systemd (RuntimeWatchdogSec) or sbd")
 	// ErrNoWayOut is returned when the device, once started, cannot be stopped.
 	ErrNoWayOut = errors.New("the watchdog cannot be stopped once it runs (nowayout)")
 	// ErrSoft is returned for a software watchdog, which depends on the kernel that it monitors.
 	ErrSoft = errors.New("it is a software watchdog, which stops if the kernel hangs; set fencing.watchdog.allow_softdog to use it anyway")
-	// ErrUnable is returned when the device cannot do what is needed.
+	// ErrUnable is returned when the device lacks a required capability.
 	ErrUnable = errors.New("the watchdog cannot be used")
 	// ErrNotHeld is returned when the holder should have the device open and does not.
 	ErrNotHeld = errors.New("the watchdog is no longer kept open by haven-watchdog.service; it is disarmed and armed again")
 )
 
-// softIdentity is what Linux' software watchdog calls itself.
+// softIdentity is the identity that the softdog driver reports.
 const softIdentity = "Software Watchdog"
 
 // Finder opens watchdog devices.
 type Finder struct {
-	// AllowSoft takes a software watchdog too.
+	// AllowSoft also accepts a software watchdog.
 	AllowSoft bool
 	// Sys is where sysfs is; empty means /sys.
 	Sys string
@@ -87,7 +87,7 @@ func (f Finder) Open(path string, takeOver bool) (*Device, error) {
 	}
 	d := &Device{path: path, fd: fd}
 	if err := d.inspect(f); err != nil && !takeOver {
-		// It was just started, and nobody relies on it.
+		// Stopping is safe: the device was just started, and the cluster does not rely on it yet.
 		return nil, errors.Join(fmt.Errorf("watchdog %s: %w", path, err), d.MagicClose())
 	}
 	return d, nil
@@ -107,8 +107,8 @@ func Adopt(path string, fd int) (*Device, error) {
 	return &Device{path: path, fd: fd}, nil
 }
 
-// Device is an open watchdog device. Its methods must not be called at the same
-// time. None of them waits for anything but the device's driver.
+// Device is an open watchdog device. It is not safe for concurrent use. Its methods
+// block only in the device's driver.
 type Device struct {
 	path     string
 	fd       int
@@ -150,8 +150,8 @@ func capable(identity string, options uint32) error {
 // Fd returns the descriptor, to pass it to a holder. The device still owns it.
 func (d *Device) Fd() int { return d.fd }
 
-// SetTimeout sets the device's own timeout, in whole seconds, and returns what it
-// is then: devices round. It is a pet.
+// SetTimeout sets the device's timeout in whole seconds, and returns the actual value,
+// which the device may have rounded. It also pets the device.
 func (d *Device) SetTimeout(t time.Duration) (time.Duration, error) {
 	if err := unix.IoctlSetPointerInt(d.fd, unix.WDIOC_SETTIMEOUT, int(t/time.Second)); err != nil {
 		return 0, fmt.Errorf("set timeout of watchdog %s to %s: %w", d.path, t, err)
@@ -176,13 +176,13 @@ func (d *Device) seconds(what string, request uint) (time.Duration, error) {
 // Pet restarts the device's countdown.
 func (d *Device) Pet() error { return d.write("pet", 0) }
 
-// MagicClose stops the device. One that is nowayout goes on.
+// MagicClose stops and closes the device. A nowayout device keeps running.
 func (d *Device) MagicClose() error {
-	// A close is final, whatever it returns.
+	// The descriptor is released even if close fails.
 	return errors.Join(d.write("stop", 'V'), unix.Close(d.fd))
 }
 
-// Close leaves the device running. The kernel takes the last close for a pet.
+// Close leaves the device running. The kernel treats the last close as a pet.
 func (d *Device) Close() error { return unix.Close(d.fd) }
 
 func (d *Device) write(what string, b byte) error {

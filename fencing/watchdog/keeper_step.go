@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Action is what is to be done with the device.
+// Action is an operation on the watchdog device that a Keeper requests from its caller.
 type Action string
 
 // The actions. Each completes or fails before the next step.
@@ -16,7 +16,7 @@ const (
 	SetTimeout Action = "set-timeout"
 	Pet        Action = "pet"
 	Stop       Action = "stop"    // magic close
-	Hold       Action = "hold"    // give the open device to the holder
+	Hold       Action = "hold"    // pass the open device to the holder, a process that outlives the agent
 	Release    Action = "release" // make the holder close it
 	// ReadTimer reads the time left. It is requested only if the result of Open had one.
 	ReadTimer Action = "read-timer"
@@ -24,14 +24,14 @@ const (
 
 // Heard is the answer of a master to one of this host's reports.
 type Heard struct {
-	// Sent is a time before the report was made, by the boot-time clock. Asked is the report's
-	// declaration.
+	// Sent is a time before the report was built, by the boot-time clock. Asked is the watchdog
+	// declaration that the report carried.
 	Sent  time.Duration
 	Asked haven.Watchdog
-	// Verified is how long before its answer the master began to verify that it
-	// leads; negative when it did not.
+	// Verified is how long before its answer the master began to verify its leadership.
+	// It is negative if the master did not verify it.
 	Verified time.Duration
-	// Holds is what the ledger holds for this boot.
+	// Holds is the declaration that the ledger has for this boot.
 	Holds haven.Watchdog
 	// HelperCounts is set if this master and all later ones take the helper's heartbeats as signs of life.
 	HelperCounts bool
@@ -40,14 +40,14 @@ type Heard struct {
 // Wrote is a completed heartbeat write.
 type Wrote struct {
 	Store string
-	Start time.Duration // by the boot-time clock, at the latest when the write began
+	Start time.Duration // no later than the start of the write, by the boot-time clock
 	Said  time.Duration // the watchdog bound in that heartbeat
 }
 
-// Done is how the last action ended.
+// Done is the result of the last action.
 type Done struct {
 	Action  Action
-	Timeout time.Duration // the device's own after Open and SetTimeout; 0 when it is unknown
+	Timeout time.Duration // the device's actual timeout after Open and SetTimeout; 0 if unknown
 	Err     error
 	// Held is set if Open got the device from the holder.
 	Held bool
@@ -65,18 +65,18 @@ type HostCheck struct {
 	Failure string
 }
 
-// Input is what happened since the last step.
+// Input holds the events since the last Keeper.Step.
 type Input struct {
 	Heard []Heard
 	Wrote []Wrote
 	Done  Done
-	// Disarm wants the device stopped, or not used: a clean stop, a shutdown.
+	// Disarm requests that the device be stopped or left off, as for a clean stop or a shutdown.
 	Disarm bool
 	// Saved is the newest version of the record that is in the file.
 	Saved uint64
 	// Retired are stores that are going out of use. They are declared only if there is no other.
 	Retired []string
-	// Alone means that the process that left the record is gone with all its files.
+	// Alone means that the process that wrote the record has exited and closed all its files.
 	Alone bool
 	// Life is the last sign of life that another process has recorded, or 0.
 	Life time.Duration
@@ -89,26 +89,26 @@ type State string
 // The states.
 const (
 	Off       State = "off"        // nothing is armed
-	Armed     State = "armed"      // it runs and is petted
-	Silent    State = "silent"     // it runs and is not petted, for lack of a sign of life
-	Disarming State = "disarming"  // it runs until the cluster knows of the disarm
-	Orphan    State = "left-armed" // it runs, and is not open here
+	Armed     State = "armed"      // running and being petted
+	Silent    State = "silent"     // running, but not petted for lack of a sign of life
+	Disarming State = "disarming"  // running until the cluster knows of the disarm
+	Orphan    State = "left-armed" // running, but not open in this process
 )
 
 // Output has the next action, and what to report to the cluster.
 type Output struct {
 	Do     Action
-	Device string // of Open
+	Device string // the path, for Open
 	// TakeOver means that the device runs already.
 	TakeOver bool
 	// Held means that Open must get the device from the holder, and fail with ErrNotHeld if the
 	// holder does not have it.
 	Held    bool
-	Timeout time.Duration // of SetTimeout
-	// Declare is for the next reports, Beat for the next heartbeats.
+	Timeout time.Duration // the value, for SetTimeout
+	// Declare is the declaration to send in reports. Beat is the bound to write in heartbeats.
 	Declare haven.Watchdog
 	Beat    time.Duration
-	// Record must be in the file before anything that needs its Version is done.
+	// The caller saves Record and then passes Version as Input.Saved. Some actions wait for that.
 	Record  Record
 	Version uint64
 	// Next is when to step again at the latest.
@@ -118,13 +118,13 @@ type Output struct {
 	Overdue, Silence time.Duration
 
 	State State
-	// Agreed means that the last answer of a master showed what is declared.
+	// Agreed means that the master's last answer matched the current declaration.
 	Agreed bool
 	// Life is the time of the last sign of life, if any.
 	Life time.Duration
 	// Resets is the latest time at which the device fires without a new sign of life. It is set only in
 	// the states silent and left-armed.
 	Resets time.Duration
-	// Trouble is what keeps the watchdog from being used, or from being petted.
+	// Trouble explains why the watchdog cannot be used or petted.
 	Trouble string
 }

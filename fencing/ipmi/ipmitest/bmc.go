@@ -1,6 +1,6 @@
-// Package ipmitest is a board that speaks IPMI 2.0 over UDP inside the
-// process: for tests, benchmarks and the demo. The protocol is that of
-// go-ipmi's server; the chassis and the faults are ours.
+// Package ipmitest provides an in-process BMC that serves IPMI 2.0 over UDP, for
+// tests, benchmarks and the demo. go-ipmi's server implements the protocol; this
+// package adds the chassis and fault injection.
 package ipmitest
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Privilege is what a user may do.
+// Privilege is an IPMI privilege level.
 type Privilege uint8
 
 // The privileges.
@@ -31,59 +31,58 @@ const (
 	Admin    Privilege = 4
 )
 
-// Account is one user of a board.
+// Account is one user of a BMC.
 type Account struct {
 	Name, Password string
 	Privilege      Privilege
 }
 
-// Config describes a board.
+// Config describes a BMC.
 type Config struct {
 	Accounts []Account
-	// GUID is the system GUID in the order of the wire.
+	// GUID is the system GUID in wire byte order.
 	GUID [16]byte
-	// Suites are the cipher suites it speaks, of 3 and 17; by default both.
+	// Suites lists the supported cipher suites; by default 3 and 17.
 	Suites []int
 	// KG is the BMC key for two-key logins, or nil.
 	KG []byte
-	// Off starts it with the chassis off.
+	// Off starts the BMC with the chassis powered off.
 	Off bool
 	// OnPower is called when an accepted command changes the chassis, before
 	// the command is answered. An error keeps the state and fails the command.
 	OnPower func(on bool) error
-	// OnIdentify is called when the identify light is asked for.
+	// OnIdentify is called for each Chassis Identify command.
 	OnIdentify func()
 }
 
-// Faults is what is wrong with a board. The zero value is a sound one.
+// Faults selects the faults to inject. The zero value is a healthy BMC.
 type Faults struct {
 	// Dead answers nothing.
 	Dead bool
-	// Delay holds each answer back.
+	// Delay delays each response.
 	Delay time.Duration
-	// Lose drops so many of the next answers.
+	// Lose is the number of upcoming responses to drop.
 	Lose int
 	// LoseCommandReply carries out power commands and never answers them.
 	LoseCommandReply bool
-	// Stuck makes the status say this, whatever is true.
+	// Stuck, if set, is reported instead of the real power state.
 	Stuck haven.PowerState
-	// Lag makes the status tell a change so much later.
+	// Lag is how long the old power state is still reported after a change.
 	Lag time.Duration
-	// Ignore makes so many of the next power commands be accepted without effect.
+	// Ignore is the number of upcoming power commands to accept without effect.
 	Ignore int
-	// RejectOff refuses to switch off what is off, with code D5h.
+	// RejectOff rejects a power-off with code D5h if the chassis is already off.
 	RejectOff bool
-	// RefuseSessions says that there is no room for a session.
+	// RefuseSessions rejects new sessions for lack of resources.
 	RefuseSessions bool
 	// StatusBusy fails the status with "node busy".
 	StatusBusy bool
-	// Rewrite, if set, replaces each outgoing datagram by any number of
-	// others: a forger between the board and its clients. It is called from
-	// several goroutines.
+	// Rewrite, if set, replaces each outgoing datagram with any number of others,
+	// to simulate a man in the middle. It is called concurrently.
 	Rewrite func(datagram []byte) [][]byte
 }
 
-// BMC is a running board.
+// BMC is a running simulated BMC.
 type BMC struct {
 	cfg  Config
 	sock net.PacketConn
@@ -103,10 +102,10 @@ type BMC struct {
 	done     chan struct{}
 }
 
-// inboundMax bounds the datagrams that wait for the board.
+// inboundMax bounds the datagrams that wait for the BMC.
 const inboundMax = 64
 
-// Start runs a board on the UDP address, such as "127.0.0.1:0".
+// Start runs a BMC on the UDP address, such as "127.0.0.1:0".
 func Start(addr string, cfg Config) (*BMC, error) {
 	sock, err := net.ListenPacket("udp", addr)
 	if err != nil {
@@ -115,7 +114,7 @@ func Start(addr string, cfg Config) (*BMC, error) {
 	return Serve(sock, cfg)
 }
 
-// Serve runs a board on a socket, which is closed with it.
+// Serve runs a BMC on sock. Close closes the socket.
 func Serve(sock net.PacketConn, cfg Config) (*BMC, error) {
 	if len(cfg.Suites) == 0 {
 		cfg.Suites = []int{3, 17}
@@ -129,12 +128,12 @@ func Serve(sock net.PacketConn, cfg Config) (*BMC, error) {
 	return b, nil
 }
 
-// boot starts the firmware: no sessions, present GUID.
+// boot starts the IPMI server with the current GUID and accounts, and no sessions.
 func (b *BMC) boot() error {
 	b.mu.Lock()
 	guid, accounts := b.guid, b.cfg.Accounts
 	b.mu.Unlock()
-	board, err := b.board(guid, accounts)
+	controller, err := b.newController(guid, accounts)
 	if err != nil {
 		return err
 	}
@@ -143,7 +142,7 @@ func (b *BMC) boot() error {
 	for _, s := range b.cfg.Suites {
 		suites = append(suites, types.CipherSuiteID(s))
 	}
-	srv := server.NewServer(board, c, server.WithCipherSuites(suites))
+	srv := server.NewServer(controller, c, server.WithCipherSuites(suites))
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.closed {
@@ -154,9 +153,9 @@ func (b *BMC) boot() error {
 	return nil
 }
 
-func (b *BMC) board(guid [16]byte, accounts []Account) (*bmc.BMC, error) {
+func (b *BMC) newController(guid [16]byte, accounts []Account) (*bmc.BMC, error) {
 	sim := mock.New()
-	h := &board{HAL: sim, chassis: &chassis{ChassisHAL: sim.Chassis(), b: b}}
+	h := &hardware{HAL: sim, chassis: &chassis{ChassisHAL: sim.Chassis(), b: b}}
 	info := bmc.DeviceInfo{DeviceID: 0x20, FirmwareMajor: 1, IPMIVersion: 0x20}
 	m := bmc.New(info, guid, h, bmc.WithKG(b.cfg.KG))
 	for i, a := range accounts {
@@ -171,11 +170,11 @@ func (b *BMC) board(guid [16]byte, accounts []Account) (*bmc.BMC, error) {
 	return m, nil
 }
 
-// Addr is the address it listens on.
+// Addr returns the listening address.
 func (b *BMC) Addr() string { return b.sock.LocalAddr().String() }
 
-// Restart loses all sessions, as firmware does that restarts. The chassis
-// keeps its state.
+// Restart simulates a firmware restart, which drops all sessions. The power state
+// does not change.
 func (b *BMC) Restart() error {
 	b.mu.Lock()
 	srv := b.srv
@@ -184,7 +183,7 @@ func (b *BMC) Restart() error {
 	return b.boot()
 }
 
-// SetGUID restarts it as a board with another GUID.
+// SetGUID changes the GUID and restarts the BMC.
 func (b *BMC) SetGUID(guid [16]byte) error {
 	b.mu.Lock()
 	b.guid = guid
@@ -192,7 +191,7 @@ func (b *BMC) SetGUID(guid [16]byte) error {
 	return b.Restart()
 }
 
-// SetPassword changes the password of an account. Its sessions end.
+// SetPassword changes an account's password and restarts the BMC.
 func (b *BMC) SetPassword(account, password string) error {
 	b.mu.Lock()
 	accounts := slices.Clone(b.cfg.Accounts)
@@ -206,7 +205,7 @@ func (b *BMC) SetPassword(account, password string) error {
 	return b.Restart()
 }
 
-// SetFaults changes what is wrong with it.
+// SetFaults changes the injected faults.
 func (b *BMC) SetFaults(change func(*Faults)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -221,28 +220,28 @@ func (b *BMC) SetPower(on bool) {
 	b.set(on)
 }
 
-// On tells the true state of the chassis.
+// On returns the real power state, regardless of faults.
 func (b *BMC) On() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.on
 }
 
-// Commands returns the power commands it got, in order, ignored ones too.
+// Commands returns the chassis commands received, in order, including ignored ones.
 func (b *BMC) Commands() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return append([]string(nil), b.commands...)
 }
 
-// Logins returns how many sessions were asked for.
+// Logins returns the number of Open Session requests received.
 func (b *BMC) Logins() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.logins
 }
 
-// Close stops it and waits for its goroutines. It may be called again.
+// Close stops the BMC and waits for its goroutines. It is idempotent.
 func (b *BMC) Close() error {
 	b.mu.Lock()
 	if b.closed {
@@ -265,7 +264,7 @@ func (b *BMC) set(on bool) {
 	}
 }
 
-// receive hands datagrams to the firmware.
+// receive passes incoming datagrams to the IPMI server.
 func (b *BMC) receive() {
 	buf := make([]byte, 4096)
 	for {
@@ -276,7 +275,7 @@ func (b *BMC) receive() {
 		default:
 		}
 		if err != nil {
-			continue // a client's port went away: not ours to end on
+			continue // A client's port was closed, which must not stop the BMC.
 		}
 		data := append([]byte(nil), buf[:n]...)
 		b.mu.Lock()
@@ -293,7 +292,7 @@ func (b *BMC) receive() {
 		default:
 			select {
 			case c.in <- datagram{data, from}:
-			default: // a board that is flooded drops
+			default: // The queue is full: drop the datagram.
 			}
 		}
 	}
@@ -321,7 +320,7 @@ func (b *BMC) refuse(data []byte, from net.Addr) {
 	b.send(append(head, payload...), from)
 }
 
-// send sends an answer as the faults would have it.
+// send applies the injected faults to a response and sends the result.
 func (b *BMC) send(data []byte, to net.Addr) {
 	b.mu.Lock()
 	f := b.faults
@@ -367,8 +366,8 @@ type datagram struct {
 	from net.Addr
 }
 
-// conn is the firmware's end of the socket; it ends with the firmware while
-// the socket lives on.
+// conn connects the IPMI server to the socket. A restart closes the conn and
+// leaves the socket open.
 type conn struct {
 	b      *BMC
 	in     chan datagram
@@ -399,12 +398,12 @@ func (c *conn) Close() error {
 	return nil
 }
 
-type board struct {
+type hardware struct {
 	*mock.HAL
 	chassis hal.ChassisHAL
 }
 
-func (b *board) Chassis() hal.ChassisHAL { return b.chassis }
+func (b *hardware) Chassis() hal.ChassisHAL { return b.chassis }
 
 type chassis struct {
 	hal.ChassisHAL
@@ -429,18 +428,18 @@ func (c *chassis) PowerState(context.Context) (bool, error) {
 }
 
 func (c *chassis) SetPower(_ context.Context, on bool) error {
-	word := "off"
+	name := "off"
 	if on {
-		word = "on"
+		name = "on"
 	}
-	return c.do(word, on)
+	return c.do(name, on)
 }
 
-// do carries a command out, which is noted by its word.
-func (c *chassis) do(word string, on bool) error {
+// do records a power command under the given name and executes it.
+func (c *chassis) do(name string, on bool) error {
 	b := c.b
 	b.mu.Lock()
-	b.commands = append(b.commands, word)
+	b.commands = append(b.commands, name)
 	reject := !on && !b.on && b.faults.RejectOff
 	ignore := b.faults.Ignore > 0
 	if ignore {
@@ -458,7 +457,7 @@ func (c *chassis) do(word string, on bool) error {
 	case ignore:
 		return nil
 	case hook != nil && change:
-		// It may take long, and may look at the board: no mutex is held.
+		// The mutex is not held, because the hook may be slow or call the BMC's methods.
 		if err := hook(on); err != nil {
 			return err
 		}
@@ -476,16 +475,16 @@ func (c *chassis) WarmReset(context.Context) error { return c.do("soft", false) 
 
 func (c *chassis) Identify(_ context.Context, seconds uint8) error {
 	b := c.b
-	word := "blink"
+	name := "blink"
 	switch seconds {
-	case 15: // what is asked for when no time is
+	case 15: // the driver's default duration
 	case 0:
-		word = "dark"
+		name = "dark"
 	default:
-		word = fmt.Sprintf("blink %d s", seconds)
+		name = fmt.Sprintf("blink %d s", seconds)
 	}
 	b.mu.Lock()
-	b.commands = append(b.commands, word)
+	b.commands = append(b.commands, name)
 	b.mu.Unlock()
 	if b.cfg.OnIdentify != nil {
 		b.cfg.OnIdentify()

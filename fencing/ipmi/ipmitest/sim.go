@@ -11,21 +11,21 @@ import (
 	"strings"
 )
 
-// Sim is a board that is not ours: OpenIPMI's ipmi_sim, whose chassis is a file.
-// It knows cipher suite 3 and not 17, and lets every account have every privilege.
+// Sim runs an independent BMC implementation, OpenIPMI's ipmi_sim, with the power state
+// in a file. It supports cipher suite 3 but not 17, and grants every account every privilege.
 type Sim struct {
-	// Addr is where it answers, a moment after the start.
+	// Addr is the UDP address. The simulator starts listening shortly after StartSim returns.
 	Addr string
 
 	state string
 	cmd   *exec.Cmd
 }
 
-// SimProgram is the program, of Debian's package openipmi.
+// SimProgram is the simulator's executable, from Debian's package openipmi.
 const SimProgram = "ipmi_sim"
 
-// StartSim runs one in an empty directory, with the accounts, the GUID and the key
-// of cfg, in plain text without blanks.
+// StartSim starts ipmi_sim in the empty directory dir, with the accounts, GUID and BMC
+// key of cfg. Credentials must be plain text without spaces.
 func StartSim(dir string, cfg Config) (*Sim, error) {
 	probe, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -72,15 +72,15 @@ func StartSim(dir string, cfg Config) (*Sim, error) {
 	return s, nil
 }
 
-// On tells the true state of its chassis.
+// On returns the real power state.
 func (s *Sim) On() bool {
 	data, err := os.ReadFile(s.state)
 	return err == nil && string(data) == "1"
 }
 
-// Close ends it.
+// Close kills the simulator.
 func (s *Sim) Close() error {
 	_ = s.cmd.Process.Kill()
-	_ = s.cmd.Wait() // It was killed, and says so.
+	_ = s.cmd.Wait() // The error only reports the kill.
 	return nil
 }

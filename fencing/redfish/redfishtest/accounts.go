@@ -5,7 +5,7 @@ import (
 	"strconv"
 )
 
-// accounts lists the accounts: every user may see that they are there.
+// accounts serves the account collection, which every user may read.
 func (c *call) accounts() {
 	members := []object{}
 	for i := range c.s.cfg.Accounts {
@@ -17,7 +17,7 @@ func (c *call) accounts() {
 	})
 }
 
-// account shows one: its own user, and who may change users, may see it.
+// account serves one account, to its own user and to administrators only.
 func (c *call) account(id string) {
 	i, err := strconv.Atoi(id)
 	if err != nil || i < 1 || i > len(c.s.cfg.Accounts) {

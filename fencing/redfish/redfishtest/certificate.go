@@ -46,7 +46,7 @@ func NewCertificate(notBefore, notAfter time.Time, names ...string) (tls.Certifi
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, nil
 }
 
-// Pin is the SHA-256 of the board's key, in hexadecimal; empty without TLS.
+// Pin is the SHA-256 of the BMC's key, in hexadecimal; empty without TLS.
 func (s *Service) Pin() string {
 	if s.cfg.Certificate == nil {
 		return ""
@@ -55,15 +55,15 @@ func (s *Service) Pin() string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Pipe is a network of one listener without sockets, for tests in virtual time.
-// It is the listener of a Service, and the driver's way to it.
+// Pipe is an in-memory network with one listener, for tests in virtual time. It acts
+// both as the Service's listener and as the driver's network stack.
 type Pipe struct {
 	conns chan net.Conn
 	done  chan struct{}
 	once  sync.Once
 }
 
-// NewPipe makes one.
+// NewPipe returns an open Pipe.
 func NewPipe() *Pipe { return &Pipe{conns: make(chan net.Conn), done: make(chan struct{})} }
 
 // Accept waits for the next connection.
@@ -82,7 +82,7 @@ func (p *Pipe) Close() error {
 	return nil
 }
 
-// Addr is a loopback address that nobody listens on.
+// Addr returns a placeholder loopback address.
 func (p *Pipe) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 443} }
 
 // DialContext connects to the service, whatever the address.

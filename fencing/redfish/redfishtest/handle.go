@@ -63,7 +63,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	case busy:
 		c.busy()
-	case c.proper():
+	case c.validate():
 		c.route()
 	}
 }
@@ -90,22 +90,22 @@ func (c *call) busy() {
 	c.fail(status, "Base.1.8.ServiceTemporarilyUnavailable")
 }
 
-// proper refuses what no client may send (DSP0266 §6 and §8).
-func (c *call) proper() bool {
+// validate rejects a request that violates DSP0266 §6 or §8, and reports whether to serve it.
+func (c *call) validate() bool {
 	h := c.r.Header
 	switch {
 	case h.Get("OData-Version") != "" && h.Get("OData-Version") != "4.0":
-		c.improper(http.StatusPreconditionFailed, "Base.1.8.HeaderInvalid")
+		c.failViolation(http.StatusPreconditionFailed, "Base.1.8.HeaderInvalid")
 	case h.Get("Accept") != "" && !strings.Contains(h.Get("Accept"), "application/json") && !strings.Contains(h.Get("Accept"), "*/*"):
-		c.improper(http.StatusNotAcceptable, "Base.1.8.HeaderInvalid")
+		c.failViolation(http.StatusNotAcceptable, "Base.1.8.HeaderInvalid")
 	case h.Get("X-Auth-Token") != "" && h.Get("Authorization") != "":
-		c.improper(http.StatusBadRequest, "Base.1.8.HeaderInvalid")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.HeaderInvalid")
 	case c.r.URL.RawQuery != "":
-		c.improper(http.StatusBadRequest, "Base.1.8.QueryParameterUnsupported")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.QueryParameterUnsupported")
 	case (c.r.Method == http.MethodPost || c.r.Method == http.MethodPatch) && !strings.HasPrefix(h.Get("Content-Type"), "application/json"):
-		c.improper(http.StatusUnsupportedMediaType, "Base.1.8.HeaderInvalid")
+		c.failViolation(http.StatusUnsupportedMediaType, "Base.1.8.HeaderInvalid")
 	case !c.s.cfg.Plain && c.r.TLS == nil:
-		c.improper(http.StatusForbidden, "Base.1.8.AccessDenied")
+		c.failViolation(http.StatusForbidden, "Base.1.8.AccessDenied")
 	case c.s.cfg.Slash && !strings.HasSuffix(c.r.URL.Path, "/"):
 		c.w.Header().Set("Location", c.r.URL.Path+"/")
 		c.w.WriteHeader(http.StatusPermanentRedirect)
@@ -115,7 +115,7 @@ func (c *call) proper() bool {
 	return false
 }
 
-// route serves the service root and the login to everybody, the rest to users.
+// route dispatches the request. Only the service root and the login need no authentication.
 func (c *call) route() {
 	switch {
 	case c.path == "/redfish" && c.r.Method == http.MethodGet:
@@ -130,7 +130,7 @@ func (c *call) route() {
 	case c.path == sessionsPath && c.r.Method == http.MethodPost && !c.s.cfg.NoSessions:
 		c.login()
 		return
-	case !c.known():
+	case !c.authenticate():
 		return
 	}
 	id, isSession := strings.CutPrefix(c.path, sessionsPath+"/")
@@ -180,7 +180,7 @@ func (c *call) other(id string, isSession bool) {
 func (c *call) only(method string, do func()) {
 	if c.r.Method != method {
 		c.w.Header().Set("Allow", method)
-		c.improper(http.StatusMethodNotAllowed, "Base.1.8.OperationNotAllowed")
+		c.failViolation(http.StatusMethodNotAllowed, "Base.1.8.OperationNotAllowed")
 		return
 	}
 	do()
@@ -196,8 +196,8 @@ func (c *call) either(get, patch func()) {
 
 func ref(path string) object { return object{"@odata.id": path} }
 
-// known finds the user of a request, by token or by password.
-func (c *call) known() bool {
+// authenticate identifies the user by token or password, or responds with 401.
+func (c *call) authenticate() bool {
 	s := c.s
 	s.mu.Lock()
 	token := c.r.Header.Get("X-Auth-Token")
@@ -228,12 +228,12 @@ func (c *call) login() {
 		return
 	}
 	if q.UserName == nil || q.Password == nil {
-		c.improper(http.StatusBadRequest, "Base.1.8.PropertyMissing")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.PropertyMissing")
 		return
 	}
 	i := slices.IndexFunc(c.s.cfg.Accounts, func(a Account) bool { return a.Name == *q.UserName && a.Password == *q.Password })
 	if i < 0 {
-		// As real boards do, it quotes what it was sent.
+		// Quote the password, as real BMCs do.
 		c.failWith(http.StatusUnauthorized, "Base.1.8.ResourceAtUriUnauthorized", "While accessing the resource with the password "+*q.Password+", the service received an authorization error.")
 		return
 	}
@@ -286,10 +286,10 @@ func (c *call) systems() {
 	})
 }
 
-// state is the power state that is told. It needs the lock.
+// state returns the power state to report. The caller holds s.mu.
 func (s *Service) state() any {
 	f, since := s.faults, time.Since(s.changed)
-	word := map[bool]string{true: "On", false: "Off"}
+	names := map[bool]string{true: "On", false: "Off"}
 	switch {
 	case f.State == "null":
 		return nil
@@ -297,11 +297,11 @@ func (s *Service) state() any {
 		return f.State
 	case s.changed.IsZero():
 	case since < f.Lag:
-		return word[s.was]
+		return names[s.was]
 	case since < f.Lag+f.Transition:
 		return map[bool]string{true: "PoweringOn", false: "PoweringOff"}[s.on]
 	}
-	return word[s.on]
+	return names[s.on]
 }
 
 func (s *Service) tag() string { return fmt.Sprintf(`W/"%d"`, s.etag) }
@@ -345,9 +345,9 @@ func (c *call) system() {
 	c.sendSystem(body)
 }
 
-// sendSystem sends the system, or what its faults make of it.
+// sendSystem sends the system resource with the injected faults applied.
 func (c *call) sendSystem(body object) {
-	data, _ := json.Marshal(body) // maps and texts
+	data, _ := json.Marshal(body) // Maps and strings always encode.
 	switch {
 	case c.f.Huge:
 		data = append(bytes.TrimSuffix(data, []byte("}")), `,"Description":"`+strings.Repeat("x", 2<<20)+`"}`...)
@@ -368,7 +368,7 @@ func (c *call) chassis() {
 	s := c.s
 	body := object{
 		"@odata.id": chassisPath, "@odata.type": "#Chassis.v1_15_0.Chassis", "Id": "1", "Name": "Chassis", "ChassisType": "RackMount",
-		"PowerState": "On", // of the chassis: it says nothing about the system
+		"PowerState": "On", // the state of the chassis, not of the system
 	}
 	s.mu.Lock()
 	tag := s.tag()
@@ -380,14 +380,14 @@ func (c *call) chassis() {
 	c.send(http.StatusOK, body)
 }
 
-// change is a PATCH of a light.
+// change handles a PATCH of the identify light.
 func (c *call) change() {
 	s := c.s
 	var q struct {
 		IndicatorLED            *string
 		LocationIndicatorActive *bool
 	}
-	if !c.may() || !c.read(&q) {
+	if !c.authorize() || !c.read(&q) {
 		return
 	}
 	onSystem := c.path == systemPath
@@ -399,9 +399,9 @@ func (c *call) change() {
 	match := c.r.Header.Get("If-Match")
 	switch {
 	case q.IndicatorLED == nil && q.LocationIndicatorActive == nil:
-		c.improper(http.StatusBadRequest, "Base.1.8.NoOperation")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.NoOperation")
 	case q.IndicatorLED != nil && !led || q.LocationIndicatorActive != nil && !location:
-		c.improper(http.StatusBadRequest, "Base.1.8.PropertyUnknown")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.PropertyUnknown")
 	case q.IndicatorLED != nil && (!slices.Contains([]string{"Lit", "Blinking", "Off"}, *q.IndicatorLED) || s.cfg.Light == LightLit && *q.IndicatorLED == "Blinking"):
 		c.fail(http.StatusBadRequest, "Base.1.8.PropertyValueNotInList")
 	case match == "" && s.cfg.WantMatch:
@@ -427,8 +427,8 @@ func (c *call) change() {
 	}
 }
 
-// may refuses a change by a user who may only read.
-func (c *call) may() bool {
+// authorize reports whether the user may make changes, and responds with 403 if not.
+func (c *call) authorize() bool {
 	if c.role == Operator || c.role == Administrator {
 		return true
 	}
@@ -439,15 +439,15 @@ func (c *call) may() bool {
 // reset is the action ComputerSystem.Reset.
 func (c *call) reset() {
 	var q struct{ ResetType *string }
-	if !c.may() || !c.read(&q) {
+	if !c.authorize() || !c.read(&q) {
 		return
 	}
 	switch {
 	case q.ResetType == nil:
-		c.improper(http.StatusBadRequest, "Base.1.8.ActionParameterMissing")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.ActionParameterMissing")
 		return
 	case !slices.Contains(c.s.cfg.ResetTypes, *q.ResetType):
-		c.improper(http.StatusBadRequest, "Base.1.8.ActionParameterNotSupported")
+		c.failViolation(http.StatusBadRequest, "Base.1.8.ActionParameterNotSupported")
 		return
 	}
 	s := c.s
@@ -494,7 +494,7 @@ func (c *call) reset() {
 	}
 }
 
-// read takes the body, and nothing that the schema does not have.
+// read decodes the request body and rejects unknown properties.
 func (c *call) read(into any) bool {
 	d := json.NewDecoder(io.LimitReader(c.r.Body, bodyMax))
 	d.DisallowUnknownFields()
@@ -503,21 +503,21 @@ func (c *call) read(into any) bool {
 		if strings.Contains(err.Error(), "unknown field") {
 			id = "Base.1.8.PropertyUnknown"
 		}
-		c.improper(http.StatusBadRequest, id)
+		c.failViolation(http.StatusBadRequest, id)
 		return false
 	}
 	return true
 }
 
 func (c *call) send(status int, body object) {
-	data, _ := json.Marshal(body) // maps and texts
+	data, _ := json.Marshal(body) // Maps and strings always encode.
 	c.w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	c.w.WriteHeader(status)
 	_, _ = c.w.Write(data)
 }
 
-// improper refuses, and remembers that the client is not as the standard wants it.
-func (c *call) improper(status int, id string) {
+// failViolation fails the request and records it as a violation of the standard.
+func (c *call) failViolation(status int, id string) {
 	c.s.mu.Lock()
 	c.s.violations = append(c.s.violations, fmt.Sprintf("%s %s: %d %s", c.r.Method, c.r.URL.Path, status, id))
 	c.s.mu.Unlock()

@@ -1,7 +1,6 @@
-// Package redfishtest is a board that speaks Redfish inside the process: for
-// tests, benchmarks and the demo. It is strict: written from the DMTF's schema
-// and specification (DSP0266), not from what the driver sends, and it keeps a
-// list of all requests that a strict service would refuse.
+// Package redfishtest provides an in-process Redfish BMC for tests, benchmarks and
+// the demo. It is written from the DMTF's schema and specification (DSP0266), not
+// from the driver's behaviour, and records every request that violates them.
 package redfishtest
 
 import (
@@ -18,7 +17,7 @@ import (
 	"time"
 )
 
-// Role is what an account may do, by the standard's names.
+// Role is the Redfish role of an account.
 type Role string
 
 // The roles.
@@ -26,10 +25,10 @@ const (
 	ReadOnly      Role = "ReadOnly"      // read
 	Operator      Role = "Operator"      // read and control
 	Administrator Role = "Administrator" // all
-	Custom        Role = "Custom"        // read; of the operator's own making
+	Custom        Role = "Custom"        // read; a role defined by the site
 )
 
-// Account is one user of a board.
+// Account is one user of a BMC.
 type Account struct {
 	Name, Password string
 	Role           Role
@@ -47,43 +46,43 @@ const (
 	LightNone     Light = "none"
 )
 
-// Config describes a board.
+// Config describes a BMC.
 type Config struct {
 	Accounts []Account
 	// UUID is the system's, in the usual form; empty for none.
 	UUID string
-	// Off starts it with the system off.
+	// Off starts the BMC with the system powered off.
 	Off bool
 	// Certificate is by default a fresh one for the loopback addresses.
 	Certificate *tls.Certificate
 	// Plain speaks HTTP without TLS.
 	Plain bool
-	// Others are further members of the systems, which are always on. The
-	// board's own is "1".
+	// Others lists the IDs of additional systems, which are always on. The main
+	// system has ID "1".
 	Others []string
 	// SessionsMax is how many sessions there can be, by default 4.
 	SessionsMax int
 	// HideAccounts leaves out the account service.
 	HideAccounts bool
-	// OEMRole gives the role Custom a privilege of the maker's own.
+	// OEMRole gives the role Custom an OEM privilege.
 	OEMRole bool
 	// NoSessions leaves out the session service: there is basic authentication only.
 	NoSessions bool
-	// ResetTypes is what the reset action takes, by default On, ForceOff and all
-	// those that a fence driver must not send. HideResetTypes does not tell it.
+	// ResetTypes lists the accepted reset types: by default On, ForceOff and those that
+	// a fence driver must not send. HideResetTypes omits the list from the system.
 	ResetTypes     []string
 	HideResetTypes bool
-	// ActionInfo tells the reset types in a resource of its own.
+	// ActionInfo publishes the reset types in a separate ActionInfo resource.
 	ActionInfo bool
 	Light      Light
-	// Base stands before the paths of sessions, as https://bmc.example; by default
+	// Base is a prefix for session URLs, such as https://bmc.example. By default
 	// they have no host.
 	Base string
-	// WantMatch refuses changes without the version in If-Match.
+	// WantMatch rejects a PATCH without the current ETag in If-Match.
 	WantMatch bool
 	// Slash redirects to paths that end in a slash, as some firmware does.
 	Slash bool
-	// IdleTimeout closes idle connections without a word; zero for never.
+	// IdleTimeout closes idle connections without notice. Zero disables it.
 	IdleTimeout time.Duration
 	// OnPower is called when an accepted command changes the power, before the
 	// command is answered. An error keeps the state and fails the command.
@@ -92,38 +91,38 @@ type Config struct {
 	OnIdentify func()
 }
 
-// Faults is what is wrong with a board. The zero value is a sound one.
+// Faults selects the faults to inject. The zero value is a healthy BMC.
 type Faults struct {
-	// Dead takes connections and answers nothing.
+	// Dead accepts connections but never responds.
 	Dead bool
-	// Reset cuts each connection as soon as it is made, as a board that restarts.
+	// Reset resets each new connection, as a restarting BMC does.
 	Reset bool
 	// Starting answers everything with 503.
 	Starting bool
-	// Busy answers so many of the next requests with 503 or BusyStatus.
+	// Busy is the number of upcoming requests to fail with BusyStatus, by default 503.
 	Busy       int
 	BusyStatus int
-	// RetryAfter goes with all these answers, if not empty.
+	// RetryAfter, if set, is the Retry-After header for Starting and Busy.
 	RetryAfter string
-	// Delay holds each answer back.
+	// Delay delays each response.
 	Delay time.Duration
-	// State makes the power state this text, whatever is true; "null" for null.
+	// State, if set, is reported instead of the real power state. "null" sends JSON null.
 	State string
-	// Lag makes the state tell a change so much later; Transition says PoweringOff
-	// or PoweringOn for so long after a change.
+	// Lag is how long the old power state is still reported after a change. Transition
+	// is how long PoweringOff or PoweringOn is reported after that.
 	Lag, Transition time.Duration
-	// Ignore makes so many of the next power commands be accepted without effect.
+	// Ignore is the number of upcoming power commands to accept without effect.
 	Ignore int
-	// RejectOff is the status, 400 or 409, with which off is refused when it is off.
+	// RejectOff is the status, 400 or 409, for a power-off when the system is already off.
 	RejectOff int
-	// RejectAs is the message id with that; by default Base.1.8.ActionNotSupported.
+	// RejectAs is the message ID for RejectOff; by default Base.1.8.ActionNotSupported.
 	RejectAs string
-	// SessionsFull says that others have all sessions, with status 503, or 400
-	// or 403 as some firmware has it.
+	// SessionsFull, if set, is the status with which logins fail for lack of a free
+	// session: 503, or 400 or 403 as in some firmware.
 	SessionsFull int
-	// Forget makes it lose its sessions right after each login.
+	// Forget drops each session right after its login.
 	Forget bool
-	// Async answers commands with 202 and a task; TaskState is the task's.
+	// Async answers commands with 202 and a task in state TaskState.
 	Async     bool
 	TaskState string
 	// LoseReply carries out power commands and cuts the connection.
@@ -131,13 +130,13 @@ type Faults struct {
 	// Huge sends a system of 2 MiB, Truncated one whose JSON ends in the middle,
 	// Broken one that ends before its announced length.
 	Huge, Truncated, Broken bool
-	// Redirect sends readers of the system elsewhere.
+	// Redirect, if set, is the URL to which a GET of the system is redirected.
 	Redirect string
 	// Rewrite, if set, replaces the body of each answer about the system.
 	Rewrite func(body []byte) []byte
 }
 
-// Service is a running board.
+// Service is a running BMC.
 type Service struct {
 	cfg    Config
 	lis    net.Listener
@@ -162,7 +161,7 @@ type Service struct {
 
 type session struct{ token, user string }
 
-// Start runs a board on the TCP address, such as "127.0.0.1:0".
+// Start runs a BMC on the TCP address, such as "127.0.0.1:0".
 func Start(addr string, cfg Config) (*Service, error) {
 	lis, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -175,7 +174,7 @@ func Start(addr string, cfg Config) (*Service, error) {
 	return s, err
 }
 
-// Serve runs a board on a listener, which it closes in the end.
+// Serve runs a BMC on lis. Close closes the listener.
 func Serve(lis net.Listener, cfg Config) (*Service, error) {
 	if cfg.SessionsMax == 0 {
 		cfg.SessionsMax = 4
@@ -194,9 +193,9 @@ func Serve(lis net.Listener, cfg Config) (*Service, error) {
 		cfg.Certificate = &c
 	}
 	s := &Service{cfg: cfg, lis: lis, done: make(chan struct{}), uuid: cfg.UUID, on: !cfg.Off, was: !cfg.Off, lit: "Off", sessions: map[string]session{}}
-	quiet := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // failed handshakes are what some tests are about
+	quiet := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // Some tests expect failed handshakes.
 	s.server = &http.Server{Handler: http.HandlerFunc(s.serve), ErrorLog: quiet, IdleTimeout: cfg.IdleTimeout, ReadHeaderTimeout: time.Minute}
-	var outer net.Listener = &cutter{Listener: lis, s: s}
+	var outer net.Listener = &resettingListener{Listener: lis, s: s}
 	if !cfg.Plain {
 		outer = tls.NewListener(outer, &tls.Config{Certificates: []tls.Certificate{*cfg.Certificate}, MinVersion: tls.VersionTLS12})
 	}
@@ -204,16 +203,16 @@ func Serve(lis net.Listener, cfg Config) (*Service, error) {
 	return s, nil
 }
 
-// cutter cuts connections of a board that restarts.
-type cutter struct {
+// resettingListener resets new connections while Faults.Reset is set.
+type resettingListener struct {
 	net.Listener
 	s *Service
 }
 
-func (c *cutter) Accept() (net.Conn, error) {
+func (c *resettingListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := c.Listener.Accept()
-		if err != nil || !c.s.now().Reset {
+		if err != nil || !c.s.currentFaults().Reset {
 			return conn, err
 		}
 		if t, ok := conn.(*net.TCPConn); ok {
@@ -223,55 +222,55 @@ func (c *cutter) Accept() (net.Conn, error) {
 	}
 }
 
-// Addr is the address it listens on.
+// Addr returns the listening address.
 func (s *Service) Addr() string { return s.lis.Addr().String() }
 
-// Certificate is the one it shows; nil without TLS.
+// Certificate returns the server certificate, or nil without TLS.
 func (s *Service) Certificate() *tls.Certificate { return s.cfg.Certificate }
 
-// Restart loses all sessions, as firmware does that restarts. The system keeps
-// its power.
+// Restart simulates a firmware restart, which drops all sessions. The power state
+// does not change.
 func (s *Service) Restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sessions = map[string]session{}
 }
 
-// SetFaults changes what is wrong with it.
+// SetFaults changes the injected faults.
 func (s *Service) SetFaults(change func(*Faults)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	change(&s.faults)
 }
 
-func (s *Service) now() Faults {
+func (s *Service) currentFaults() Faults {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.faults
 }
 
-// SetUUID makes it the board of another system.
+// SetUUID changes the system's UUID.
 func (s *Service) SetUUID(uuid string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.uuid = uuid
 }
 
-// On says whether the system truly is on.
+// On returns the real power state, regardless of faults.
 func (s *Service) On() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.on
 }
 
-// SetPower switches the system without a command, as a hand at the button.
+// SetPower changes the power state without a command, as the power button does.
 func (s *Service) SetPower(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.power(on)
 }
 
-// power needs the lock.
+// power sets the power state. The caller holds s.mu.
 func (s *Service) power(on bool) {
 	if s.on != on {
 		s.was, s.on, s.changed = s.on, on, time.Now()
@@ -293,21 +292,21 @@ func (s *Service) Requests() []string {
 	return slices.Clone(s.requests)
 }
 
-// Violations lists the requests that are not as the standard has them.
+// Violations lists the requests that violated the standard.
 func (s *Service) Violations() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.violations)
 }
 
-// Sessions tells how many sessions are open, and how many ever were.
+// Sessions returns the number of open sessions and the total number of logins.
 func (s *Service) Sessions() (open, ever int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.sessions), s.logins
 }
 
-// Close ends it and all its connections.
+// Close stops the service and closes its connections.
 func (s *Service) Close() error {
 	s.once.Do(func() { close(s.done) })
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
