@@ -38,7 +38,7 @@ type Backend interface {
 type OpenOptions struct {
 	// Path is the store's location, in the syntax of its type.
 	Path string
-	// Cluster is the cluster that the store must belong to; empty takes any.
+	// Cluster is the cluster that the store must belong to; empty accepts any.
 	Cluster string
 	// Options are what else this type of store needs. An unknown one is refused.
 	Options map[string]string
@@ -48,8 +48,8 @@ type OpenOptions struct {
 // to ChildMain; TypeDir is always among them.
 type Type struct {
 	Name string
-	// Open makes a backend. It does not touch the storage: a store that is away
-	// now may be back for the next operation.
+	// Open returns a backend without accessing the storage, because a store that is
+	// unavailable now may be back for the next operation.
 	Open func(OpenOptions) (Backend, error)
 }
 
@@ -60,7 +60,7 @@ const (
 	TypeRados = "rados" // a Ceph pool, without a mount; see storagebeat/rados
 )
 
-// Dir returns the type of stores in a directory of anything that all hosts mount.
+// Dir returns the type of stores in a directory of a shared file system.
 func Dir() Type {
 	return Type{TypeDir, func(o OpenOptions) (Backend, error) {
 		if err := o.Known(); err != nil {
@@ -75,7 +75,7 @@ func Dir() Type {
 	}}
 }
 
-// Known refuses options other than those that are named.
+// Known returns an error if any option other than the named ones is set.
 func (o OpenOptions) Known(names ...string) error {
 	known := make(map[string]bool, len(names))
 	for _, n := range names {
@@ -89,7 +89,7 @@ func (o OpenOptions) Known(names ...string) error {
 	return nil
 }
 
-// InitOptions say what store is made.
+// InitOptions configures the creation of a store.
 type InitOptions struct {
 	Cluster string `json:"cluster"`
 	// Replace must name exactly what may be overwritten: the cluster of the existing store or, for other
@@ -98,8 +98,8 @@ type InitOptions struct {
 	// Erase allows overwriting foreign data if it equals the EraseName of the device and cluster. Only
 	// backends for raw devices accept it.
 	Erase string `json:"erase,omitempty"`
-	// Slots is how many hosts a store with numbered places takes; 0 leaves it to
-	// the backend.
+	// Slots is the number of hosts that a block store has room for. 0 selects the
+	// backend's default.
 	Slots int `json:"slots,omitempty"`
 }
 
@@ -109,12 +109,12 @@ func EraseName(path, cluster string) string { return path + ":" + cluster }
 // CheckReport is the result of a store check. The latencies are for one record.
 type CheckReport struct {
 	Identity     Identity      `json:"identity"`
-	FileSystem   string        `json:"file_system"` // or what else holds the store, for people
-	Local        bool          `json:"local"`       // it is of a kind that only one host can use
+	FileSystem   string        `json:"file_system"` // or what else holds the store, for display
+	Local        bool          `json:"local"`       // the storage is of a kind that cannot be shared
 	Direct       bool          `json:"direct"`      // the page cache is bypassed
 	Records      int           `json:"records"`
 	Valid        int           `json:"valid"`
-	Slots        int           `json:"slots,omitempty"` // places for hosts, where they are numbered
+	Slots        int           `json:"slots,omitempty"` // number of host slots, for a block store
 	ReadLatency  time.Duration `json:"read_latency_ns"`
 	WriteLatency time.Duration `json:"write_latency_ns"`
 }

@@ -84,8 +84,8 @@ type Beat struct {
 	Master      haven.HostID `json:"master,omitempty"` // which master it sees; empty when none
 	KnowsLedger bool         `json:"knows_ledger"`     // it is, or was, part of a cluster that has a ledger
 	Isolated    bool         `json:"isolated"`         // it sees nobody on the network
-	// Releasing means that it is isolated and stops its VMs, as configured: those
-	// that are not among VMs are gone, and it does not start them again by itself.
+	// Releasing means that the host is isolated and is stopping its VMs, as configured. A VM
+	// that is not in VMs has stopped, and the host will not restart it on its own.
 	Releasing bool `json:"releasing,omitempty"`
 	// Resetting is set if the host is obeying a poison pill. It proves nothing: the host was running when
 	// it wrote this, and the reset may fail.
@@ -115,16 +115,15 @@ type processRun struct {
 
 func (b *Beat) run() processRun { return processRun{b.Boot, b.State, b.Incarnation} }
 
-// RawBeat is one record as it is on a store.
+// RawBeat is one undecoded heartbeat record.
 type RawBeat struct {
-	Host   haven.HostID // whose place it was read from, or is written to
+	Host   haven.HostID // owner of the file, object or slot that holds the record
 	Writer Writer
-	// Slot is the host's numbered place, from 1, on a store that has such: where
-	// the record was read, or what the ledger assigned to its writer. 0 is
-	// unknown.
+	// Slot is the slot number on a block store, from 1: for a read, where the record was
+	// found; for a write, the slot that the ledger assigned. 0 means unknown.
 	Slot uint16
-	Data []byte // RecordSize bytes, or nil when Err says why not
-	Err  error  // of reading this one record
+	Data []byte // RecordSize bytes, or nil if Err is set
+	Err  error  // the error from reading this record
 }
 
 // uuidParts are where the bytes of a UUID are in its text.

@@ -14,9 +14,9 @@ import (
 // FileAttr has the attributes of a file that are available without opening it.
 type FileAttr = blockio.Attr
 
-// Stat asks the storage for a file's attributes, given by an absolute path, past
-// the kernel's attribute cache. It opens nothing and does not touch the store. A
-// hung file hangs this child: use another one than that of the heartbeats.
+// Stat returns the attributes of the file at an absolute path, bypassing the kernel's
+// attribute cache. It opens nothing and does not touch the store. A hung file hangs
+// this child: do not use the one that writes heartbeats.
 func (c *Child) Stat(ctx context.Context, path string) (FileAttr, error) {
 	if !filepath.IsAbs(path) {
 		return FileAttr{}, fmt.Errorf("stat %q: path is not absolute", path)
@@ -31,9 +31,9 @@ func (c *Child) Stat(ctx context.Context, path string) (FileAttr, error) {
 	return *resp.Attr, nil
 }
 
-// Rest ends the process when it is not needed for a while; the next operation
-// starts another one. It returns false when one is left: an operation runs, or the
-// kernel does not let a process go that was killed in one. Then it is to be called again.
+// Rest stops an idle child process; the next operation starts a new one. It returns false
+// if an operation is running or the killed process has not exited. The caller should then
+// try again later.
 func (c *Child) Rest() bool {
 	select {
 	case c.turn <- struct{}{}:

@@ -20,7 +20,7 @@ const RecordSize = 4096
 // marked incomplete.
 const MaxVMs = (offTail - offVMs) / 16
 
-// The layout of a record; numbers are little-endian. What is not used is zero.
+// The layout of a record; numbers are little-endian. Unused bytes are zero.
 //
 //	   0  magic             8 bytes
 //	   8  version           u16
@@ -35,11 +35,11 @@ const MaxVMs = (offTail - offVMs) / 16
 //	 352  departures        8 × u32
 //	 384  VM ids            16 bytes each, and disk checksums; see sumsMarker
 //	4080  uptime (ns) at which the disk checksums were read   u64
-//	4088  sequence again: a record of two halves does not depend on the checksum alone
+//	4088  sequence again: detects a torn record independently of the checksum
 //
-// A newer program may use reserved bytes and further flags for what others need not
-// know: they pass it over. Anything else needs another version, and nobody may write
-// that before every agent and helper reads it.
+// A newer release may put optional data in reserved bytes and flags, which older readers
+// ignore. Any other change needs a new format version, which must not be written until
+// every agent and helper can read it.
 const (
 	offVersion  = 8
 	offWriter   = 10
@@ -68,7 +68,7 @@ const (
 	flagResetting
 	flagMayDepart
 	flagDiskSums
-	flagEnd // the first that is not used
+	flagEnd // the first unused flag
 )
 
 var recordMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'B', 'T', '\n'}
@@ -80,8 +80,8 @@ var (
 	// ErrTorn is returned when the checksum does not fit: the record is damaged,
 	// or was read in the middle of a write.
 	ErrTorn = errors.New("torn or damaged record")
-	// ErrForeign is returned when a record, or an identity, is not of this
-	// store, this cluster, this place or this format.
+	// ErrForeign is returned when a record or an identity belongs to another store,
+	// cluster or host, or is not in Haven's format.
 	ErrForeign = errors.New("foreign data")
 	// ErrVersion is returned when a record is of another format version.
 	ErrVersion = errors.New("unknown record version")
@@ -92,10 +92,9 @@ func leaveReasons() []haven.LeaveReason {
 	return []haven.LeaveReason{haven.LeaveNone, haven.LeaveStopped, haven.LeaveShutdown, haven.LeaveUninstall}
 }
 
-// Encode writes a heartbeat into a record of RecordSize bytes. VM ids are sorted;
-// those that do not fit, or are no UUID, are left out and the record says that
-// it is not complete. It fails for names that are too long and values that
-// cannot be, which are faults of the caller.
+// Encode returns a heartbeat as a record of RecordSize bytes, with the VM IDs sorted.
+// IDs that do not fit or are not UUIDs are omitted, and the list is then marked
+// incomplete. Encode fails only for invalid input, such as a name that is too long.
 func Encode(b Beat) ([]byte, error) {
 	r := make([]byte, RecordSize)
 	ids, all := packVMs(b.VMs)
@@ -114,7 +113,7 @@ func Encode(b Beat) ([]byte, error) {
 	return r, nil
 }
 
-// encodeHead writes all that comes before so many VM ids, but for the checksum.
+// encodeHead writes the fields before the VM list, except the checksum. vms is the list's length.
 func encodeHead(r []byte, b *Beat, vms int) error {
 	if _, err := haven.ParseHostID(string(b.Host)); err != nil {
 		return fmt.Errorf("encode heartbeat: %w", err)
@@ -156,7 +155,7 @@ func encodeHead(r []byte, b *Beat, vms int) error {
 	return nil
 }
 
-// namesOf are the names of a heartbeat, in the order of its record.
+// namesOf returns a heartbeat's string fields in record order.
 func namesOf(b *Beat) [4]string {
 	return [4]string{string(b.Host), string(b.Boot), string(b.State), string(b.Master)}
 }
@@ -187,7 +186,7 @@ func flagsOf(b *Beat) uint32 {
 	return f
 }
 
-// packVMs sorts the ids, drops doubles, and reports whether it kept all others.
+// packVMs returns the IDs sorted and deduplicated, and reports whether all were valid and fit.
 func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 	ids, all = make([][16]byte, 0, len(vms)), true
 	for _, vm := range vms {
@@ -206,12 +205,12 @@ func packVMs(vms []haven.VMID) (ids [][16]byte, all bool) {
 	return ids, all
 }
 
-// Decode reads a record. It accepts exactly what Encode makes, here or in a newer
-// program: its errors are ErrBlank, ErrTorn, ErrForeign and ErrVersion, wrapped with what was found.
+// Decode parses a record. It accepts only the output of Encode, from this or a newer
+// version. Its errors wrap ErrBlank, ErrTorn, ErrForeign or ErrVersion.
 func Decode(r []byte) (Beat, error) { return decode(r, &Beat{}) }
 
-// decode shares with an earlier heartbeat the names and the list that are the same: they seldom
-// change, and are read every second.
+// decode is Decode, but reuses the unchanged strings and VM list of an earlier heartbeat.
+// That avoids allocations, because they rarely change and are read every second.
 func decode(r []byte, earlier *Beat) (Beat, error) {
 	if len(r) != RecordSize {
 		return Beat{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
@@ -232,20 +231,19 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 	if err != nil {
 		return Beat{}, err
 	}
-	// A record with a right checksum that Encode would not write so was written
-	// by something else, and what it means is a guess.
+	// A record with a valid checksum but a non-canonical encoding was written by another
+	// program, so its meaning is unknown.
 	var head [offVMs]byte
 	entries := int(binary.LittleEndian.Uint32(r[offCount:]))
-	if err := encodeHead(head[:], &b, entries); err != nil || !sameButNewer(head[:], r) || !ascending(r[offVMs:offTail], entries) {
+	if err := encodeHead(head[:], &b, entries); err != nil || !sameKnownFields(head[:], r) || !ascending(r[offVMs:offTail], entries) {
 		return Beat{}, fmt.Errorf("not in canonical form: %w", ErrForeign)
 	}
 	return b, nil
 }
 
-// sameButNewer reports whether a record begins with what this program would write, but for its
-// checksum and for what only a newer program writes. Every heartbeat that is read is compared:
-// nothing is copied.
-func sameButNewer(own, r []byte) bool {
+// sameKnownFields reports whether r matches own, its re-encoded head, apart from the checksum
+// and what a newer version may have added. It runs forevery heartbeat read, so it copies nothing.
+func sameKnownFields(own, r []byte) bool {
 	if binary.LittleEndian.Uint32(own[offFlags:]) != binary.LittleEndian.Uint32(r[offFlags:])&(flagEnd-1) {
 		return false
 	}
@@ -259,7 +257,7 @@ func sameButNewer(own, r []byte) bool {
 	return true
 }
 
-// ascending reports whether a list has so many VM ids, sorted and each once, and nothing else.
+// ascending reports whether list holds vms strictly ascending IDs, followed by zeros.
 func ascending(list []byte, vms int) bool {
 	for at := 16; at < 16*vms; at += 16 {
 		if bytes.Compare(list[at-16:at], list[at:at+16]) >= 0 {
@@ -325,7 +323,7 @@ func unpack(r []byte, earlier *Beat) (Beat, error) {
 	return b, nil
 }
 
-// unpackVMs reads a list of ids. It returns the earlier list itself when that has the same.
+// unpackVMs decodes a list of IDs. It returns earlier if the list is unchanged.
 func unpackVMs(list []byte, earlier []haven.VMID) []haven.VMID {
 	same := len(list) == 16*len(earlier)
 	for i := 0; same && i < len(earlier); i++ {
@@ -342,8 +340,8 @@ func unpackVMs(list []byte, earlier []haven.VMID) []haven.VMID {
 	return slices.Clip(vms)
 }
 
-// DecodeAt reads a record that must belong to a place on a store. Its errors are
-// those of Decode; one that the record already has is returned as it is.
+// DecodeAt decodes a record and verifies that it belongs to the store, and to the host
+// and writer of raw. It returns raw.Err if that is set, and otherwise the errors of Decode.
 func DecodeAt(store StoreID, raw RawBeat) (Beat, error) { return decodeAt(store, raw, &Beat{}) }
 
 func decodeAt(store StoreID, raw RawBeat, earlier *Beat) (Beat, error) {

@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// Device is one store as a Monitor uses it. Child is the real one; the simulator
-// has its own. Calls come one at a time and must return soon after their
-// context ends, whatever the storage does.
+// Device is a Monitor's interface to one store. Child implements it, and so does the
+// simulator. Calls are never concurrent, and must return soon after their context
+// ends, even if the storage hangs.
 type Device interface {
 	// ReadAll reads the identity and every record. It fails as a whole when
 	// the identity is missing (ErrNoIdentity) or foreign (ErrForeign), or
@@ -28,8 +28,8 @@ type Device interface {
 // HostReader is a Device or Backend that can read part of a store. A host that evaluates no others needs
 // few records, and a thousand hosts reading all of them would overload the storage.
 type HostReader interface {
-	// ReadHosts is as ReadAll for the records and mailboxes of some hosts. Each of
-	// theirs that is there is in the result, and none of others.
+	// ReadHosts is like ReadAll, but returns only the records and mailboxes of the given
+	// hosts.
 	ReadHosts(ctx context.Context, hosts []haven.HostID) (Contents, error)
 }
 
@@ -37,15 +37,15 @@ type HostReader interface {
 type Contents struct {
 	Identity Identity
 	Beats    []RawBeat
-	// Pills are what is in the mailboxes that were ever used. A store that many
-	// hosts read at a cost may show a reader only those of the hosts it writes for.
+	// Pills holds the mailboxes that have been used. To save I/O, a backend may return
+	// only those of the hosts for which it writes heartbeats.
 	Pills []RawPill
-	// NoMailbox says why the store has no mailboxes; empty when it has.
+	// NoMailbox explains why the store has no mailboxes. It is empty if it has them.
 	NoMailbox string
 }
 
-// Of returns what belongs to some hosts. Damaged records that name nobody stay: they
-// may be theirs.
+// Of returns the contents that belong to the given hosts. It keeps damaged records of
+// an unknown host, because they may belong to one of them.
 func (c Contents) Of(hosts []haven.HostID) Contents {
 	other := func(h haven.HostID) bool { return h != "" && !slices.Contains(hosts, h) }
 	c.Beats = slices.DeleteFunc(slices.Clone(c.Beats), func(r RawBeat) bool { return other(r.Host) })
@@ -53,7 +53,7 @@ func (c Contents) Of(hosts []haven.HostID) Contents {
 	return c
 }
 
-// Entry is one record decoded for people.
+// Entry is one record decoded for display.
 type Entry struct {
 	Host   string `json:"host"`
 	Writer string `json:"writer"`
@@ -62,7 +62,7 @@ type Entry struct {
 	Error  string `json:"error,omitempty"` // why there is no heartbeat
 }
 
-// PillEntry is one mailbox that was used, decoded for people.
+// PillEntry is one mailbox that was used, decoded for display.
 type PillEntry struct {
 	Host  string `json:"host"`
 	Pill  *Pill  `json:"pill,omitempty"`
@@ -103,8 +103,8 @@ func Dump(c Contents) []Entry {
 	return entries
 }
 
-// codeError carries an error from the child over the pipe: its text, and which
-// of the errors that callers look for it is.
+// codeError is an error received from the child process: its text, and the sentinel
+// error that it wraps.
 type codeError struct {
 	text string
 	is   error
@@ -113,7 +113,7 @@ type codeError struct {
 func (e *codeError) Error() string { return e.text }
 func (e *codeError) Unwrap() error { return e.is }
 
-// coded are the errors that survive the pipe, by name.
+// coded returns the sentinel errors that are preserved across the pipe, by wire name.
 func coded() map[string]error {
 	return map[string]error{
 		"blank": ErrBlank, "torn": ErrTorn, "foreign": ErrForeign, "version": ErrVersion,
@@ -134,7 +134,7 @@ func toWire(err error) *wireError {
 	}
 	w := &wireError{Text: err.Error()}
 	for code, is := range coded() {
-		// ErrNoIdentity and the like are more specific than what they wrap.
+		// If several match, take the first by name, so that the result is deterministic.
 		if errors.Is(err, is) && (w.Code == "" || code < w.Code) {
 			w.Code = code
 		}

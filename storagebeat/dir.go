@@ -19,43 +19,43 @@ import (
 const (
 	identityName = "identity.json"
 	beatsName    = "beats"
-	// maxFiles bounds what is read from a directory that somebody filled.
+	// maxFiles bounds the number of directory entries that are read.
 	maxFiles = 3072
-	// mailboxSuffix is that of no writer, so that versions without mailboxes pass
-	// such files by.
+	// mailboxSuffix is not a writer's name, so versions without mailboxes ignore
+	// these files.
 	mailboxSuffix = ".mailbox"
-	// rereads is how often a torn record is read again at once: a write that
-	// was in the middle is done by then.
+	// rereads is the number of immediate retries for a torn record. A concurrent
+	// write has finished by then.
 	rereads = 2
-	// One reader is added for so many records, up to a limit. Behind a network each
-	// record takes a millisecond or two, and all are to be read every second.
+	// Records are read concurrently, because each takes 1 to 2 ms on a network file
+	// system and all must be read every second.
 	recordsPerReader = 32
 	maxReaders       = 16
 )
 
-// dirStore is a store in a directory of anything that all hosts mount:
+// dirStore is a store in a directory of a shared file system:
 //
-//	identity.json          the identity
-//	beats/HOST.agent       one record
-//	beats/HOST.helper      one record
-//	beats/HOST.mailbox     a pill for the host, once there was one
+//	identity.json          the store's identity
+//	beats/HOST.agent       the agent's heartbeat
+//	beats/HOST.helper      the helper's heartbeat
+//	beats/HOST.mailbox     the host's poison pill, if one was ever written
 //	beats/votes            the store's vote, in a cluster of two hosts
 //
-// It lives in the child process, because every call in it may block for ever. It
-// is not safe for concurrent use.
+// It runs in the child process, because any call may block indefinitely. It is not
+// safe for concurrent use.
 //
-// Files stay open from heartbeat to heartbeat, for speed and so that a heartbeat needs no name
-// lookup. But a handle may outlive its file: so each record that did not
-// change since the last time is read again through a fresh one, which is also when
-// network file systems ask the server. Silence is never an old handle's.
+// Files stay open between heartbeats, to avoid name lookups. But a handle may outlive
+// its file, so a record that looks unchanged is read again through a new handle.
+// Opening also makes a network file system revalidate the file. A stale handle
+// therefore never makes a heartbeat appear stopped.
 type dirStore struct {
 	path    string
-	cluster string // the store must be of this cluster; empty takes any
+	cluster string // required cluster name; empty accepts any
 	fs      files
 	id      Identity
 	reading map[string]*openBeat
 	writing map[string]file
-	written map[string][]byte // what was last written, to notice that it went elsewhere
+	written map[string][]byte // last data written, to detect a write through a stale handle
 	buf     []byte
 	readers []recordReader // the first one uses buf, too
 	listed  []string       // the names that readAll found last
@@ -121,8 +121,8 @@ func (d *dirStore) readHosts(hosts []haven.HostID) (Contents, error) {
 	return c, nil
 }
 
-// readNames reads the files of these names, which are sorted, each once. Of some it may
-// be known that they are there; a file that need not be there is left out when it is not.
+// readNames reads the named files. The names must be sorted and unique. If optional is
+// set, a missing file is omitted instead of being reported with an error.
 func (d *dirStore) readNames(names []string, optional bool) Contents {
 	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		_, _, beats := parseBeatName(name)
@@ -184,14 +184,14 @@ func (d *dirStore) list() (names []string, err error) {
 	return slices.Compact(names), nil // A directory that changes may show a name twice.
 }
 
-// readRecord is what was found under one name.
+// readRecord is the result of reading one file.
 type readRecord struct {
 	open *openBeat // nil when there is nothing to keep open
 	data []byte
 	err  error
 }
 
-// readRecords reads the records of these names, many of them side by side.
+// readRecords reads the named records concurrently.
 func (d *dirStore) readRecords(names []string) []readRecord {
 	found := make([]readRecord, len(names))
 	for i, name := range names {
@@ -232,18 +232,18 @@ func (d *dirStore) readRecords(names []string) []readRecord {
 	return found
 }
 
-// recordReader reads one record at a time, into a buffer that the disk can write to.
+// recordReader reads one record at a time, into a buffer aligned for direct I/O.
 type recordReader struct{ buf []byte }
 
-// read reads a record, through the handle that was kept of it if there is one.
+// read reads a record, through the cached handle h if it is not nil.
 func (r recordReader) read(fs files, path string, h *openBeat) readRecord {
 	if h != nil {
 		if err := r.into(h.f); err == nil && whole(r.buf) && !bytes.Equal(r.buf, h.last[:]) {
 			h.last = [RecordSize]byte(r.buf)
 			return readRecord{open: h, data: bytes.Clone(r.buf)}
 		}
-		// It failed, was torn or did not change: see whether the name still
-		// means the same file.
+		// The read failed, or the record is torn or unchanged. Reopen the file in case
+		// it has been replaced.
 		_ = h.f.Close()
 	}
 	if err := retryStale(func() (err error) { h, err = r.fresh(fs, path); return err }); err != nil {
@@ -253,7 +253,7 @@ func (r recordReader) read(fs files, path string, h *openBeat) readRecord {
 	return readRecord{open: h, data: bytes.Clone(r.buf)}
 }
 
-// fresh reads a record through a handle of its own.
+// fresh opens a record's file and reads it.
 func (r recordReader) fresh(fs files, path string) (*openBeat, error) {
 	f, err := fs.open(path, blockio.Read)
 	if err != nil {
@@ -294,7 +294,7 @@ func (d *dirStore) write(raw RawBeat) error {
 	return nil
 }
 
-// writePill puts a pill into a mailbox, unless that of a newer term is there.
+// writePill writes a poison pill unless the mailbox holds one from a newer term.
 func (d *dirStore) writePill(raw RawPill) error {
 	name := mailboxName(raw.Host)
 	id, err := d.identifyAnd(func() { d.dropIfReplaced(name) })
@@ -348,9 +348,8 @@ func (d *dirStore) dropIfReplaced(name string) {
 	}
 }
 
-// openForWriting opens a record's file, and makes it when it is not there. The
-// first record gives it its full size, and all others go to the same place, so a
-// store that fills up later cannot stop the heartbeats.
+// openForWriting opens or creates a record's file. The first write allocates its full
+// size and later writes overwrite it in place, so heartbeats continue on a full store.
 func (d *dirStore) openForWriting(name string) (file, error) {
 	f, err := d.fs.open(d.beatPath(name), blockio.Create)
 	if err != nil {
@@ -387,7 +386,7 @@ func (d *dirStore) dropReading(name string) {
 
 func (d *dirStore) dropWriting(name string) {
 	if f := d.writing[name]; f != nil {
-		_ = f.Close() // Nothing is lost: every write was waited for.
+		_ = f.Close() // Every write was synchronous, so no data is lost.
 		delete(d.writing, name)
 	}
 	delete(d.written, name)

@@ -153,7 +153,7 @@ func TestDirComesBack(t *testing.T) {
 }
 
 // TestDirSeesReplacedFiles: an open handle of a file that lost its name would
-// show a host as silent for ever.
+// show a host as silent forever.
 func TestDirSeesReplacedFiles(t *testing.T) {
 	replace := map[string]func(t *testing.T, file string, data []byte){
 		"deleted and made anew": func(t *testing.T, file string, data []byte) {

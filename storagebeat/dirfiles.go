@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// files are what a dirStore asks of a file system. Tests put faults in between.
+// files is the file system interface of a dirStore. Tests wrap it to inject faults.
 type files interface {
 	open(path string, mode blockio.Mode) (file, error)
 	identity(store string) ([]byte, error)
@@ -38,7 +38,7 @@ func retryStale(f func() error) error {
 	return err
 }
 
-// osFiles are the files of the system.
+// osFiles implements files on the real file system.
 type osFiles struct{}
 
 func (osFiles) open(path string, mode blockio.Mode) (file, error) {

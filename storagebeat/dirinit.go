@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// initStore makes a store in a directory. The directory is made too, but
-// not its parent: what should be mounted there has to be.
+// initStore creates a store in a directory. It creates the directory but not its parent,
+// so that it fails if the file system is not mounted.
 func initStore(path string, opt InitOptions) (Identity, error) {
 	id, err := createStore(path, opt)
 	if errors.Is(err, os.ErrPermission) {
@@ -47,7 +47,7 @@ func createStore(path string, opt InitOptions) (Identity, error) {
 	if err := putIdentity(path, id, text, replace); err != nil {
 		return Identity{}, err
 	}
-	// The old records name the old identity and mean nothing any more.
+	// Any existing records belong to the replaced identity.
 	if err := removeBeats(path); err != nil {
 		return Identity{}, err
 	}
@@ -72,8 +72,8 @@ func unlessExists(path string, mkdir error) error {
 	return mkdir
 }
 
-// mayInit reports whether a store may be made at path, and whether an identity is
-// replaced by that.
+// mayInit returns an error unless a store may be created at path. It also reports
+// whether an existing identity may be replaced.
 func mayInit(path string, opt InitOptions) (old Identity, replace bool, err error) {
 	old, err = readIdentity(path)
 	switch {
@@ -102,8 +102,8 @@ func mayInit(path string, opt InitOptions) (old Identity, replace bool, err erro
 	return Identity{}, false, nil
 }
 
-// putIdentity writes the identity whole or not at all. Of two that make a
-// store at once, one wins and the other fails.
+// putIdentity writes the identity atomically. Without replace, only one of two concurrent
+// calls succeeds.
 func putIdentity(path string, id Identity, text []byte, replace bool) error {
 	opts := atomicfile.Options{TempSuffix: "." + id.ID.String(), KeepExisting: !replace, Sync: atomicfile.SyncContent}
 	err := atomicfile.WriteWith(filepath.Join(path, identityName), text, opts)
@@ -134,8 +134,7 @@ func removeBeats(path string) error {
 	return nil
 }
 
-// check looks at a store and tries it with a record of its own name, which is
-// no heartbeat and is removed again.
+// check reads the store, and tests a write with a temporary file that readers ignore.
 func (d *dirStore) check() (CheckReport, error) {
 	started := time.Now()
 	c, err := d.readAll()

@@ -10,16 +10,16 @@ import (
 
 // Reasons why a store is not used at all.
 var (
-	// ErrNoIdentity is returned when there is no identity at the path: nobody
-	// ran haven store init, or what should be mounted there is not.
+	// ErrNoIdentity is returned when there is no identity at the path, because
+	// haven store init was not run or the storage is not mounted.
 	ErrNoIdentity = errors.New("no store identity")
-	// ErrNotEmpty is returned when a store should be made where something else is.
+	// ErrNotEmpty is returned when the location for a new store already holds data.
 	ErrNotEmpty = errors.New("the location is not empty")
-	// ErrNoSlot is returned when a host has no place yet on a store with numbered
-	// places: its agent has not learnt from a master which one it is.
+	// ErrNoSlot is returned when a host has no slot on a block store, usually because
+	// no master has assigned it one yet.
 	ErrNoSlot = errors.New("no slot yet")
-	// ErrSlotTaken is returned when another host's record is in the place that the
-	// ledger assigned. It is not written over.
+	// ErrSlotTaken is returned when the slot that the ledger assigned holds another
+	// host's record. That record is left in place.
 	ErrSlotTaken = errors.New("the slot belongs to another host")
 )
 
@@ -29,8 +29,8 @@ const (
 	identityLimit   = 4096
 )
 
-// Identity says which store this is. It is written once, by haven store init;
-// without it nothing is read or written.
+// Identity identifies a store. haven store init writes it once. A location without
+// an identity is neither read nor written.
 type Identity struct {
 	ID      StoreID `json:"id"`
 	Cluster string  `json:"cluster"` // the cluster's configured name
@@ -44,8 +44,8 @@ type identityFile struct {
 
 var clusterPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
 
-// Check says what is wrong with an identity: it needs an id, and a cluster's name of 1 to 63
-// letters, digits, '.', '_' and '-' that begins and ends with a letter or digit.
+// Check validates the identity. It needs an ID, and a cluster name of 1 to 63 letters,
+// digits, '.', '_' and '-' that begins and ends with a letter or digit.
 func (id Identity) Check() error {
 	if id.ID.IsZero() || len(id.Cluster) > 63 || !clusterPattern.MatchString(id.Cluster) {
 		return fmt.Errorf("identity %s of cluster %q is not valid", id.ID, id.Cluster)

@@ -13,13 +13,12 @@ import (
 type Mailbox struct {
 	Store string    // the store's configured name
 	Read  time.Time // start of the last good read, corrected for suspend; zero if there was none
-	Pill  *Pill     // what is in it; nil when there is nothing, or nothing that is a pill for this host
+	Pill  *Pill     // nil unless the mailbox holds a valid pill for this host
 	Err   error     // why the content is not a valid pill; it is then ignored
 }
 
-// Mailbox returns what was last read of this host's mailbox. A store that cannot
-// be read any more leaves what was read before, with the time of that. It never
-// blocks on the store.
+// Mailbox returns this host's mailbox as of the last successful read, even if the store
+// has since become unreadable. It never blocks on the store.
 func (m *Monitor) Mailbox() Mailbox {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -31,7 +30,7 @@ func (m *Monitor) Mailbox() Mailbox {
 	return mail
 }
 
-// takeMail keeps what a good read showed; the caller holds the lock.
+// takeMail records this host's mailbox from a successful read. The caller holds m.mu.
 func (m *Monitor) takeMail(start time.Time, c Contents) {
 	m.mail = Mailbox{Store: m.cfg.Store, Read: start}
 	for _, raw := range c.Pills {

@@ -17,47 +17,46 @@ import (
 // heartbeats ignore it.
 
 var (
-	// ErrNoMailbox is returned for a store that has no place for a host's pill.
+	// ErrNoMailbox is returned if the store has no mailbox for the host.
 	ErrNoMailbox = errors.New("no mailbox")
-	// ErrNewerPill is returned when a pill of a newer term is there, which is not
-	// written over.
+	// ErrNewerPill is returned if the mailbox holds a pill from a newer term, which must
+	// not be overwritten.
 	ErrNewerPill = errors.New("a poison pill from a newer term exists")
 )
 
-// Pill asks a host to reset itself at once. That it was written proves nothing.
+// Pill is a poison pill: a request that a host reset itself at once. Writing one does not prove a reset.
 type Pill struct {
 	Store StoreID      `json:"store"`
-	Host  haven.HostID `json:"host"` // whose mailbox it is in
-	Boot  haven.BootID `json:"boot"` // the boot that is to end
+	Host  haven.HostID `json:"host"` // the target host
+	Boot  haven.BootID `json:"boot"` // the target boot
 	// Incident and Attempt name the fence attempt in the ledger, and Term and By
 	// the master that wrote this.
 	Incident haven.IncidentID `json:"incident"`
 	Attempt  uint32           `json:"attempt"`
 	Term     haven.Term       `json:"term"`
 	By       haven.HostID     `json:"by"`
-	// Withdrawn means that the pill was taken back: nothing is asked any more.
+	// Withdrawn means that the request has been cancelled.
 	Withdrawn bool `json:"withdrawn,omitempty"`
 	// Seal is an HMAC that shows that the writer has the cluster's key. See Pill.Sealed.
 	Seal [sha256.Size]byte `json:"-"`
 }
 
-// RawPill is what one mailbox holds, as it is on a store.
+// RawPill is the undecoded contents of one mailbox.
 type RawPill struct {
 	Host haven.HostID // whose mailbox it is
-	Data []byte       // RecordSize bytes, or nil when Err says why not
-	Err  error        // of reading this one
+	Data []byte       // RecordSize bytes, or nil if Err is set
+	Err  error        // the error from reading this mailbox
 }
 
 // Mailer is a Device that has mailboxes.
 type Mailer interface {
-	// WritePill puts a pill into a host's mailbox and returns when the storage has
-	// it. It returns ErrNoMailbox where the host has none, ErrNewerPill where the
-	// pill of a newer term is, and else what Device.Write returns.
+	// WritePill writes a pill to a host's mailbox and returns once it is durable. It
+	// returns ErrNoMailbox, ErrNewerPill or the errors of Device.Write.
 	WritePill(ctx context.Context, pill RawPill) error
 }
 
-// The layout of a pill; numbers are little-endian. What is not used is zero. All
-// that is used lies in one sector, so that a write is never seen by halves.
+// The layout of a pill; numbers are little-endian. Unused bytes are zero. All
+// fields are in one sector, so that a write cannot be torn.
 //
 //	  0  magic              8 bytes
 //	  8  version            u16
@@ -85,8 +84,8 @@ const (
 
 var pillMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'P', 'L', '\n'}
 
-// EncodePill writes a pill into a record of RecordSize bytes. It fails for names
-// that are missing or too long, which are faults of the caller.
+// EncodePill returns a pill as a record of RecordSize bytes. It fails if a required
+// field is missing or too long.
 func EncodePill(p Pill) ([]byte, error) {
 	if _, err := haven.ParseHostID(string(p.Host)); err != nil {
 		return nil, fmt.Errorf("encode pill: %w", err)
@@ -126,9 +125,9 @@ func putName(to []byte, s string) error {
 	return nil
 }
 
-// DecodePill reads a record. It accepts exactly what EncodePill makes, whoever
-// sealed it; see Pill.SealedBy. Its errors are those of Decode: ErrBlank says that
-// the mailbox was never used.
+// DecodePill parses a record. It accepts only the output of EncodePill, but does not
+// verify the seal; see Pill.SealedBy. Its errors are those of Decode, where ErrBlank
+// means that the mailbox was never used.
 func DecodePill(r []byte) (Pill, error) {
 	if len(r) != RecordSize {
 		return Pill{}, fmt.Errorf("%d bytes instead of %d: %w", len(r), RecordSize, ErrTorn)
@@ -171,8 +170,8 @@ func DecodePill(r []byte) (Pill, error) {
 	return p, nil
 }
 
-// DecodePillAt reads what a host's mailbox on a store holds. Its errors are those
-// of DecodePill; one that the record already has is returned as it is.
+// DecodePillAt decodes a pill and verifies that it belongs to the store and to raw.Host.
+// It returns raw.Err if that is set, and otherwise the errors of DecodePill.
 func DecodePillAt(store StoreID, raw RawPill) (Pill, error) {
 	if raw.Err != nil {
 		return Pill{}, raw.Err
@@ -200,8 +199,8 @@ func (p Pill) MayReplace(there []byte) error {
 	return nil
 }
 
-// PillKey makes the key that seals a cluster's pills out of a secret that all its
-// agents share. It serves for nothing else.
+// PillKey derives a dedicated key for signing pills from a secret that all agents of
+// the cluster share.
 func PillKey(secret []byte, cluster string) ([]byte, error) {
 	key, err := hkdf.Key(sha256.New, secret, []byte(cluster), "haven poison pill", sha256.Size)
 	if err != nil {
@@ -210,8 +209,8 @@ func PillKey(secret []byte, cluster string) ([]byte, error) {
 	return key, nil
 }
 
-// Sealed returns the pill with the seal of a key: for this store, this host, this
-// boot, this attempt and this term only.
+// Sealed returns the pill with its Seal set to an HMAC over all other fields, so that it
+// is valid only for this store, host, boot, attempt and term.
 func (p Pill) Sealed(key []byte) (Pill, error) {
 	p.Seal = [sha256.Size]byte{}
 	r, err := EncodePill(p)
@@ -224,8 +223,8 @@ func (p Pill) Sealed(key []byte) (Pill, error) {
 	return p, nil
 }
 
-// SealedBy reports whether the pill bears the seal of one of the keys. All others may
-// come from anybody who can write to the store.
+// SealedBy reports whether the pill was signed with one of the keys. If not, anyone with
+// write access to the store may have written it.
 func (p Pill) SealedBy(keys ...[]byte) bool {
 	ok := false
 	for _, key := range keys {

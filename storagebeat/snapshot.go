@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Snapshot is what one reader holds of one store at one moment. Ages are by the
-// reader's own monotonic clock and count to the moment of the snapshot.
+// Snapshot is one reader's view of one store at one moment. Ages are measured on the
+// reader's monotonic clock, up to that moment.
 type Snapshot struct {
 	Store  string     `json:"store"` // the store's configured name
 	Health Health     `json:"health"`
@@ -52,7 +52,7 @@ type View struct {
 	Late time.Duration `json:"late_ns,omitempty"`
 	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
 	Took time.Duration `json:"-"`
-	// Why explains Moving to people.
+	// Why explains Moving, for display.
 	Why string `json:"why"`
 	// Age is the time since the start of the read that last saw a new
 	// sequence: the host's last known sign of life here is at least this old.
@@ -87,7 +87,7 @@ type Health struct {
 	Readable haven.Tri `json:"readable"`
 	// OwnReadBack is whether the last read returned the heartbeat that this reader wrote last.
 	OwnReadBack haven.Tri `json:"own_read_back"`
-	// Problem says what is wrong, for people; empty when nothing is.
+	// Problem says what is wrong, for display; empty when nothing is.
 	Problem string `json:"problem,omitempty"`
 	// Outage says why this looks like a failure of the store and not of a
 	// host: it cannot be read, or all other hosts' heartbeats stopped. Empty
@@ -106,8 +106,8 @@ type Health struct {
 	WriteAge     time.Duration `json:"write_age_ns"`     // since the *start* of the last write that completed; 0 when none
 	WriteLatency time.Duration `json:"write_latency_ns"` // of the last write that completed
 	WriteError   string        `json:"write_error,omitempty"`
-	// HungFor is how long the store has not completed an operation that was
-	// asked of it; 0 while it answers, be it with an error.
+	// HungFor is how long the store has failed to complete a requested operation. It is 0
+	// while the store responds, even with errors.
 	HungFor time.Duration `json:"hung_ns"`
 }
 
@@ -161,7 +161,7 @@ const (
 	whyNever     = "not read here"
 	whyUnwritten = "own writes do not complete"
 	whyMissing   = "there is no such record"
-	// A damaged record that names nobody may be anybody's.
+	// A damaged record of an unknown host may belong to any host.
 	whyNameless = "there is a damaged record that names no host, which may be this one"
 )
 

@@ -37,8 +37,8 @@ type TrackerConfig struct {
 // after at most two, because the phases of writer and reader drift.
 func (c TrackerConfig) maxGap() time.Duration { return c.Interval * 5 / 2 }
 
-// lateBy is by how much a read came later than an interval after the last one that showed a
-// record. Half an interval is no delay: reads that are in time differ by that.
+// lateBy returns by how much the gap since the last read of a record exceeded one interval.
+// Up to half an interval is normal jitter, and does not count.
 func (c TrackerConfig) lateBy(shown, start time.Time) time.Duration {
 	if gap := start.Sub(shown); !shown.IsZero() && gap > c.Interval*3/2 {
 		return gap - c.Interval
@@ -49,7 +49,7 @@ func (c TrackerConfig) lateBy(shown, start time.Time) time.Duration {
 // Reading is one attempt to read a whole store.
 type Reading struct {
 	Start, End time.Time // by the reader's monotonic clock
-	Err        error     // of the whole attempt; all else below is void then
+	Err        error     // failure of the whole attempt; the fields below are then invalid
 	Store      StoreID
 	Hosts      []haven.HostID // whose records were read; nil for all
 	Beats      []RawBeat
@@ -99,8 +99,8 @@ type Tracker struct {
 	cfg      TrackerConfig
 	store    StoreID
 	tracks   map[key]*track
-	hosts    map[haven.HostID]bool // those of cfg
-	expected map[haven.HostID]bool // those of cfg, but for the reader
+	hosts    map[haven.HostID]bool // the configured hosts
+	expected map[haven.HostID]bool // the configured hosts except the reader
 	// read has the hosts whose records the last good reading was to show; nil for all.
 	read []haven.HostID
 	// names caches the sorted hosts of cfg and tracks that are read; nil if outdated.

@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// What one interval of an agent costs in its child process, on a device that
-// answers at once: one write and one reading of everybody, with 16 of 64 slots used.
+// BenchmarkInterval measures one heartbeat interval on a fast device: one write and one
+// full read, with 16 of 64 slots in use.
 func BenchmarkInterval(b *testing.B) {
 	path := newDevice(b, testSize)
 	id := made(b, path)

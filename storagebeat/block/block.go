@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// OptionFile takes a regular file for a device when it is "yes". It is for tests:
-// nothing but the hosts of one test sees such a file.
+// OptionFile, when set to "yes", accepts a regular file in place of a block device.
+// It is for tests, whose hosts all run on one machine.
 const OptionFile = "regular-file"
 
 // Type returns the type of stores on block devices.
@@ -34,28 +34,28 @@ func Type() storagebeat.Type {
 // store is one device. It is not safe for concurrent use.
 type store struct {
 	path    string
-	cluster string // the store must be of this cluster; empty takes any
+	cluster string // required cluster name; empty accepts any
 	file    bool
 	now     func() time.Time
 
-	// reading and writing stay open from beat to beat. Opening a device for writing
-	// anew each time would make the system look at it for file systems each time.
+	// reading and writing stay open between heartbeats. Reopening a device for writing
+	// would make udev probe it for file systems each time.
 	reading, writing *blockio.Device
 
-	head header    // of the store that was there last; all below is about that one
+	head header    // last header read; the fields below cache that store's state
 	seen time.Time // when all slots were last read; zero for never
-	// unfound are the hosts that were missing when all slots were last read for them.
-	unfound []haven.HostID
-	owners  map[int]haven.HostID
-	own     map[haven.HostID]int
-	watch   watch
-	buf     []byte
+	// searched lists the missing hosts for which ReadHosts last scanned all slots.
+	searched []haven.HostID
+	owners   map[int]haven.HostID
+	own      map[haven.HostID]int
+	watch    watch
+	buf      []byte
 }
 
 const chunk = 1 << 20
 
-// rereads is how often a torn record is read again at once: a write that was in
-// the middle is done by then.
+// rereads is the number of immediate retries for a torn record. A concurrent write
+// has finished by then.
 const rereads = 2
 
 // ReadAll implements storagebeat.Backend.
@@ -66,21 +66,21 @@ func (s *store) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
 	}
 	slots, err := s.scan(ctx, d)
 	if err != nil {
-		s.drop()
+		s.closeDevices()
 		return storagebeat.Contents{}, err
 	}
 	s.seen = s.now()
 	return s.contents(ctx, d, slots)
 }
 
-// A reader of some hosts reads all slots now and then, to find where they are, and
-// sooner when it misses one that it has not looked for.
+// ReadHosts scans all slots every scanEvery to locate the hosts, or after scanMissing
+// if it is asked for a missing host that it has not searched for yet.
 const (
 	scanEvery   = 30 * time.Second
 	scanMissing = 5 * time.Second
 )
 
-// errNotSought is in the record of a host whose slot is not known yet: it may be there.
+// errNotSought marks the record of a host whose slot is not known yet. The record may exist.
 var errNotSought = errors.New("its slot has not been searched for since the last full scan")
 
 // ReadHosts implements storagebeat.HostReader. It reads the slots in which the hosts
@@ -95,15 +95,15 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 		placed[host] = true
 	}
 	missing := slices.DeleteFunc(slices.Clone(hosts), func(h haven.HostID) bool { return placed[h] })
-	fresh := slices.ContainsFunc(missing, func(h haven.HostID) bool { return !slices.Contains(s.unfound, h) })
+	fresh := slices.ContainsFunc(missing, func(h haven.HostID) bool { return !slices.Contains(s.searched, h) })
 	if age := s.now().Sub(s.seen); s.seen.IsZero() || age >= scanEvery || fresh && age >= scanMissing {
 		c, err := s.ReadAll(ctx)
 		if err == nil {
-			s.unfound = missing // Those that were found now are not missing the next time.
+			s.searched = missing // Hosts that this scan found are no longer missing in the next call.
 		}
 		return c.Of(hosts), err
 	}
-	var slots []slotAt
+	var slots []slotData
 	for _, n := range slices.Sorted(maps.Keys(s.owners)) {
 		if !slices.Contains(hosts, s.owners[n]) {
 			continue
@@ -113,7 +113,7 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 			at, err = s.reread(ctx, d, at)
 		}
 		if err != nil {
-			s.drop()
+			s.closeDevices()
 			return storagebeat.Contents{}, err
 		}
 		slots = append(slots, at)
@@ -127,23 +127,23 @@ func (s *store) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	return c.Of(hosts), err
 }
 
-// contents is what some slots hold.
-func (s *store) contents(ctx context.Context, d *blockio.Device, slots []slotAt) (storagebeat.Contents, error) {
+// contents returns the heartbeats and poison pills of the given slots.
+func (s *store) contents(ctx context.Context, d *blockio.Device, slots []slotData) (storagebeat.Contents, error) {
 	c := storagebeat.Contents{Identity: s.head.id}
 	for _, at := range slots {
 		c.Beats = append(c.Beats, at.records(s.head.id.ID)...)
 	}
-	single(c.Beats)
+	markDuplicates(c.Beats)
 	if err := s.readPills(ctx, d, slots, &c); err != nil {
-		s.drop()
+		s.closeDevices()
 		return storagebeat.Contents{}, err
 	}
 	return c, nil
 }
 
-// single makes sure that no record comes twice: of a host that seems to have two
-// slots nobody can say which of them is meant.
-func single(all []storagebeat.RawBeat) {
+// markDuplicates replaces the records of a host that has two slots with an error,
+// because there is no way to know which slot is current.
+func markDuplicates(all []storagebeat.RawBeat) {
 	type key struct {
 		host   haven.HostID
 		writer storagebeat.Writer
@@ -157,7 +157,7 @@ func single(all []storagebeat.RawBeat) {
 			continue
 		}
 		all[j].Data, all[j].Err = nil, fmt.Errorf("slots %d and %d: %w", all[j].Slot, r.Slot, errTwoSlots)
-		all[i].Host = "" // It is not another one's either.
+		all[i].Host = "" // Report the host only once.
 		all[i].Data, all[i].Err = nil, all[j].Err
 	}
 }
@@ -183,23 +183,23 @@ func (s *store) Write(ctx context.Context, raw storagebeat.RawBeat) error {
 	}
 	p := s.buffer(storagebeat.RecordSize)
 	copy(p, raw.Data)
-	if err := d.WriteAt(p, s.head.at(slot, raw.Writer)); err != nil {
+	if err := d.WriteAt(p, s.head.recordOffset(slot, raw.Writer)); err != nil {
 		return s.failed(fmt.Errorf("write heartbeat %d: %w", b.Sequence, err))
 	}
 	s.own[raw.Host], s.owners[slot] = slot, raw.Host
 	return nil
 }
 
-// failed drops the open devices after an error of theirs.
+// failed returns err, and closes the devices unless err is only about slot assignment.
 func (s *store) failed(err error) error {
 	if !errors.Is(err, storagebeat.ErrNoSlot) && !errors.Is(err, storagebeat.ErrSlotTaken) {
-		s.drop()
+		s.closeDevices()
 	}
 	return err
 }
 
-// device returns the open device, after it made sure that the path still leads to
-// it and that the store on it is the right one.
+// device returns the open device, after verifying that the path still refers to it
+// and that it holds a store of this cluster.
 func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -209,7 +209,7 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 		kept = &s.writing
 	}
 	if *kept != nil && !(*kept).Is(s.path) {
-		s.drop() // The name leads to another device now, or nowhere.
+		s.closeDevices() // The path is gone, or refers to another device.
 	}
 	if *kept == nil {
 		d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: write, File: s.file})
@@ -220,7 +220,7 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 	}
 	h, err := s.identify(*kept, write)
 	if err != nil {
-		s.drop()
+		s.closeDevices()
 		return nil, err
 	}
 	if h != s.head {
@@ -230,8 +230,8 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 	return *kept, nil
 }
 
-// identify reads the header, every time: this is what tells a device from another
-// one that was put in its place.
+// identify reads and validates the header. It runs forevery operation, to detect a
+// device that has been replaced.
 func (s *store) identify(d *blockio.Device, write bool) (header, error) {
 	h, err := readHeader(d)
 	if err != nil {
@@ -244,7 +244,7 @@ func (s *store) identify(d *blockio.Device, write bool) (header, error) {
 	if err != nil {
 		return header{}, err
 	}
-	if write && g.ReadOnly { // The kernel may take writes to a device that was made so, and lose them.
+	if write && g.ReadOnly { // The kernel may accept writes to a device that was set read-only, and discard them.
 		return header{}, blockio.ErrReadOnly
 	}
 	return h, h.fits(g)
@@ -267,7 +267,7 @@ func readHeader(d *blockio.Device) (header, error) {
 	return h, err
 }
 
-// buffer returns n octets for one transfer.
+// buffer returns n zeroed, aligned bytes, which are valid until the next call.
 func (s *store) buffer(n int) []byte {
 	if len(s.buf) < n {
 		s.buf = blockio.Buffer(n)
@@ -276,9 +276,9 @@ func (s *store) buffer(n int) []byte {
 	return s.buf[:n]
 }
 
-// drop closes the device; the next operation opens it anew. What a closed device
-// says is nobody's business: every write was waited for.
-func (s *store) drop() {
+// closeDevices closes both handles; the next operation reopens the device. Errors
+// are ignored, because every write was synchronous.
+func (s *store) closeDevices() {
 	for _, d := range []**blockio.Device{&s.reading, &s.writing} {
 		if *d != nil {
 			_ = (*d).Close()
@@ -289,6 +289,6 @@ func (s *store) drop() {
 
 // Close implements storagebeat.Backend.
 func (s *store) Close() error {
-	s.drop()
+	s.closeDevices()
 	return nil
 }

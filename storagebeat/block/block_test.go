@@ -17,7 +17,7 @@ import (
 
 const testSize = 8 << 20
 
-// newDevice makes a file that stands for a device.
+// newDevice creates a regular file to use as a device.
 func newDevice(t testing.TB, size int64) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "lun")
@@ -76,7 +76,7 @@ func find(t testing.TB, s *store, host haven.HostID, w storagebeat.Writer) int64
 	}
 	for _, r := range c.Beats {
 		if r.Host == host && r.Slot > 0 {
-			return s.head.at(int(r.Slot), w)
+			return s.head.recordOffset(int(r.Slot), w)
 		}
 	}
 	t.Fatalf("no record of %s", host)
@@ -87,7 +87,7 @@ func TestBlockConforms(t *testing.T) {
 	storetest.Run(t, func(t *testing.T) storetest.Place { return placeOn(newDevice(t, testSize), true) })
 }
 
-// placeOn is a place for the conformance test on a device or, for it, a file.
+// placeOn returns a storetest.Place on a device or a regular file.
 func placeOn(path string, file bool) storetest.Place {
 	options := map[string]string{}
 	if file {
@@ -124,7 +124,7 @@ func placeOn(path string, file bool) storetest.Place {
 				t.Fatal("no block store")
 			}
 			defer func() { _ = s.Close() }()
-			slot := 1 + (find(t, s, host, storagebeat.WriterAgent)-slotsAt)/s.head.slot()
+			slot := 1 + (find(t, s, host, storagebeat.WriterAgent)-slotsAt)/s.head.slotSize()
 			off, ok := s.head.mailbox(int(slot))
 			if !ok {
 				t.Fatal("no mailbox")
@@ -166,7 +166,7 @@ func write(t testing.TB, s *store, raw storagebeat.RawBeat) {
 	}
 }
 
-// slotsOf reads all: host.writer → slot and sequence of each sound record.
+// slotsOf returns the slot and sequence number of each valid record, by "host.writer".
 func slotsOf(t testing.TB, s *store) map[string][2]uint64 {
 	t.Helper()
 	c, err := s.ReadAll(t.Context())
@@ -190,7 +190,7 @@ func TestSlotIsFoundAgainWithoutALedger(t *testing.T) {
 	if err := agent.Write(t.Context(), beat(t, id, "kvm-01", a, 0, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
 		t.Fatalf("before the ledger said anything: %v", err)
 	}
-	for _, slot := range []uint16{0, 5} { // A helper never takes a slot, whatever it is told.
+	for _, slot := range []uint16{0, 5} { // A helper never claims a slot, even if one is assigned.
 		if err := helper.Write(t.Context(), beat(t, id, "kvm-01", h, slot, 1)); !errors.Is(err, storagebeat.ErrNoSlot) {
 			t.Fatalf("helper before the agent: %v", err)
 		}
@@ -203,7 +203,7 @@ func TestSlotIsFoundAgainWithoutALedger(t *testing.T) {
 	// A cold start: new processes, and no master.
 	write(t, open(t, path), beat(t, id, "kvm-01", a, 0, 4))
 	write(t, open(t, path), beat(t, id, "kvm-01", h, 0, 5))
-	// What a ledger that was begun anew says does not move a host that has a slot.
+	// A host keeps its slot even if a recreated ledger assigns another.
 	write(t, open(t, path), beat(t, id, "kvm-01", a, 9, 6))
 	if got := slotsOf(t, open(t, path)); len(got) != 2 || got["kvm-01.agent"] != [2]uint64{5, 6} || got["kvm-01.helper"] != [2]uint64{5, 5} {
 		t.Fatal(got)
@@ -222,9 +222,9 @@ func TestSlotIsFoundInATornRecord(t *testing.T) {
 	}
 }
 
-// TestAnotherHostsSlot: two ledgers, or two clusters of one name, gave one slot to
-// two hosts. The one whose record moves keeps it.
-func TestAnotherHostsSlot(t *testing.T) {
+// Two ledgers, or two clusters with the same name, assign one slot to two hosts. The host
+// whose record keeps changing keeps the slot.
+func TestActiveSlotIsNotOverwritten(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	there, s := open(t, path), open(t, path)
@@ -253,7 +253,7 @@ func TestAnotherHostsSlot(t *testing.T) {
 	if got := slotsOf(t, open(t, path)); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{1, 2} {
 		t.Fatalf("after it stood still: %v", got)
 	}
-	// The one that was taken for gone comes back: it does not write over the new one.
+	// The previous owner returns, and must not overwrite the new one.
 	if err := there.Write(t.Context(), beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 5)); !errors.Is(err, storagebeat.ErrSlotTaken) {
 		t.Fatalf("the old holder: %v", err)
 	}
@@ -274,15 +274,15 @@ func TestSlotBeyondTheStore(t *testing.T) {
 	write(t, s, beat(t, id, "kvm-64", storagebeat.WriterAgent, DefaultSlots, 1))
 }
 
-// TestTwoSlotsOfOneHost: a device that was put back from a copy shows a host twice.
-// Until its agent has tidied up, nobody can say which of the two is meant (P5).
+// A device restored from a copy has two slots of one host. Its heartbeat is unknown until
+// its agent has cleared one of them (P5).
 func TestTwoSlotsOfOneHost(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
 	write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
 	write(t, s, beat(t, id, "kvm-02", storagebeat.WriterAgent, 2, 1))
-	put(t, path, s.head.at(7, storagebeat.WriterAgent), beat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 9).Data)
+	put(t, path, s.head.recordOffset(7, storagebeat.WriterAgent), beat(t, id, "kvm-01", storagebeat.WriterAgent, 7, 9).Data)
 	reader := open(t, path)
 	if got := slotsOf(t, reader); len(got) != 1 || got["kvm-02.agent"] != [2]uint64{2, 1} {
 		t.Fatalf("with two: %v", got)
@@ -296,13 +296,13 @@ func TestTwoSlotsOfOneHost(t *testing.T) {
 	}
 }
 
-// TestNamelessRecord: damage that names nobody is shown, for it may be anybody's.
-func TestNamelessRecord(t *testing.T) {
+// A damaged record without an owner is reported, because it may belong to any host.
+func TestOwnerlessRecordIsReported(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)
 	s := open(t, path)
 	write(t, s, beat(t, id, "kvm-01", storagebeat.WriterAgent, 1, 1))
-	put(t, path, s.head.at(4, storagebeat.WriterAgent), []byte("rubbish"))
+	put(t, path, s.head.recordOffset(4, storagebeat.WriterAgent), []byte("rubbish"))
 	c, err := s.ReadAll(t.Context())
 	if err != nil || len(c.Beats) != 2 || c.Beats[1].Host != "" || c.Beats[1].Err == nil || c.Beats[1].Slot != 4 {
 		t.Fatalf("%+v, %v", c, err)
@@ -358,7 +358,7 @@ func TestDeviceFaults(t *testing.T) {
 	}
 }
 
-func TestInitLooksFirst(t *testing.T) {
+func TestInitRefusesForeignData(t *testing.T) {
 	seize := func(path string) storagebeat.InitOptions {
 		return storagebeat.InitOptions{Cluster: "prod", Erase: storagebeat.EraseName(path, "prod")}
 	}
@@ -463,8 +463,8 @@ func TestInitLooksFirst(t *testing.T) {
 	})
 }
 
-// TestInitThatDies leaves no store, whatever was done by then.
-func TestInitThatDies(t *testing.T) {
+// An interrupted Init leaves no store, wherever it stopped.
+func TestInterruptedInitLeavesNoStore(t *testing.T) {
 	path := newDevice(t, testSize)
 	made(t, path)
 	ctx := &diesAfter{Context: t.Context(), left: 2}
@@ -512,7 +512,7 @@ func FuzzHeader(f *testing.F) {
 	}
 	f.Add(bytes.Clone(p))
 	f.Add(make([]byte, headerSize))
-	h.slots, h.behind = 1000, true
+	h.slots, h.mailAfterSlots = 1000, true
 	if err := h.put(p); err != nil {
 		f.Fatal(err)
 	}

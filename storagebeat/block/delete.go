@@ -12,7 +12,7 @@ import (
 // Delete implements storagebeat.Deleter. It zeroes the store's area from the end, so that the header
 // goes last and an interrupted call can be repeated.
 func (s *store) Delete(ctx context.Context, id storagebeat.Identity) (err error) {
-	s.drop()
+	s.closeDevices()
 	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.file})
 	if err != nil {
 		return fmt.Errorf("delete store: %w", err)

@@ -1,17 +1,16 @@
-// Package block is the kind of store that is a shared block device: a LUN, a mapped
-// RBD, anything that every host sees and that has no file system.
+// Package block implements a heartbeat store on a shared block device without a file
+// system, such as a LUN or a mapped RBD image. The layout is:
 //
-//	0      header: the identity, how many slots there are and how they lie
-//	512 KiB  blocks in which a check tries a write
-//	1 MiB  slot 1: the agent's record, the helper's record; slot 2; …
-//	then   the store's vote, in a cluster of two hosts
+//	0        header: the store's identity, and the number and size of the slots
+//	64 KiB   mailboxes for poison pills; they follow the slots if they do not fit here
+//	512 KiB  scratch blocks for the test write of Check
+//	1 MiB    one slot per host: the agent's record, then the helper's record
+//	then     the store's vote, in a cluster of two hosts
 //
-// Each record lies in a block of its own, as long as the device's physical sector
-// and at least 4 KiB, so that no write of one touches another. All transfers pass
-// the page cache by.
+// Each record has its own block, which is one physical sector and at least 4 KiB, so
+// writing one record never touches another. All I/O bypasses the page cache.
 //
-// The ledger says which slot is a host's, and may give a removed host's to a new one.
-// From then on the host's own record on the device tells: so a host finds its slot again
-// in a cold start, before there is a master, and its helper, which knows no ledger,
-// finds it too.
+// The ledger assigns each host a slot, and may reuse the slot of a removed host. After
+// its first write, a host finds its slot by searching for its own record. That works
+// in a cold start, before there is a master, and for the helper, which has no ledger.
 package block

@@ -11,36 +11,36 @@ import (
 )
 
 const (
-	// mailAt is where the mailboxes are when they have room there, checkAt where
-	// checks write, and slotsAt where the slots begin.
+	// Offsets of the mailboxes (if they fit before checkAt), of the scratch blocks
+	// for test writes, and of the slots.
 	mailAt  = 64 << 10
 	checkAt = 512 << 10
 	slotsAt = 1 << 20
-	// maxBlock is the largest physical sector that this format takes.
+	// maxBlock is the largest physical sector size that the format supports.
 	maxBlock = 64 << 10
-	// MaxSlots is how many hosts a store can have at most, as the ledger can.
+	// MaxSlots is the maximum number of hosts in a store. The ledger has the same limit.
 	MaxSlots = 1024
-	// DefaultSlots is how many a new store has unless something else is said. Every
-	// host reads all slots in each interval: 512 KiB with this many.
+	// DefaultSlots is the default number of slots in a new store. A full scan of this
+	// many reads 512 KiB.
 	DefaultSlots = 64
 )
 
-// The layout of the header; numbers are little-endian. What is not used is zero.
+// The layout of the header; numbers are little-endian. Unused bytes are zero.
 //
-//	 0  magic            8 octets
+//	 0  magic            8 bytes
 //	 8  version          u16
 //	12  checksum         u32, CRC-32C of the header with this field zero
 //	16  slots            u32
-//	20  block            u32, octets from record to record
+//	20  block            u32, bytes from record to record
 //	24  logical sector   u32
-//	32  store id         16 octets
-//	48  cluster          64 octets: length u8, then text
+//	32  store id         16 bytes
+//	48  cluster          64 bytes: length u8, then text
 const (
 	headerSize = blockio.Align
-	// headerVersion is that of stores without room for mailboxes before the slots,
-	// or made by versions that had no mailboxes; in stores of mailVersion they follow
-	// the slots. Mailboxes before the slots need no version of their own: that place
-	// was always the store's, zero and unused.
+	// In a store of mailVersion, the mailboxes follow the slots. In a store of
+	// headerVersion they precede the slots if they fit, and otherwise do not exist.
+	// Mailboxes before the slots need no version of their own, because that area
+	// has always been reserved and zeroed.
 	headerVersion = 1
 	mailVersion   = 2
 
@@ -56,45 +56,45 @@ const (
 
 var headerMagic = [8]byte{'H', 'A', 'V', 'E', 'N', 'B', 'L', 'K'}
 
-// header says which store this is and how it lies on the device.
+// header holds the store's identity and its layout on the device.
 type header struct {
-	id      storagebeat.Identity
-	slots   int
-	block   int  // octets from one record to the next
-	logical int  // sector size that the device had
-	behind  bool // mailboxes follow the slots
+	id             storagebeat.Identity
+	slots          int
+	block          int  // bytes from one record to the next
+	logical        int  // logical sector size when the store was created
+	mailAfterSlots bool // mailboxes follow the slots
 }
 
-// area is how much of the device the store takes.
+// area returns the size of the store in bytes, excluding its vote.
 func (h header) area() int64 {
-	area := slotsAt + int64(h.slots)*h.slot()
-	if h.behind {
+	area := slotsAt + int64(h.slots)*h.slotSize()
+	if h.mailAfterSlots {
 		area += int64(h.slots) * int64(h.block)
 	}
 	return area
 }
 
-// before says whether the mailboxes have room before the slots.
-func (h header) before() bool { return mailAt+int64(h.slots)*int64(h.block) <= checkAt }
+// mailFitsBefore reports whether the mailboxes fit before the slots.
+func (h header) mailFitsBefore() bool { return mailAt+int64(h.slots)*int64(h.block) <= checkAt }
 
-// mailbox is where the mailbox of a slot lies, if there is one.
+// mailbox returns the offset of a slot's mailbox, or false if the store has no mailboxes.
 func (h header) mailbox(slot int) (int64, bool) {
 	off := int64(slot-1) * int64(h.block)
 	switch {
-	case h.behind:
-		return slotsAt + int64(h.slots)*h.slot() + off, true
-	case h.before():
+	case h.mailAfterSlots:
+		return slotsAt + int64(h.slots)*h.slotSize() + off, true
+	case h.mailFitsBefore():
 		return mailAt + off, true
 	}
 	return 0, false
 }
 
-// slot is how long one slot is.
-func (h header) slot() int64 { return 2 * int64(h.block) }
+// slotSize returns the size of one slot in bytes.
+func (h header) slotSize() int64 { return 2 * int64(h.block) }
 
-// at is where a record lies. Slots count from 1.
-func (h header) at(slot int, w storagebeat.Writer) int64 {
-	off := slotsAt + int64(slot-1)*h.slot()
+// recordOffset returns the offset of a record. Slots are numbered from 1.
+func (h header) recordOffset(slot int, w storagebeat.Writer) int64 {
+	off := slotsAt + int64(slot-1)*h.slotSize()
 	if w == storagebeat.WriterHelper {
 		off += int64(h.block)
 	}
@@ -110,7 +110,7 @@ func (h header) check() error {
 		return fmt.Errorf("%d slots: want 1 to %d", h.slots, MaxSlots)
 	case h.block < blockio.Align || h.block > maxBlock || h.block%blockio.Align != 0:
 		return fmt.Errorf("invalid block size of %d bytes", h.block)
-	case h.behind && h.before():
+	case h.mailAfterSlots && h.mailFitsBefore():
 		return fmt.Errorf("invalid layout: mailboxes follow %d slots, although they fit before them", h.slots)
 	case h.logical < 512 || h.logical > blockio.Align || blockio.Align%h.logical != 0:
 		return fmt.Errorf("invalid sector size of %d bytes", h.logical)
@@ -118,7 +118,7 @@ func (h header) check() error {
 	return nil
 }
 
-// put writes the header into p, which is as long as one.
+// put encodes the header into p, which must be headerSize bytes long.
 func (h header) put(p []byte) error {
 	if err := h.check(); err != nil {
 		return err
@@ -126,7 +126,7 @@ func (h header) put(p []byte) error {
 	clear(p)
 	copy(p, headerMagic[:])
 	version := uint16(headerVersion)
-	if h.behind {
+	if h.mailAfterSlots {
 		version = mailVersion
 	}
 	binary.LittleEndian.PutUint16(p[offVersion:], version)
@@ -159,11 +159,11 @@ func parse(p []byte) (header, error) {
 		return header{}, fmt.Errorf("cluster name of %d bytes: %w", n, storagebeat.ErrForeign)
 	}
 	h := header{
-		behind:  v == mailVersion,
-		slots:   int(binary.LittleEndian.Uint32(p[offSlots:])),
-		block:   int(binary.LittleEndian.Uint32(p[offBlock:])),
-		logical: int(binary.LittleEndian.Uint32(p[offLogical:])),
-		id:      storagebeat.Identity{ID: storagebeat.StoreID(p[offStore : offStore+16]), Cluster: string(p[offCluster+1 : offCluster+1+n])},
+		mailAfterSlots: v == mailVersion,
+		slots:          int(binary.LittleEndian.Uint32(p[offSlots:])),
+		block:          int(binary.LittleEndian.Uint32(p[offBlock:])),
+		logical:        int(binary.LittleEndian.Uint32(p[offLogical:])),
+		id:             storagebeat.Identity{ID: storagebeat.StoreID(p[offStore : offStore+16]), Cluster: string(p[offCluster+1 : offCluster+1+n])},
 	}
 	again := make([]byte, headerSize)
 	if err := h.put(again); err != nil {
@@ -175,7 +175,7 @@ func parse(p []byte) (header, error) {
 	return h, nil
 }
 
-// fits says whether the device is still as the store was made for it.
+// fits returns ErrForeign if the device's size or sector sizes no longer suit the store.
 func (h header) fits(g blockio.Geometry) error {
 	switch {
 	case g.Logical != h.logical:

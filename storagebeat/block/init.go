@@ -15,16 +15,15 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Init implements storagebeat.Backend. It uses a device that holds zeros wherever
-// the store will be, in its first and in its last MiB. All else must be named: the
-// cluster of the store that is there, or the device and the new cluster
-// (storagebeat.EraseName). The header is taken away first and written last: of an
-// init that dies in the middle no store is left.
+// Init implements storagebeat.Backend. The store's area and the device's last MiB must
+// hold only zeros, unless the caller confirms the overwrite: with the cluster's name
+// for an existing store, or with storagebeat.EraseName for other data. The header is
+// cleared first and written last, so an interrupted Init leaves no valid store.
 func (s *store) Init(ctx context.Context, o storagebeat.InitOptions) (storagebeat.Identity, error) {
 	if err := ctx.Err(); err != nil {
 		return storagebeat.Identity{}, err
 	}
-	s.drop()
+	s.closeDevices()
 	d, err := blockio.OpenDevice(s.path, blockio.DeviceMode{Write: true, Exclusive: true, File: s.file})
 	if errors.Is(err, blockio.ErrInUse) {
 		err = fmt.Errorf("%w: %w", err, storagebeat.ErrNotEmpty)
@@ -79,7 +78,7 @@ func newHeader(g blockio.Geometry, o storagebeat.InitOptions) (header, error) {
 	if _, err := rand.Read(h.id.ID[:]); err != nil {
 		return header{}, err
 	}
-	h.behind = !h.before()
+	h.mailAfterSlots = !h.mailFitsBefore()
 	if err := h.check(); err != nil {
 		return header{}, err
 	}
@@ -89,7 +88,7 @@ func newHeader(g blockio.Geometry, o storagebeat.InitOptions) (header, error) {
 	return h, nil
 }
 
-// mayInit says whether what is on the device may be given up.
+// mayInit returns an error unless the device's contents may be overwritten.
 func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g blockio.Geometry, o storagebeat.InitOptions) (storagebeat.Identity, error) {
 	old, err := readHeader(d)
 	ours := err == nil
@@ -104,9 +103,9 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 	}
 	from := int64(0)
 	if ours {
-		from = min(old.used(d), h.area()) // What lies before is the old store's.
+		from = min(old.used(d), h.area()) // Skip the old store's own data.
 	}
-	what, err := foreign(ctx, d, from, h.area(), g)
+	what, err := foreignData(ctx, d, from, h.area(), g)
 	if err != nil {
 		return storagebeat.Identity{}, fmt.Errorf("read the device: %w", err)
 	}
@@ -117,9 +116,9 @@ func (s *store) mayInit(ctx context.Context, d *blockio.Device, h header, g bloc
 		what, storagebeat.EraseName(s.path, o.Cluster), storagebeat.ErrNotEmpty)
 }
 
-// foreign says what is in the way between two places and in the last MiB, where
-// some keep their marks. It is empty when there are only zeros.
-func foreign(ctx context.Context, d *blockio.Device, from, to int64, g blockio.Geometry) (string, error) {
+// foreignData describes any data in the range [from, to) or in the last MiB, where GPT
+// and RAID keep metadata. It returns an empty string if there are only zeros.
+func foreignData(ctx context.Context, d *blockio.Device, from, to int64, g blockio.Geometry) (string, error) {
 	p := blockio.Buffer(chunk)
 	for at := from - from%chunk; at < to; at += chunk {
 		if err := ctx.Err(); err != nil {
@@ -151,7 +150,8 @@ func foreign(ctx context.Context, d *blockio.Device, from, to int64, g blockio.G
 	return "", nil
 }
 
-// lastMiB is where the last MiB of the device begins that is not the store's.
+// lastMiB returns the offset of the device's last MiB, but not less than area. It
+// returns g.Size if the store fills the device.
 func lastMiB(area int64, g blockio.Geometry) int64 {
 	end := alignDown(g.Size)
 	if start := max(area, end-chunk); start < end {
@@ -162,7 +162,8 @@ func lastMiB(area int64, g blockio.Geometry) int64 {
 
 func alignDown(n int64) int64 { return n - n%blockio.Align }
 
-// describe names what the first MiB holds, where it can be told.
+// describe names the format of the data p, read at offset at, by its signature. If the
+// format is unknown, it gives the offset of p[i], the first non-zero byte.
 func describe(p []byte, at int64, i int) string {
 	if at > 0 {
 		return fmt.Sprintf("data at byte %d", at+int64(i))
@@ -217,8 +218,8 @@ func wipe(ctx context.Context, d *blockio.Device, area int64, g blockio.Geometry
 	return nil
 }
 
-// Check implements storagebeat.Backend. It writes into a block of its own, before
-// the slots, and takes it back.
+// Check implements storagebeat.Backend. It writes a random scratch block before the
+// slots, reads it back and zeroes it again.
 func (s *store) Check(ctx context.Context) (storagebeat.CheckReport, error) {
 	started := s.now()
 	c, err := s.ReadAll(ctx)
@@ -241,7 +242,7 @@ func (s *store) Check(ctx context.Context) (storagebeat.CheckReport, error) {
 	}
 	r.WriteLatency, err = tryWrite(d, s.head, s.now)
 	if err != nil {
-		s.drop()
+		s.closeDevices()
 	}
 	return r, err
 }
@@ -263,7 +264,7 @@ func tryWrite(d *blockio.Device, h header, now func() time.Time) (took time.Dura
 	}
 	took = now().Sub(started)
 	defer func() {
-		if werr := d.WriteAt(make0(), at); err == nil && werr != nil {
+		if werr := d.WriteAt(zeroRecord(), at); err == nil && werr != nil {
 			err = fmt.Errorf("undo the test write: %w", werr)
 		}
 	}()
@@ -276,4 +277,4 @@ func tryWrite(d *blockio.Device, h header, now func() time.Time) (took time.Dura
 	return took, nil
 }
 
-func make0() []byte { return blockio.Buffer(storagebeat.RecordSize) }
+func zeroRecord() []byte { return blockio.Buffer(storagebeat.RecordSize) }

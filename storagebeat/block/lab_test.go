@@ -24,7 +24,7 @@ import (
 // run runs a program and returns what it prints.
 func run(t testing.TB, args ...string) string {
 	t.Helper()
-	// Not the test's own context: what is taken down in its end is run so too.
+	// Not the test's context, because cleanup functions also call this.
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput()
@@ -45,7 +45,7 @@ func loop(t testing.TB, file string, sector int) (device string) {
 	return device
 }
 
-// named gives a device a name of its own, as udev does.
+// named creates an alias for a device, as udev does.
 func named(t testing.TB, device string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "wwn-0x5000")
@@ -201,7 +201,7 @@ func TestLoopDeviceFaults(t *testing.T) {
 		id := madeOn(t, device)
 		s := openDevice(t, device)
 		write(t, s, beat(t, id, "kvm-01", agent, 1, 1))
-		s.drop() // A loop device that is open keeps its file; a LUN does not ask.
+		s.closeDevices() // Unlike a LUN, a loop device cannot lose its backing while it is open.
 		run(t, "losetup", "--detach", device)
 		attached = false
 		if c, err := s.ReadAll(t.Context()); err == nil {
@@ -213,7 +213,7 @@ func TestLoopDeviceFaults(t *testing.T) {
 		run(t, "losetup", "--direct-io=on", device, file)
 		attached = true
 		write(t, s, beat(t, id, "kvm-01", agent, 1, 3))
-		s.drop()
+		s.closeDevices()
 	})
 }
 
@@ -263,8 +263,7 @@ func faulty(t *testing.T) (device string, set func(labfs.Mode)) {
 	return device, set
 }
 
-// until asks again until ask is content: kernel and storage tell nobody when they
-// are done.
+// until polls ask until it succeeds, because the kernel and the storage give no notification.
 func until(t testing.TB, what string, ask func() error) {
 	t.Helper()
 	var err error

@@ -37,7 +37,7 @@ func childOf(t testing.TB, cfg storagebeat.ChildConfig) *storagebeat.Child {
 	return c
 }
 
-// What an agent does, and what it is told, goes through the child process.
+// Operations and their results pass through the child process.
 func TestChildOfABlockStore(t *testing.T) {
 	cfg := storagebeat.ChildConfig{
 		Path: newDevice(t, testSize), Cluster: "prod", Timeout: time.Minute, Options: map[string]string{OptionFile: "yes"},

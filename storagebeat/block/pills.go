@@ -14,10 +14,10 @@ import (
 
 const whyNoMailbox = "an older version created it without room for poison pills; create it again with 'haven store init'"
 
-// readPills reads mailboxes of slots that are in use. A process that writes for a
-// host reads that one's only: the others would cost every host half as much again
-// as all beats do.
-func (s *store) readPills(ctx context.Context, d *blockio.Device, slots []slotAt, c *storagebeat.Contents) error {
+// readPills reads the mailboxes of the given slots. A process that writes a host's
+// heartbeats reads only that host's mailbox, because reading all mailboxes would add
+// 50% to every host's read traffic.
+func (s *store) readPills(ctx context.Context, d *blockio.Device, slots []slotData, c *storagebeat.Contents) error {
 	if _, ok := s.head.mailbox(1); !ok {
 		c.NoMailbox = whyNoMailbox
 		return nil
@@ -87,7 +87,7 @@ func (s *store) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	return nil
 }
 
-// slotOf finds the one slot that a host beats in: its mailbox goes with that.
+// slotOf returns the slot that holds a host's heartbeats, which also selects its mailbox.
 func (s *store) slotOf(ctx context.Context, d *blockio.Device, host haven.HostID) (int, error) {
 	if _, ok := s.head.mailbox(1); !ok {
 		return 0, fmt.Errorf("%w: %s", storagebeat.ErrNoMailbox, whyNoMailbox)
@@ -96,12 +96,12 @@ func (s *store) slotOf(ctx context.Context, d *blockio.Device, host haven.HostID
 	if err != nil {
 		return 0, s.failed(err)
 	}
-	its := slices.DeleteFunc(used, func(at slotAt) bool { return at.owner != host })
-	switch len(its) {
+	owned := slices.DeleteFunc(used, func(at slotData) bool { return at.owner != host })
+	switch len(owned) {
 	case 0:
 		return 0, fmt.Errorf("%w: the host has no record on this store", storagebeat.ErrNoMailbox)
 	case 1:
-		return its[0].n, nil
+		return owned[0].n, nil
 	}
 	return 0, fmt.Errorf("%w: %w", storagebeat.ErrNoMailbox, errTwoSlots)
 }

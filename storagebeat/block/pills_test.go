@@ -24,13 +24,13 @@ func pillFor(t testing.TB, id storagebeat.Identity, host string) storagebeat.Raw
 	return storagebeat.RawPill{Host: p.Host, Data: data}
 }
 
-// Mailboxes lie where versions without them keep nothing, or follow the slots of a
-// store that those versions refuse; they never meet the header, a check or a slot.
-func TestMailboxesMeetNothing(t *testing.T) {
+// Mailboxes are either in an area that older versions leave unused, or in a format version
+// that they reject. They never overlap the header, the scratch blocks or a slot.
+func TestMailboxesOverlapNothing(t *testing.T) {
 	for _, tc := range []struct {
 		name                   string
 		slots, physical        int
-		behind                 bool
+		mailAfterSlots         bool
 		wantHeader, wantAreaAt int64
 	}{
 		{"the default", DefaultSlots, 512, false, headerVersion, slotsAt + 64*2*4096},
@@ -48,15 +48,15 @@ func TestMailboxesMeetNothing(t *testing.T) {
 			if err := h.put(p); err != nil {
 				t.Fatal(err)
 			}
-			if back, err := parse(p); err != nil || back != h || h.behind != tc.behind || int64(p[offVersion]) != tc.wantHeader || h.area() != tc.wantAreaAt {
+			if back, err := parse(p); err != nil || back != h || h.mailAfterSlots != tc.mailAfterSlots || int64(p[offVersion]) != tc.wantHeader || h.area() != tc.wantAreaAt {
 				t.Fatalf("%+v of version %d takes %d: %v", back, p[offVersion], h.area(), err)
 			}
 			for slot := 1; slot <= h.slots; slot++ {
 				off, ok := h.mailbox(slot)
 				end := off + int64(h.block)
 				before := off >= mailAt && end <= checkAt
-				behind := off >= h.at(h.slots, storagebeat.WriterHelper)+int64(h.block) && end <= h.area()
-				if !ok || off%int64(blockio.Align) != 0 || before == behind || mailAt < headerSize {
+				mailAfterSlots := off >= h.recordOffset(h.slots, storagebeat.WriterHelper)+int64(h.block) && end <= h.area()
+				if !ok || off%int64(blockio.Align) != 0 || before == mailAfterSlots || mailAt < headerSize {
 					t.Fatalf("mailbox of slot %d at %d", slot, off)
 				}
 			}
@@ -64,8 +64,8 @@ func TestMailboxesMeetNothing(t *testing.T) {
 	}
 }
 
-// A store that an older version made for many hosts works on without mailboxes,
-// and says so.
+// A large store created by an older version keeps working, and reports that it has no
+// mailboxes.
 func TestOldStoreHasNoMailbox(t *testing.T) {
 	path := newDevice(t, testSize)
 	d, err := blockio.OpenDevice(path, blockio.DeviceMode{Write: true, File: true})
@@ -95,7 +95,7 @@ func TestOldStoreHasNoMailbox(t *testing.T) {
 	}
 }
 
-// A host that never beat here has no slot, and so no mailbox.
+// A host that never wrote a heartbeat has no slot, and so no mailbox.
 func TestNoSlotNoMailbox(t *testing.T) {
 	path := newDevice(t, testSize)
 	id := made(t, path)

@@ -14,40 +14,39 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// takeAfter is how long another host's record in the slot that the ledger gave to
-// this one must stand still before it is given up. Only a ledger that was lost and
-// begun anew gives a slot that was another one's.
+// takeAfter is how long another host's record in this host's assigned slot must stay
+// unchanged before it is overwritten. The ledger assigns an occupied slot after a host
+// was removed, or after the ledger was lost and recreated.
 const takeAfter = time.Minute
 
-// watch is about the slot that the ledger gave to a host of this process and that
-// holds something else.
+// watch tracks changes to a slot that is assigned to this host but holds other data.
 type watch struct {
 	slot int
 	sum  [sha256.Size]byte
-	from time.Time // since when it has stood still
+	from time.Time // when the contents last changed
 }
 
-// slotAt is one slot as it was read.
-type slotAt struct {
+// slotData is the contents of slot n.
+type slotData struct {
 	n     int
-	owner haven.HostID // empty when it cannot be told
+	owner haven.HostID // empty if unknown
 	data  [2][]byte    // the agent's record and the helper's
 }
 
 var writers = [2]storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper}
 
 // scan reads all slots, and returns those that are not blank.
-func (s *store) scan(ctx context.Context, d *blockio.Device) ([]slotAt, error) {
-	var used []slotAt
-	per := int(chunk / s.head.slot())
+func (s *store) scan(ctx context.Context, d *blockio.Device) ([]slotData, error) {
+	var used []slotData
+	per := int(chunk / s.head.slotSize())
 	for first := 1; first <= s.head.slots; first += per {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		n := min(per, s.head.slots-first+1)
-		size := int(s.head.slot())
+		size := int(s.head.slotSize())
 		p := s.buffer(n * size)
-		if err := d.ReadAt(p, s.head.at(first, storagebeat.WriterAgent)); err != nil {
+		if err := d.ReadAt(p, s.head.recordOffset(first, storagebeat.WriterAgent)); err != nil {
 			return nil, fmt.Errorf("read slots: %w", err)
 		}
 		var torn []int
@@ -56,7 +55,7 @@ func (s *store) scan(ctx context.Context, d *blockio.Device) ([]slotAt, error) {
 				delete(s.owners, first+i)
 				continue
 			}
-			at := s.look(first+i, p[i*size:(i+1)*size])
+			at := s.parseSlot(first+i, p[i*size:(i+1)*size])
 			if at.torn() {
 				torn = append(torn, len(used))
 			}
@@ -74,7 +73,7 @@ func (s *store) scan(ctx context.Context, d *blockio.Device) ([]slotAt, error) {
 }
 
 // reread reads a torn slot again.
-func (s *store) reread(ctx context.Context, d *blockio.Device, at slotAt) (slotAt, error) {
+func (s *store) reread(ctx context.Context, d *blockio.Device, at slotData) (slotData, error) {
 	for range rereads {
 		if err := ctx.Err(); err != nil {
 			return at, err
@@ -88,18 +87,18 @@ func (s *store) reread(ctx context.Context, d *blockio.Device, at slotAt) (slotA
 }
 
 // read reads one slot.
-func (s *store) read(d *blockio.Device, n int) (slotAt, error) {
-	p := s.buffer(int(s.head.slot()))
-	if err := d.ReadAt(p, s.head.at(n, storagebeat.WriterAgent)); err != nil {
-		return slotAt{}, fmt.Errorf("read slot %d: %w", n, err)
+func (s *store) read(d *blockio.Device, n int) (slotData, error) {
+	p := s.buffer(int(s.head.slotSize()))
+	if err := d.ReadAt(p, s.head.recordOffset(n, storagebeat.WriterAgent)); err != nil {
+		return slotData{}, fmt.Errorf("read slot %d: %w", n, err)
 	}
-	return s.look(n, p), nil
+	return s.parseSlot(n, p), nil
 }
 
-// look tells whose slot it is from what it holds: a sound record of this store;
-// else what was seen there before; else the name in a record that is torn.
-func (s *store) look(n int, p []byte) slotAt {
-	at := slotAt{n: n}
+// parseSlot copies the records of slot n from p and determines the owner: from a valid
+// record of this store, or else from an earlier read, or else from a torn record.
+func (s *store) parseSlot(n int, p []byte) slotData {
+	at := slotData{n: n}
 	for i := range writers {
 		at.data[i] = bytes.Clone(p[i*s.head.block:][:storagebeat.RecordSize])
 	}
@@ -119,18 +118,18 @@ func (s *store) look(n int, p []byte) slotAt {
 	return at
 }
 
-func (at slotAt) torn() bool {
+func (at slotData) torn() bool {
 	return slices.ContainsFunc(at.data[:], func(r []byte) bool {
 		_, err := storagebeat.Decode(r)
 		return errors.Is(err, storagebeat.ErrTorn)
 	})
 }
 
-// records are the records of a slot. A helper that never wrote has none; but an
-// agent's that is blank beside a helper's was lost, for the agent comes first.
-func (at slotAt) records(store storagebeat.StoreID) []storagebeat.RawBeat {
+// records returns the slot's records. A blank helper record is omitted, because the helper
+// may never have written. A blank agent record is kept: the agent writes first, so it was lost.
+func (at slotData) records(store storagebeat.StoreID) []storagebeat.RawBeat {
 	if at.owner == "" {
-		return []storagebeat.RawBeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d has no owner: %w", at.n, why(store, at.data))}}
+		return []storagebeat.RawBeat{{Writer: storagebeat.WriterAgent, Slot: uint16(at.n), Err: fmt.Errorf("slot %d has no owner: %w", at.n, ownerlessCause(store, at.data))}}
 	}
 	var all []storagebeat.RawBeat
 	for i, w := range writers {
@@ -142,8 +141,8 @@ func (at slotAt) records(store storagebeat.StoreID) []storagebeat.RawBeat {
 	return all
 }
 
-// why says what is wrong with a slot that names nobody.
-func why(store storagebeat.StoreID, data [2][]byte) error {
+// ownerlessCause returns the reason why a slot that is not blank has no owner.
+func ownerlessCause(store storagebeat.StoreID, data [2][]byte) error {
 	for _, r := range data {
 		b, err := storagebeat.Decode(r)
 		switch {
@@ -156,7 +155,7 @@ func why(store storagebeat.StoreID, data [2][]byte) error {
 	return storagebeat.ErrForeign
 }
 
-// place returns the slot that a record goes to.
+// place returns the slot to write raw to. It claims the assigned slot if the host has none yet.
 func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.RawBeat) (int, error) {
 	if n := s.own[raw.Host]; n > 0 {
 		at, err := s.read(d, n)
@@ -184,7 +183,7 @@ func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.Ra
 	case len(mine) == 1:
 		return mine[0], nil
 	case len(mine) > 1 && agent:
-		return s.settle(d, used, mine, given)
+		return s.keepOneSlot(d, used, mine, given)
 	case len(mine) > 1:
 		return 0, fmt.Errorf("slots %d: %w", mine, errTwoSlots)
 	case !agent:
@@ -198,9 +197,9 @@ func (s *store) place(ctx context.Context, d *blockio.Device, raw storagebeat.Ra
 	return given, s.claim(d, used, given)
 }
 
-// settle leaves a host one of several slots: the one that the ledger gave, else the
-// first. Several come from a device that was put back from a copy.
-func (s *store) settle(d *blockio.Device, used []slotAt, mine []int, given int) (int, error) {
+// keepOneSlot clears all but one of a host's slots, and returns that one: the assigned
+// slot, or else the first. A device restored from a copy can hold several.
+func (s *store) keepOneSlot(d *blockio.Device, used []slotData, mine []int, given int) (int, error) {
 	keep := mine[0]
 	if slices.Contains(mine, given) {
 		keep = given
@@ -215,10 +214,10 @@ func (s *store) settle(d *blockio.Device, used []slotAt, mine []int, given int) 
 	return keep, nil
 }
 
-// claim makes sure that a slot is free for the host to which the ledger gave it.
-// What moves there is another host's, and is never written over.
-func (s *store) claim(d *blockio.Device, used []slotAt, n int) error {
-	i := slices.IndexFunc(used, func(at slotAt) bool { return at.n == n })
+// claim frees slot n for the host to which the ledger assigned it. A record that is
+// still changing belongs to another running host, and is never overwritten.
+func (s *store) claim(d *blockio.Device, used []slotData, n int) error {
+	i := slices.IndexFunc(used, func(at slotData) bool { return at.n == n })
 	if i < 0 {
 		return nil
 	}
@@ -239,7 +238,7 @@ func (s *store) claim(d *blockio.Device, used []slotAt, n int) error {
 	return s.clear(d, n)
 }
 
-func (at slotAt) holder() string {
+func (at slotData) holder() string {
 	if at.owner == "" {
 		return "an unknown host"
 	}
@@ -248,7 +247,7 @@ func (at slotAt) holder() string {
 
 // clear empties a slot.
 func (s *store) clear(d *blockio.Device, n int) error {
-	if err := d.WriteAt(s.buffer(int(s.head.slot())), s.head.at(n, storagebeat.WriterAgent)); err != nil {
+	if err := d.WriteAt(s.buffer(int(s.head.slotSize())), s.head.recordOffset(n, storagebeat.WriterAgent)); err != nil {
 		return fmt.Errorf("clear slot %d: %w", n, err)
 	}
 	delete(s.owners, n)

@@ -9,13 +9,13 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// voteAt is where a block of the store's vote lies: after the slots and mailboxes, each in a physical sector of its own.
+// voteAt returns the offset of a vote block. The blocks follow the slots and mailboxes, one per physical sector.
 func (h header) voteAt(block int) int64 { return h.area() + int64(block)*int64(h.block) }
 
-// voteNeeds is the size of a device that can vote. The last MiB stays blank; see Init.
+// voteNeeds returns the minimum size of a device that holds a vote. The last MiB stays blank; see Init.
 func (h header) voteNeeds() int64 { return h.voteAt(storagebeat.VoteBlocks) + chunk }
 
-// used is where the store ends, with its vote if it ever had one.
+// used returns the offset at which the store ends, including its vote if it ever had one.
 func (h header) used(d *blockio.Device) int64 {
 	if first := blockio.Buffer(headerSize); d.ReadAt(first, h.voteAt(0)) == nil && bytes.HasPrefix(first, []byte("HAVEN")) {
 		return h.voteAt(storagebeat.VoteBlocks)

@@ -48,7 +48,7 @@ func TestConforms(t *testing.T) {
 					direct(t, place, func(s *store) error {
 						err := s.putIdentity(lasting(t, 10*time.Second), h.text, nil)
 						for _, name := range h.names {
-							err = errors.Join(err, s.announce(lasting(t, 10*time.Second), head{text: h.text}, name))
+							err = errors.Join(err, s.register(lasting(t, 10*time.Second), head{text: h.text}, name))
 						}
 						return err
 					})
@@ -58,7 +58,7 @@ func TestConforms(t *testing.T) {
 	})
 }
 
-// direct does something to a place past the backend's own ways.
+// direct runs do on the underlying store, bypassing the Backend interface.
 func direct(t testing.TB, place string, do func(*store) error) {
 	t.Helper()
 	s := opened(t, place).store

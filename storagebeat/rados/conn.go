@@ -15,57 +15,57 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// session is a connection to a Ceph cluster that is made when it is needed, and
-// anew when it may be of no use any more.
+// session is a connection to a Ceph cluster. It connects on first use, and reconnects
+// after an error that may have broken the connection.
 type session struct {
 	place Place
 	conf  string
 	user  string
 
-	conn  *ceph.Conn
-	io    *ceph.IOContext
-	limit time.Duration // what librados was last told
-	spent bool          // the connection failed; the next operation takes a new one
-	quiet time.Time     // since when no touch was answered; zero while they are
+	conn          *ceph.Conn
+	io            *ceph.IOContext
+	limit         time.Duration // operation timeout currently set in librados
+	broken        bool          // the next operation must reconnect
+	timeoutsSince time.Time     // start of the current run of timeouts; zero if Ceph responds
 }
 
 const (
-	// unbounded is the limit when nobody set one.
-	unbounded = 30 * time.Second
-	// connectTime is how long a connection may take to be made. It goes on when the
-	// operation that wanted it is over, and the next one finds it.
+	// defaultTimeout applies when the context has no deadline.
+	defaultTimeout = 30 * time.Second
+	// connectTime bounds a connection attempt. The attempt continues after its operation
+	// has timed out, so that the next operation can use the connection.
 	connectTime = 20 * time.Second
-	// renewAfter is how long a connection is left to mend itself, which librados does
-	// better and with less effort than a new one.
+	// renewAfter is how long timeouts must last before the connection is replaced. Until
+	// then librados is left to recover, which is cheaper and more reliable.
 	renewAfter = time.Minute
 )
 
-// limitOf is how long the next touch may take: what the context leaves, less a
-// tenth for the way back. Librados counts whole seconds, and takes 0 for ever.
+// limitOf returns the timeout for the next librados call: 90% of the time left in ctx, so
+// that there is time to reply. Librados takes whole seconds, and 0 would disable the timeout.
 func limitOf(ctx context.Context) time.Duration {
 	end, ok := ctx.Deadline()
 	if !ok {
-		return unbounded
+		return defaultTimeout
 	}
 	left := time.Until(end)
 	return max((left - left/10).Truncate(time.Second), time.Second)
 }
 
-// ready returns what reads and writes the place, with its limits set for the next
-// touch.
+// ready connects if necessary, sets the timeouts for the next call, and returns the
+// pool's I/O context.
 func (s *session) ready(ctx context.Context) (*ceph.IOContext, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if s.spent {
+	if s.broken {
 		s.close()
 	}
 	if s.conn == nil {
 		if err := s.connect(ctx); err != nil {
-			return nil, fmt.Errorf("connect to Ceph: %w", s.verdict(err))
+			return nil, fmt.Errorf("connect to Ceph: %w", s.noteError(err))
 		}
 	}
-	if err := s.bound(ctx); err != nil {
+	if err := s.setTimeouts(ctx); err != nil {
 		return nil, err
 	}
 	if s.io == nil {
@@ -74,7 +74,7 @@ func (s *session) ready(ctx context.Context) (*ceph.IOContext, error) {
 			return nil, fmt.Errorf("there is no pool %q: %w", s.place.Pool, storagebeat.ErrNoIdentity)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("open pool %s: %w", s.place.Pool, s.verdict(err))
+			return nil, fmt.Errorf("open pool %s: %w", s.place.Pool, s.noteError(err))
 		}
 		pool.SetNamespace(s.place.Namespace)
 		s.io = pool
@@ -101,7 +101,7 @@ func (s *session) connect(ctx context.Context) error {
 	limit := limitOf(ctx)
 	for option, value := range map[string]string{
 		"client_mount_timeout": seconds(connectTime), "rados_mon_op_timeout": seconds(limit), "rados_osd_op_timeout": seconds(limit),
-		// The child has nowhere to write; its parent logs what comes back.
+		// The store's child process has no log. Its parent logs the returned errors.
 		"log_to_stderr": "false", "log_file": "", "admin_socket": "",
 	} {
 		if err := conn.SetConfigOption(option, value); err != nil {
@@ -111,13 +111,13 @@ func (s *session) connect(ctx context.Context) error {
 	if err := conn.Connect(); err != nil {
 		return err
 	}
-	s.conn, s.limit, s.spent, s.quiet = conn, limit, false, time.Time{}
+	s.conn, s.limit, s.broken, s.timeoutsSince = conn, limit, false, time.Time{}
 	return nil
 }
 
-// bound tells librados how long the next touches may take. It asks that of
-// operations when they begin.
-func (s *session) bound(ctx context.Context) error {
+// setTimeouts updates the timeouts of librados, which reads them at the start of each
+// operation.
+func (s *session) setTimeouts(ctx context.Context) error {
 	limit := limitOf(ctx)
 	if limit == s.limit {
 		return nil
@@ -133,40 +133,39 @@ func (s *session) bound(ctx context.Context) error {
 
 func seconds(d time.Duration) string { return strconv.Itoa(int(d / time.Second)) }
 
-// verdict says what an error means for the connection, and to the parent. What
-// the storage answered is fine; after anything else the connection may be one
-// that never works again, such as one that Ceph has put on its block list.
-func (s *session) verdict(err error) error {
+// noteError records the effect of err on the connection and returns err, with ErrTimeout
+// added to a timeout. Ordinary results such as ENOENT keep the connection. Other errors
+// mark it as broken, because it may never work again, as when Ceph has blocklisted it.
+func (s *session) noteError(err error) error {
 	switch code(err) {
 	case 0, int(syscall.ENOENT), int(syscall.EEXIST), int(syscall.ENOSPC), int(syscall.EDQUOT), int(syscall.EOPNOTSUPP), compareFailed:
 		return err
 	case int(syscall.ETIMEDOUT):
-		if s.quiet.IsZero() {
-			s.quiet = time.Now()
+		if s.timeoutsSince.IsZero() {
+			s.timeoutsSince = time.Now()
 		}
-		s.spent = s.spent || time.Since(s.quiet) > renewAfter
+		s.broken = s.broken || time.Since(s.timeoutsSince) > renewAfter
 		return fmt.Errorf("%w: %w", err, storagebeat.ErrTimeout)
 	}
-	s.spent = true
+	s.broken = true
 	return err
 }
 
-// compareFailed stands for all codes of a comparison that failed.
+// compareFailed is the value that code returns for any failed CmpExt.
 const compareFailed = 4095
 
-// code is the error number within an error of librados, positive; 0 when there
-// is none.
+// code returns the positive errno in a librados error, or 0 if err has none.
 func code(err error) int {
 	var coded interface{ ErrorCode() int }
 	if !errors.As(err, &coded) {
 		return 0
 	}
-	// Below the numbers of errors stands where a comparison failed.
+	// A failed CmpExt returns -4095 minus the offset of the mismatch.
 	return min(-coded.ErrorCode(), compareFailed)
 }
 
-// reopen makes the next operation look the pool up by its name again: what is
-// there may be another one.
+// reopen makes the next operation look up the pool by name again, in case the pool
+// has been recreated.
 func (s *session) reopen() {
 	if s.io != nil {
 		s.io.Destroy()
@@ -180,5 +179,5 @@ func (s *session) close() {
 		s.conn.Shutdown()
 		s.conn = nil
 	}
-	s.spent = false
+	s.broken = false
 }

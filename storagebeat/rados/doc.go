@@ -1,27 +1,26 @@
-// Package rados keeps a store of beats in a pool of a Ceph cluster, without a
-// mount, through librados. The store itself is built with the tag ceph, which needs
-// cgo and librados; without the tag there is only the name of a place.
+// Package rados implements a heartbeat store in a Ceph pool, through librados and
+// without a mount. The store needs the build tag ceph, and with it cgo and librados.
+// Without the tag, the package only parses store locations.
 //
-// A pool, or one namespace of it, holds
+// A pool, or one namespace of it, holds these objects:
 //
-//	haven.identity            the identity; its omap names the records
-//	haven.beat.HOST.agent     one record
-//	haven.beat.HOST.helper    one record
-//	haven.beat.HOST.mailbox   a pill for the host, once there was one
-//	haven.check.RANDOM        while a check tries a write
+//	haven.identity            the store's identity; its omap lists the records
+//	haven.beat.HOST.agent     the agent's heartbeat
+//	haven.beat.HOST.helper    the helper's heartbeat
+//	haven.beat.HOST.mailbox   the host's poison pill, if one was ever written
+//	haven.check.RANDOM        a temporary object for a test write
 //
-// Each object is written whole by one atomic operation, so no record is ever torn.
-// Records are found by the omap of the identity and not by listing the pool,
-// which would cost as much as all that is in it, and take as long. The omap and
-// the identity change in one operation: a store that is made anew has no old
-// records. Pools with erasure coding have no omap and are refused.
+// Each object is written atomically, so a record is never torn. Readers find the
+// records through the omap, because the cost of listing a pool grows with its
+// contents. The identity and its omap are replaced in one operation, so a recreated
+// store has no old records. Erasure-coded pools have no omap and are rejected.
 //
-// Librados by itself waits for ever. Each touch of the storage is given what is
-// left of the operation's time, in whole seconds, which is all that librados knows.
-// An operation that is over time is answered for and goes on behind that until
-// librados gives up; the next one waits for it. So the process and its connection
-// stay: a connection that takes longer than one beat would never be made otherwise.
-// Should even that hang, the child process is ended as with any other store.
+// Librados has no timeout by default, so each call is given the time left in its
+// context, in whole seconds. An operation that runs late returns a timeout but
+// continues in the background, and the next operation waits for it. This keeps the
+// store's child process and its connection alive. Otherwise a connection attempt that
+// takes longer than one heartbeat could never succeed. If librados hangs despite its
+// timeouts, the child process is killed, as with any other store.
 package rados
 
 import (
@@ -36,17 +35,17 @@ const (
 	// OptionConf is the path of Ceph's configuration file; without it the usual
 	// places are searched.
 	OptionConf = "ceph_conf"
-	// OptionUser is the Ceph user without "client."; without it admin.
+	// OptionUser is the Ceph user without the prefix "client."; by default admin.
 	OptionUser = "ceph_user"
 )
 
-// Place is where a store is.
+// Place is the location of a store.
 type Place struct {
 	Pool      string
-	Namespace string // empty is the pool's own
+	Namespace string // empty for the default namespace
 }
 
-// Ceph allows more in names; these are what can be typed and shown.
+// namePattern is stricter than Ceph, so that names are easy to type and print.
 var namePattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9._-]*$`)
 
 func isName(s string) bool { return len(s) <= 128 && namePattern.MatchString(s) }
@@ -63,7 +62,7 @@ func ParsePlace(s string) (Place, error) {
 	return Place{pool, namespace}, nil
 }
 
-// String writes what ParsePlace reads.
+// String returns the form that ParsePlace accepts.
 func (p Place) String() string {
 	if p.Namespace == "" {
 		return p.Pool

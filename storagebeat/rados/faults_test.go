@@ -19,9 +19,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// patience is how long one operation of a child may take in these tests; it is
-// that of the profile normal.
-const patience = 2 * time.Second
+// opTimeout bounds one operation of a child, as in the profile normal.
+const opTimeout = 2 * time.Second
 
 // child starts a store's child process, as an agent does.
 func child(t testing.TB, place string, timeout time.Duration) *storagebeat.Child {
@@ -45,13 +44,13 @@ func record(t testing.TB, id storagebeat.Identity, host haven.HostID, seq uint64
 	return storagebeat.RawBeat{Host: host, Writer: storagebeat.WriterAgent, Data: data}
 }
 
-// until asks again until ask is content.
+// until polls ask until it succeeds.
 func until(t testing.TB, what string, ask func(context.Context) error) {
 	t.Helper()
 	ok(t, cluster.WaitFor(t.Context(), 60*time.Second, what, ask))
 }
 
-// one asks for the one record of kvm-01 on a store and wants its sequence.
+// one checks that the store's only record, that of kvm-01, has the wanted sequence number.
 func one(ctx context.Context, c *storagebeat.Child, want uint64) error {
 	contents, err := c.ReadAll(ctx)
 	if err != nil {
@@ -68,19 +67,19 @@ func one(ctx context.Context, c *storagebeat.Child, want uint64) error {
 	return err
 }
 
-// P8: whatever hangs in Ceph, an operation is back within its deadline, and when
-// Ceph goes on, beats do.
+// P8: an operation returns by its deadline whichever Ceph daemon hangs, and heartbeats resume
+// when Ceph recovers.
 func TestFaults(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		timeout time.Duration
 		fail    func(testing.TB)
 		mend    func(testing.TB)
-		// serves says that who is connected notices nothing.
+		// serves is true if connected clients are unaffected.
 		serves bool
 	}{
 		{
-			name: "OSD stopped", timeout: patience,
+			name: "OSD stopped", timeout: opTimeout,
 			fail: func(t testing.TB) { ok(t, cluster.OSD.Signal(syscall.SIGSTOP)) },
 			mend: func(t testing.TB) { ok(t, cluster.OSD.Signal(syscall.SIGCONT)) },
 		},
@@ -90,17 +89,17 @@ func TestFaults(t *testing.T) {
 			mend: func(t testing.TB) { ok(t, cluster.OSD.Signal(syscall.SIGCONT)) },
 		},
 		{
-			name: "monitor stopped", timeout: patience, serves: true,
+			name: "monitor stopped", timeout: opTimeout, serves: true,
 			fail: func(t testing.TB) { ok(t, cluster.Monitor.Signal(syscall.SIGSTOP)) },
 			mend: func(t testing.TB) { ok(t, cluster.Monitor.Signal(syscall.SIGCONT)) },
 		},
 		{
-			name: "monitor dead", timeout: patience, serves: true,
+			name: "monitor dead", timeout: opTimeout, serves: true,
 			fail: func(t testing.TB) { ok(t, cluster.Monitor.Kill()) },
 			mend: func(t testing.TB) { ok(t, cluster.Monitor.Start()) },
 		},
 		{
-			name: "all stopped", timeout: patience,
+			name: "all stopped", timeout: opTimeout,
 			fail: func(t testing.TB) {
 				ok(t, cluster.OSD.Signal(syscall.SIGSTOP))
 				ok(t, cluster.Monitor.Signal(syscall.SIGSTOP))
@@ -114,7 +113,7 @@ func TestFaults(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			place := newPlace(t)
 			c := child(t, place, tc.timeout)
-			// The first operations connect, which may take longer than a beat.
+			// The first operations connect, which may take longer than a heartbeat interval.
 			setup := child(t, place, 20*time.Second)
 			id, err := setup.Init(t.Context(), storagebeat.InitOptions{Cluster: "prod"})
 			ok(t, err)
@@ -144,8 +143,8 @@ func TestFaults(t *testing.T) {
 			if s.Abandoned != started.Abandoned {
 				t.Errorf("an operation did not come back by itself: %+v, then %+v", started, s)
 			}
-			// Who is not connected yet cannot be without a monitor or an OSD, and
-			// comes back all the same.
+			// A new client cannot work without the monitor or the OSD, but its calls must still
+			// return.
 			late := child(t, place, tc.timeout)
 			if err := one(t.Context(), late, 0); !errors.Is(err, storagebeat.ErrTimeout) && !errors.Is(err, storagebeat.ErrStuck) {
 				t.Errorf("a new connection: %v", err)
@@ -160,8 +159,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// A pool that is deleted and made again is another one under the same name.
-func TestPoolMadeAnew(t *testing.T) {
+// A recreated pool is a different pool with the same name.
+func TestRecreatedPoolIsReopened(t *testing.T) {
 	const name = "passing"
 	ok(t, cluster.MakePool(t.Context(), name))
 	c := child(t, name, 20*time.Second)
@@ -196,8 +195,8 @@ func TestPoolMadeAnew(t *testing.T) {
 	}
 }
 
-// Beats of hosts that have beaten before go on in a full pool.
-func TestFull(t *testing.T) {
+// Hosts that already have a record can keep writing heartbeats to a full pool.
+func TestHeartbeatsContinueInFullPool(t *testing.T) {
 	place := newPlace(t)
 	c := child(t, place, 5*time.Second)
 	id, err := c.Init(t.Context(), storagebeat.InitOptions{Cluster: "prod"})
@@ -233,8 +232,7 @@ func TestFull(t *testing.T) {
 	}
 }
 
-// A client that Ceph has put on its block list never gets through again on the
-// same connection; the store takes a new one.
+// A blocklisted connection never works again, so the store must reconnect.
 func TestBlockListed(t *testing.T) {
 	s := opened(t, newPlace(t))
 	id, err := s.Init(lasting(t, 20*time.Second), storagebeat.InitOptions{Cluster: "prod"})
@@ -257,7 +255,7 @@ func TestBlockListed(t *testing.T) {
 	}
 }
 
-// address is how Ceph knows a connection.
+// address returns the client address by which Ceph identifies a connection.
 func address(t testing.TB, conn *ceph.Conn) string {
 	t.Helper()
 	a, err := conn.GetAddrs()
@@ -265,7 +263,7 @@ func address(t testing.TB, conn *ceph.Conn) string {
 	return strings.TrimSpace(a)
 }
 
-// A pool without omaps cannot be a store, and that is said at once.
+// A pool without omaps is rejected when the store is created.
 func TestErasureCoded(t *testing.T) {
 	for _, command := range [][]string{
 		{"osd", "erasure-code-profile", "set", "tiny", "k=2", "m=1", "crush-failure-domain=osd"},
@@ -281,7 +279,7 @@ func TestErasureCoded(t *testing.T) {
 	}
 }
 
-// Two that make a store at once: one wins.
+// Only one of two concurrent Init calls succeeds.
 func TestInitRace(t *testing.T) {
 	place := newPlace(t)
 	type result struct {

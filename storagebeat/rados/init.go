@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// makeStore is Init. Of two that make a store at once, one wins
-// and the other fails. Foreign objects are not removed; to name the place, as
-// POOL or POOL/NAMESPACE, puts the store beside them.
+// makeStore implements Init. Of two concurrent calls, only one succeeds. A pool that
+// holds other objects is rejected unless o.Replace is POOL or POOL/NAMESPACE. Those
+// objects are left in place.
 func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (storagebeat.Identity, error) {
 	if o.Erase != "" || o.Slots != 0 {
 		return storagebeat.Identity{}, errors.New("create store: a pool takes neither a device to erase nor a number of slots")
@@ -28,7 +28,7 @@ func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (stora
 	if err != nil {
 		return storagebeat.Identity{}, err
 	}
-	if err := s.replicated(ctx); err != nil {
+	if err := s.checkReplicated(ctx); err != nil {
 		return storagebeat.Identity{}, err
 	}
 	old, err := s.readHead(ctx)
@@ -53,22 +53,22 @@ func (s *store) makeStore(ctx context.Context, o storagebeat.InitOptions) (stora
 	return id, s.removeBeats(ctx, old.names)
 }
 
-// errCoded is the reason for which a pool cannot be a store.
-var errCoded = errors.New("the pool is erasure-coded and has no omaps; a store needs a replicated one")
+// errErasureCoded is returned for a pool that cannot hold a store.
+var errErasureCoded = errors.New("the pool is erasure-coded and has no omaps; a store needs a replicated one")
 
-// replicated refuses a pool whose kind is known not to do. Of one with erasure
-// coding and overwrites Ceph tells only when the omap is written.
-func (s *store) replicated(ctx context.Context) error {
+// checkReplicated rejects an erasure-coded pool. Such a pool passes this check if it
+// allows overwrites, and is then detected when the omap is written.
+func (s *store) checkReplicated(ctx context.Context) error {
 	pool, err := s.session.ready(ctx)
 	if err != nil {
 		return err
 	}
 	aligned, err := pool.RequiresAlignment()
 	if err != nil {
-		return fmt.Errorf("read the pool's type: %w", s.session.verdict(err))
+		return fmt.Errorf("read the pool's type: %w", s.session.noteError(err))
 	}
 	if aligned {
-		return fmt.Errorf("pool %s: %w", s.session.place.Pool, errCoded)
+		return fmt.Errorf("pool %s: %w", s.session.place.Pool, errErasureCoded)
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (s *store) notEmpty(object string) error {
 	return fmt.Errorf("pool %s contains %q; to use it anyway, repeat 'haven store init' with --replace and that pool: %w", s.session.place, object, storagebeat.ErrNotEmpty)
 }
 
-// mayInit says whether there is nothing else where the store is to be.
+// mayInit returns an error unless the location is empty or o.Replace names it.
 func (s *store) mayInit(ctx context.Context, o storagebeat.InitOptions) error {
 	pool, err := s.session.ready(ctx)
 	if err != nil {
@@ -88,20 +88,20 @@ func (s *store) mayInit(ctx context.Context, o storagebeat.InitOptions) error {
 	}
 	list, err := pool.Iter()
 	if err != nil {
-		return fmt.Errorf("list pool: %w", s.session.verdict(err))
+		return fmt.Errorf("list pool: %w", s.session.noteError(err))
 	}
 	defer list.Close()
 	if list.Next() {
 		return s.notEmpty(list.Value())
 	}
 	if err := list.Err(); err != nil {
-		return fmt.Errorf("list pool: %w", s.session.verdict(err))
+		return fmt.Errorf("list pool: %w", s.session.noteError(err))
 	}
 	return nil
 }
 
-// putIdentity writes the identity in the place of the one that was read, or of
-// none, and only of that.
+// putIdentity writes the identity with a compare-and-swap against old. If old is nil,
+// the object must not exist.
 func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 	pool, err := s.session.ready(ctx)
 	if err != nil {
@@ -125,12 +125,12 @@ func (s *store) putIdentity(ctx context.Context, text, old []byte) error {
 	case errors.Is(err, ceph.ErrObjectExists), code(err) == compareFailed, errors.Is(err, ceph.ErrNotFound):
 		return fmt.Errorf("another process is creating a store here: %w", storagebeat.ErrNotEmpty)
 	case unsupported(err):
-		return fmt.Errorf("pool %s: %w: %w", s.session.place.Pool, errCoded, err)
+		return fmt.Errorf("pool %s: %w: %w", s.session.place.Pool, errErasureCoded, err)
 	}
-	return s.session.verdict(err)
+	return s.session.noteError(err)
 }
 
-// removeBeats removes records that nothing names any more.
+// removeBeats deletes the records of the store that was replaced.
 func (s *store) removeBeats(ctx context.Context, names []string) error {
 	for _, name := range names {
 		pool, err := s.session.ready(ctx)
@@ -138,7 +138,7 @@ func (s *store) removeBeats(ctx context.Context, names []string) error {
 			return fmt.Errorf("remove old heartbeat: %w", err)
 		}
 		if err := pool.Delete(beatPrefix + name); err != nil && !errors.Is(err, ceph.ErrNotFound) {
-			return fmt.Errorf("remove old heartbeat: %w", s.session.verdict(err))
+			return fmt.Errorf("remove old heartbeat: %w", s.session.noteError(err))
 		}
 	}
 	return nil

@@ -16,8 +16,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat/rados/cephtest"
 )
 
-// ceph is the cluster of all tests of this program. Those that stop a part of it
-// set it going again.
+// cluster is shared by all tests. A test that stops a daemon must restart it.
 var cluster *cephtest.Cluster
 
 func TestMain(m *testing.M) {
@@ -68,15 +67,15 @@ func options(place, of string) storagebeat.OpenOptions {
 }
 
 // opened opens a backend in this process.
-func opened(t testing.TB, place string) *patient {
+func opened(t testing.TB, place string) *boundedStore {
 	t.Helper()
 	b, err := Type().Open(options(place, "prod"))
 	ok(t, err)
 	t.Cleanup(func() { ok(t, b.Close()) })
-	return b.(*patient)
+	return b.(*boundedStore)
 }
 
-// lasting is a context that lasts as long as one operation may.
+// lasting returns a context with the timeout d.
 func lasting(t testing.TB, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -128,9 +127,8 @@ func TestOpenRefuses(t *testing.T) {
 	}
 }
 
-// Nobody ran init, or the pool is away, or there is no Ceph: three things that
-// are told apart.
-func TestNowhere(t *testing.T) {
+// A missing store, a missing pool and an unreachable Ceph cluster yield different errors.
+func TestMissingStorePoolAndClusterDiffer(t *testing.T) {
 	for _, tc := range []struct {
 		name, place, conf, says string
 		is                      error
@@ -157,8 +155,7 @@ func TestNowhere(t *testing.T) {
 	}
 }
 
-// The capabilities that the documentation gives to a user are enough, and end at
-// its namespace.
+// The documented capabilities are sufficient, and grant no access outside the namespace.
 func TestCapabilities(t *testing.T) {
 	own, other := newPlace(t), newPlace(t)
 	at, err := ParsePlace(own)

@@ -27,13 +27,13 @@ const (
 	checkPrefix    = "haven.check."
 
 	// formatKey is in the omap of every identity, so that a pool without omaps
-	// is refused at once and not at the first beat.
+	// is refused at once and not at the first heartbeat.
 	formatKey = "haven-format"
 
 	identityLimit = 4096
 	mailboxSuffix = ".mailbox"
-	maxRecords    = 3072 // bounds what is read from an omap that somebody filled
-	// readers is how many records are read at once. Each is a thread that waits.
+	maxRecords    = 3072 // bounds the read of an oversized omap
+	// readers is the number of concurrent record reads. Each blocks an OS thread.
 	readers = 16
 )
 
@@ -53,22 +53,22 @@ func Type() storagebeat.Type {
 			return nil, fmt.Errorf("open store: %s %q is not absolute", OptionConf, conf)
 		}
 		s := &store{session: session{place: place, conf: conf, user: o.Options[OptionUser]}, cluster: o.Cluster}
-		return newPatient(s), nil
+		return newBoundedStore(s), nil
 	}}
 }
 
 // store is one store in a pool. It is not safe for concurrent use. Its methods may
-// take longer than their contexts; see patient.
+// outlast their contexts; see boundedStore.
 type store struct {
 	session session
-	cluster string // the store must be of this cluster; empty takes any
+	cluster string // required cluster name; empty accepts any
 }
 
-// head is what the identity's object says.
+// head is the contents of the identity object.
 type head struct {
-	text  []byte // as it is there
+	text  []byte // the encoded identity, as stored
 	id    storagebeat.Identity
-	names []string // of the records, sorted
+	names []string // record names, sorted
 }
 
 func (s *store) readAll(ctx context.Context) (storagebeat.Contents, error) {
@@ -99,7 +99,7 @@ func (s *store) readSome(ctx context.Context, wanted func(haven.HostID) bool) (s
 	return c, nil
 }
 
-// mailbox stands for a writer in the name of a mailbox, which has none.
+// mailbox is a pseudo-writer that marks a record as a mailbox instead of a heartbeat.
 const mailbox storagebeat.Writer = 0
 
 // identify reads the identity and the names of the records.
@@ -111,8 +111,8 @@ func (s *store) identify(ctx context.Context) (head, error) {
 	return h, err
 }
 
-// readHead reads the identity's object. With ErrForeign comes the text that is no
-// identity.
+// readHead reads the identity object. With ErrForeign it still returns the object's
+// text, which Init needs to replace it.
 func (s *store) readHead(ctx context.Context) (head, error) {
 	var h head
 	after := ""
@@ -127,9 +127,9 @@ func (s *store) readHead(ctx context.Context) (head, error) {
 			return head{}, fmt.Errorf("there is no %s in %s: %w", identityObject, s.session.place, storagebeat.ErrNoIdentity)
 		}
 		if err != nil {
-			return head{}, fmt.Errorf("read identity: %w", s.session.verdict(err))
+			return head{}, fmt.Errorf("read identity: %w", s.session.noteError(err))
 		}
-		s.session.quiet = time.Time{}
+		s.session.timeoutsSince = time.Time{}
 		if !first && !bytes.Equal(text, h.text) {
 			return head{}, errors.New("read identity: it changed meanwhile")
 		}
@@ -148,11 +148,11 @@ func (s *store) readHead(ctx context.Context) (head, error) {
 	return h, err
 }
 
-// pageSize is less than what OSDs are configured to give at once.
+// pageSize is below the OSDs' limit on omap entries per request.
 const pageSize = 512
 
-// readPage reads the identity and some of its omap's keys in one operation. Last
-// is where the next page goes on; it is empty after the last one.
+// readPage reads the identity and one page of its omap keys in one operation. last
+// is the key after which the next page starts, or empty on the final page.
 func readPage(pool *ceph.IOContext, after string) (text []byte, names []string, last string, err error) {
 	op := ceph.CreateReadOp()
 	defer op.Release()
@@ -182,9 +182,9 @@ func readPage(pool *ceph.IOContext, after string) (text []byte, names []string, 
 	return buf[:read.BytesRead], names, last, nil
 }
 
-// readRecords reads beats and pills, several at once. What is wrong with one is in it: a
-// part of a pool may be down and the rest not. Only when nothing could be read
-// for lack of an answer, that is the error of all.
+// readRecords reads heartbeats and poison pills concurrently. Errors are reported per
+// record, because only part of a pool may be down. If every read times out, the whole
+// call fails.
 func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.RawBeat, error) {
 	pool, err := s.session.ready(ctx)
 	if err != nil {
@@ -205,25 +205,25 @@ func (s *store) readRecords(ctx context.Context, names []string) ([]storagebeat.
 	}
 	close(next)
 	wg.Wait()
-	silent, answered := error(nil), 0
+	timeoutErr, answered := error(nil), 0
 	beats := found[:0]
 	for _, b := range found {
 		if errors.Is(b.Err, ceph.ErrNotFound) {
 			answered++
-			continue // It is named before it is first written.
+			continue // A record is registered before its first write.
 		}
 		if b.Err != nil {
-			b.Err = fmt.Errorf("read heartbeat: %w", s.session.verdict(b.Err))
+			b.Err = fmt.Errorf("read heartbeat: %w", s.session.noteError(b.Err))
 		}
 		if errors.Is(b.Err, storagebeat.ErrTimeout) || errors.Is(b.Err, context.DeadlineExceeded) {
-			silent = b.Err
+			timeoutErr = b.Err
 		} else {
 			answered++
 		}
 		beats = append(beats, b)
 	}
-	if silent != nil && answered == 0 {
-		return nil, silent
+	if timeoutErr != nil && answered == 0 {
+		return nil, timeoutErr
 	}
 	return beats, ctx.Err()
 }
@@ -234,7 +234,7 @@ func readBeat(ctx context.Context, pool *ceph.IOContext, name string) storagebea
 	if raw.Err = ctx.Err(); raw.Err != nil {
 		return raw
 	}
-	data := make([]byte, storagebeat.RecordSize) // A short object reads as zeros: blank or torn, never a beat.
+	data := make([]byte, storagebeat.RecordSize) // A short object reads as zeros: blank or torn, never a heartbeat.
 	if _, raw.Err = pool.Read(beatPrefix+name, data, 0); raw.Err == nil {
 		raw.Data = data
 	}
@@ -252,7 +252,7 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 	}
 	name := nameOf(raw.Host, raw.Writer)
 	if _, there := slices.BinarySearch(h.names, name); !there {
-		if err := s.announce(ctx, h, name); err != nil {
+		if err := s.register(ctx, h, name); err != nil {
 			return fmt.Errorf("register heartbeat: %w", err)
 		}
 	}
@@ -261,13 +261,13 @@ func (s *store) write(ctx context.Context, raw storagebeat.RawBeat) error {
 		return err
 	}
 	if err := put(pool, beatPrefix+name, raw.Data); err != nil {
-		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, s.session.verdict(err))
+		return fmt.Errorf("write heartbeat %d: %w", b.Sequence, s.session.noteError(err))
 	}
 	return nil
 }
 
-// writePill puts a pill into a mailbox, unless that of a newer term is there; also
-// when that comes between the look and the write.
+// writePill writes a poison pill unless the mailbox holds one from a newer term. A
+// compare-and-swap detects a pill that arrives between the read and the write.
 func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	h, err := s.identify(ctx)
 	if err != nil {
@@ -279,7 +279,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	}
 	name := nameOf(raw.Host, mailbox)
 	if _, there := slices.BinarySearch(h.names, name); !there {
-		if err := s.announce(ctx, h, name); err != nil {
+		if err := s.register(ctx, h, name); err != nil {
 			return fmt.Errorf("register mailbox: %w", err)
 		}
 	}
@@ -294,7 +294,7 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 	case errors.Is(old.Err, ceph.ErrNotFound):
 		op.Create(ceph.CreateExclusive)
 	case old.Err != nil:
-		return fmt.Errorf("read mailbox: %w", s.session.verdict(old.Err))
+		return fmt.Errorf("read mailbox: %w", s.session.noteError(old.Err))
 	default:
 		if err := p.MayReplace(old.Data); err != nil {
 			return fmt.Errorf("write pill: %w", err)
@@ -307,14 +307,14 @@ func (s *store) writePill(ctx context.Context, raw storagebeat.RawPill) error {
 		return fmt.Errorf("write pill: another pill was written at the same time: %w", storagebeat.ErrNewerPill)
 	}
 	if err != nil {
-		return fmt.Errorf("write pill: %w", s.session.verdict(err))
+		return fmt.Errorf("write pill: %w", s.session.noteError(err))
 	}
 	return nil
 }
 
-// announce puts a record's name where readers look, if the store is still the
-// same.
-func (s *store) announce(ctx context.Context, h head, name string) error {
+// register adds a record's name to the omap, unless the store has been recreated since
+// h was read.
+func (s *store) register(ctx context.Context, h head, name string) error {
 	if len(h.names) >= maxRecords {
 		return fmt.Errorf("the store is full: it holds %d records", len(h.names))
 	}
@@ -330,11 +330,11 @@ func (s *store) announce(ctx context.Context, h head, name string) error {
 	if code(err) == compareFailed {
 		return fmt.Errorf("the store was recreated during the operation: %w", storagebeat.ErrForeign)
 	}
-	return s.session.verdict(err)
+	return s.session.noteError(err)
 }
 
-// put writes an object whole. On a full pool it still overwrites what has the
-// same size already, instead of waiting for room: beats go on.
+// put replaces an object. On a full pool it still overwrites an object of the same size
+// instead of waiting for space, so that heartbeats continue.
 func put(pool *ceph.IOContext, object string, data []byte) error {
 	op := ceph.CreateWriteOp()
 	defer op.Release()
@@ -363,7 +363,7 @@ func (s *store) check(ctx context.Context) (storagebeat.CheckReport, error) {
 	}
 	fsid, err := s.session.conn.GetFSID()
 	if err != nil {
-		return r, fmt.Errorf("ask for the cluster's id: %w", s.session.verdict(err))
+		return r, fmt.Errorf("ask for the cluster's id: %w", s.session.noteError(err))
 	}
 	r.FileSystem = "pool of Ceph cluster " + fsid
 	err = s.tryWrite(ctx, pool, &r)
@@ -378,19 +378,19 @@ func (s *store) tryWrite(ctx context.Context, pool *ceph.IOContext, r *storagebe
 	object := fmt.Sprintf("%s%x", checkPrefix, data[:8])
 	started := time.Now()
 	if err := put(pool, object, data); err != nil {
-		return fmt.Errorf("test write: %w", s.session.verdict(err))
+		return fmt.Errorf("test write: %w", s.session.noteError(err))
 	}
 	r.WriteLatency = time.Since(started)
 	defer func() {
 		if rerr := pool.Delete(object); err == nil && rerr != nil {
-			err = fmt.Errorf("remove the test object: %w", s.session.verdict(rerr))
+			err = fmt.Errorf("remove the test object: %w", s.session.noteError(rerr))
 		}
 	}()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	if _, err := pool.Read(object, back, 0); err != nil {
-		return fmt.Errorf("read back: %w", s.session.verdict(err))
+		return fmt.Errorf("read back: %w", s.session.noteError(err))
 	}
 	if !bytes.Equal(back, data) {
 		return fmt.Errorf("read back: %w", storagebeat.ErrTorn)
@@ -398,7 +398,7 @@ func (s *store) tryWrite(ctx context.Context, pool *ceph.IOContext, r *storagebe
 	return nil
 }
 
-// unsupported says whether Ceph cannot do this in a pool of this kind.
+// unsupported reports whether the pool's type does not support the operation.
 func unsupported(err error) bool { return code(err) == int(syscall.EOPNOTSUPP) }
 
 func nameOf(h haven.HostID, w storagebeat.Writer) string {

@@ -36,8 +36,8 @@ func post(t testing.TB, s storagebeat.Backend, p storagebeat.Pill) {
 	}
 }
 
-// pills reads everything: what is in each mailbox that holds something, "bad" for
-// what is no pill.
+// pills reads the store and summarizes each used mailbox as "term/attempt/withdrawn",
+// or as "bad" if it holds no valid pill.
 func pills(t testing.TB, s storagebeat.Backend) map[haven.HostID]string {
 	t.Helper()
 	c, err := s.ReadAll(t.Context())
@@ -71,7 +71,7 @@ func holds(t testing.TB, s storagebeat.Backend, host haven.HostID, want string) 
 	}
 }
 
-// members are backends that write for two hosts, and one that only reads.
+// members returns two backends that have each written for one host, and a third that only reads.
 func (p Place) members(t testing.TB, id storagebeat.StoreID) (a, b, reader storagebeat.Backend) {
 	t.Helper()
 	a, b, reader = p.open(t), p.open(t), p.open(t)
@@ -81,9 +81,9 @@ func (p Place) members(t testing.TB, id storagebeat.StoreID) (a, b, reader stora
 	return a, b, reader
 }
 
-// testMailboxes: each host finds its own word, and no beat is touched by it.
+// testMailboxes checks that each host reads its own pill, and that pills do not affect heartbeats.
 func testMailboxes(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	a, b, reader := p.members(t, id.ID)
 	beats := map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7}
 	for _, s := range []storagebeat.Backend{a, b, reader} {
@@ -105,7 +105,7 @@ func testMailboxes(t *testing.T, p Place) {
 		empty.Withdrawn = true
 		post(t, a, empty)
 		holds(t, b, hosts(2)[1], fmt.Sprintf("3/%d/true", n))
-		// Beats go on beside it.
+		// Heartbeats continue meanwhile.
 		put(t, b, id.ID, 2, storagebeat.WriterAgent, 1+n)
 		beats[agent(2)] = 1 + n
 	}
@@ -116,10 +116,9 @@ func testMailboxes(t *testing.T, p Place) {
 	same(t, sequences(t, p.open(t)), beats)
 }
 
-// testNewerPill: a master that was superseded, and does not know it, writes over
-// nothing that its successor wrote.
+// testNewerPill checks that a deposed master cannot overwrite its successor's pill.
 func testNewerPill(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	a, b, _ := p.members(t, id.ID)
 	host := hosts(2)[1]
 	post(t, a, pill(id.ID, 2, 5, 1))
@@ -148,7 +147,7 @@ func testPillsElsewhere(t *testing.T, p Place) {
 	if err := p.open(t).WritePill(t.Context(), rawPill(t, pill(storagebeat.StoreID{1}, 1, 1, 1))); !errors.Is(err, storagebeat.ErrNoIdentity) {
 		t.Fatalf("where there is no store: %v", err)
 	}
-	id := p.made(t)
+	id := p.create(t)
 	a, _, _ := p.members(t, id.ID)
 	good := rawPill(t, pill(id.ID, 2, 1, 1))
 	for _, tc := range []struct {
@@ -167,7 +166,7 @@ func testPillsElsewhere(t *testing.T, p Place) {
 			t.Errorf("%s: got %v, want %v", tc.name, err, tc.want)
 		}
 	}
-	// A pill is no beat either.
+	// A pill is also rejected as a heartbeat.
 	if err := a.Write(t.Context(), storagebeat.RawBeat{Host: "kvm-02", Writer: storagebeat.WriterAgent, Slot: 2, Data: good.Data}); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("a pill as a beat: %v", err)
 	}
@@ -186,14 +185,14 @@ func testPillsElsewhere(t *testing.T, p Place) {
 	same(t, sequences(t, p.open(t)), map[key]uint64{agent(1): 1, agent(2): 1, helper(2): 7})
 }
 
-// testDamagedPill: what is no pill is told as that, spoils no beat, and makes room
-// for the next pill.
+// testDamagedPill checks that an invalid pill is reported as such, affects no heartbeat,
+// and can be overwritten.
 func testDamagedPill(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	a, b, reader := p.members(t, id.ID)
 	host := hosts(2)[1]
 	newer := rawPill(t, pill(id.ID, 2, 9, 1))
-	torn := bytes.Clone(newer.Data[:100]) // a part of a new one over an old rest
+	torn := bytes.Clone(newer.Data[:100]) // only the start of the new pill is written
 	for _, tc := range []struct {
 		name, want string
 		data       []byte
@@ -221,9 +220,9 @@ func testDamagedPill(t *testing.T, p Place) {
 	}
 }
 
-// testPillsReinit: a store that is made anew has no old pills.
+// testPillsReinit checks that a recreated store has no old pills.
 func testPillsReinit(t *testing.T, p Place) {
-	old := p.made(t)
+	old := p.create(t)
 	a, b, _ := p.members(t, old.ID)
 	post(t, a, pill(old.ID, 2, 3, 1))
 	holds(t, b, hosts(2)[1], "3/1/false")

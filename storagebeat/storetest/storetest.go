@@ -1,5 +1,5 @@
-// Package storetest is the conformance test of storagebeat's backends: what each
-// kind of store must do, whatever holds it.
+// Package storetest is the conformance test suite that every storagebeat.Backend
+// must pass.
 package storetest
 
 import (
@@ -14,25 +14,24 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Cluster is the cluster whose store the tests make.
+// Cluster is the cluster name that the tests use.
 const Cluster = "prod"
 
-// Place is one place for a store. Nothing is there at first.
+// Place is an initially empty location for a store, with hooks to inject faults.
 type Place struct {
-	// Open returns a new backend, as another process on another host would have
-	// it. It need not touch the place. The test closes it.
+	// Open returns a new, independent backend, like that of another host. It need not
+	// access the storage. The test closes it.
 	Open func(t testing.TB, cluster string) storagebeat.Backend
-	// Occupy puts something there that is no store.
+	// Occupy writes foreign data to the location.
 	Occupy func(t testing.TB)
-	// Seize are the options with which Init gives up what Occupy put there.
+	// Seize holds the options that make Init accept the location after Occupy.
 	Seize storagebeat.InitOptions
-	// Damage puts data over the first octets of a record that was written, and
-	// leaves the rest of it.
+	// Damage overwrites the first bytes of an existing record with data.
 	Damage func(t testing.TB, host haven.HostID, writer storagebeat.Writer, data []byte)
-	// Spoil puts data over the first octets of a mailbox that was used.
+	// Spoil overwrites the first bytes of a used mailbox with data.
 	Spoil func(t testing.TB, host haven.HostID, data []byte)
-	// Vanish takes the place away, as a mount or a device that goes away, and
-	// returns what brings it back. It is nil where that cannot be done.
+	// Vanish makes the location unavailable, like a lost mount or device, and returns
+	// a function that restores it. It is nil if that is not possible.
 	Vanish func(t testing.TB) (back func())
 }
 
@@ -72,7 +71,7 @@ func Run(t *testing.T, factory Factory) {
 	}
 }
 
-// open opens the place as a process of the right cluster.
+// open returns a new backend for Cluster.
 func (p Place) open(t testing.TB) storagebeat.Backend {
 	t.Helper()
 	return p.openAs(t, Cluster)
@@ -89,8 +88,8 @@ func (p Place) openAs(t testing.TB, cluster string) storagebeat.Backend {
 	return b
 }
 
-// made makes a store at the place.
-func (p Place) made(t testing.TB) storagebeat.Identity {
+// create initializes a store at the place.
+func (p Place) create(t testing.TB) storagebeat.Identity {
 	t.Helper()
 	id, err := p.open(t).Init(t.Context(), storagebeat.InitOptions{Cluster: Cluster})
 	if err != nil {
@@ -99,7 +98,7 @@ func (p Place) made(t testing.TB) storagebeat.Identity {
 	return id
 }
 
-// hosts are the names of the tests; the slot of each is its place here, from 1.
+// hosts returns the first n host names. A host's slot is its position, from 1.
 func hosts(n int) []haven.HostID {
 	ids := make([]haven.HostID, n)
 	for i := range ids {
@@ -108,7 +107,7 @@ func hosts(n int) []haven.HostID {
 	return ids
 }
 
-// beat returns a beat of the n-th host, from 1.
+// beat returns a heartbeat of the n-th host, from 1.
 func beat(id storagebeat.StoreID, n int, w storagebeat.Writer, seq uint64) storagebeat.Beat {
 	return storagebeat.Beat{
 		Store: id, Host: hosts(n)[n-1], Writer: w, Boot: "boot", State: "state", Incarnation: 1, Sequence: seq, Interval: 1,
@@ -139,8 +138,8 @@ type key struct {
 func agent(n int) key  { return key{hosts(n)[n-1], storagebeat.WriterAgent} }
 func helper(n int) key { return key{hosts(n)[n-1], storagebeat.WriterHelper} }
 
-// sequences reads everything: the sequence of each record, 0 for one that is no
-// beat. A place that was never written to may be left out or blank.
+// sequences reads the store and returns each record's sequence number, or 0 for an
+// invalid record. Blank records are omitted.
 func sequences(t testing.TB, s storagebeat.Backend) map[key]uint64 {
 	t.Helper()
 	c, err := s.ReadAll(t.Context())
@@ -197,8 +196,8 @@ func testNothing(t *testing.T, p Place) {
 	if r, err := s.Check(t.Context()); !errors.Is(err, storagebeat.ErrNoIdentity) {
 		t.Errorf("check: %+v, %v", r, err)
 	}
-	// Nothing of that made something: a store can still be made.
-	p.made(t)
+	// The failed calls left nothing behind, so Init still succeeds.
+	p.create(t)
 }
 
 func testInit(t *testing.T, p Place) {
@@ -209,7 +208,7 @@ func testInit(t *testing.T, p Place) {
 	if id, err := p.open(t).Init(t.Context(), storagebeat.InitOptions{Cluster: "a b"}); err == nil {
 		t.Fatalf("a cluster of an impossible name: %v", id)
 	}
-	id := p.made(t)
+	id := p.create(t)
 	if id.ID.IsZero() || id.Cluster != Cluster {
 		t.Fatalf("made %+v", id)
 	}
@@ -224,7 +223,7 @@ func testInit(t *testing.T, p Place) {
 
 func testForeign(t *testing.T, p Place) {
 	p.Occupy(t)
-	for range 2 { // What is refused the first time was not spoilt by that.
+	for range 2 { // The second round shows that a refused Init leaves the data in place.
 		for _, o := range []storagebeat.InitOptions{
 			{Cluster: Cluster},
 			{Cluster: Cluster, Replace: Cluster},
@@ -253,7 +252,7 @@ func testForeign(t *testing.T, p Place) {
 }
 
 func testDoubleInit(t *testing.T, p Place) {
-	old := p.made(t)
+	old := p.create(t)
 	for _, o := range []storagebeat.InitOptions{{Cluster: Cluster}, {Cluster: "lab"}, {Cluster: "lab", Replace: "lab"}, {Cluster: Cluster, Replace: "x"}} {
 		if id, err := p.open(t).Init(t.Context(), o); !errors.Is(err, storagebeat.ErrNotEmpty) || id != old {
 			t.Fatalf("init %+v: %+v, %v", o, id, err)
@@ -269,7 +268,7 @@ func testDoubleInit(t *testing.T, p Place) {
 }
 
 func testOtherCluster(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	other := p.openAs(t, "lab")
 	if c, err := other.ReadAll(t.Context()); !errors.Is(err, storagebeat.ErrForeign) {
 		t.Errorf("read: %+v, %v", c, err)
@@ -284,7 +283,7 @@ func testOtherCluster(t *testing.T, p Place) {
 }
 
 func testRecords(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	a, h, reader := p.open(t), p.open(t), p.open(t)
 	for seq := uint64(1); seq <= 5; seq++ {
 		put(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
@@ -295,7 +294,7 @@ func testRecords(t *testing.T, p Place) {
 			same(t, sequences(t, s), want)
 		}
 	}
-	// All octets of a full record come back.
+	// All bytes of a full record come back.
 	full := beat(id.ID, 1, storagebeat.WriterAgent, 9)
 	for i := range storagebeat.MaxVMs {
 		full.VMs = append(full.VMs, haven.VMID(fmt.Sprintf("%08x-9dad-41d1-80b4-00c04fd430c8", i)))
@@ -317,7 +316,7 @@ func testRecords(t *testing.T, p Place) {
 }
 
 func testManyHosts(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	s := p.open(t)
 	const n = 40
 	want := map[key]uint64{}
@@ -329,10 +328,10 @@ func testManyHosts(t *testing.T, p Place) {
 	same(t, sequences(t, p.open(t)), want)
 }
 
-// A backend that can read some hosts shows theirs as a reader of all sees them, and
-// nothing of others.
+// testSomeHosts checks that ReadHosts returns the records of the requested hosts and
+// no others.
 func testSomeHosts(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	s := p.open(t)
 	some, ok := s.(storagebeat.HostReader)
 	if !ok {
@@ -355,7 +354,7 @@ func testSomeHosts(t *testing.T, p Place) {
 		}
 		got := sequencesOf(t, c)
 		for _, w := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
-			delete(got, key{"not-there", w}) // It may be told that nobody looked for it.
+			delete(got, key{"not-there", w}) // A backend may report that it has not searched for this host.
 		}
 		same(t, got, map[key]uint64{agent(2): 10*round + 2, helper(2): 100*round + 2, agent(5): 10*round + 5})
 		for _, got := range c.Pills {
@@ -363,12 +362,12 @@ func testSomeHosts(t *testing.T, p Place) {
 				t.Errorf("a mailbox of %s came, too", got.Host)
 			}
 		}
-		same(t, sequences(t, p.open(t)), sequences(t, s)) // It does not disturb the reading of all.
+		same(t, sequences(t, p.open(t)), sequences(t, s)) // ReadHosts does not affect ReadAll.
 	}
 }
 
 func testElsewhere(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	s := p.open(t)
 	good := raw(t, 1, beat(id.ID, 1, storagebeat.WriterAgent, 1))
 	for _, tc := range []struct {
@@ -390,9 +389,9 @@ func testElsewhere(t *testing.T, p Place) {
 }
 
 func testDamage(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	s, reader := p.open(t), p.open(t)
-	half := raw(t, 2, beat(id.ID, 2, storagebeat.WriterAgent, 2)).Data[:512] // a new first sector over an old rest
+	half := raw(t, 2, beat(id.ID, 2, storagebeat.WriterAgent, 2)).Data[:512] // only the first sector is written
 	for _, tc := range []struct {
 		name string
 		data []byte
@@ -419,11 +418,11 @@ func testDamage(t *testing.T, p Place) {
 }
 
 func testWriters(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	const n, beats = 3, 60
 	var wg sync.WaitGroup
 	for i := 1; i <= n; i++ {
-		put(t, p.open(t), id.ID, i, storagebeat.WriterAgent, 1) // where slots are numbered, the helper follows the agent
+		put(t, p.open(t), id.ID, i, storagebeat.WriterAgent, 1) // On a block store, the agent must write before the helper.
 		for _, w := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
 			s := p.open(t)
 			wg.Go(func() {
@@ -463,10 +462,10 @@ func testWriters(t *testing.T, p Place) {
 	same(t, last, want)
 }
 
-// testTwoOfOneName: two writers that use one name share one record. It is never
-// torn by that, and it is the one of the two that wrote last.
+// testTwoOfOneName checks that two writers with the same host name share one record,
+// which stays intact and holds the last write.
 func testTwoOfOneName(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	a, b := p.open(t), p.open(t)
 	for seq := uint64(1); seq <= 10; seq++ {
 		put(t, a, id.ID, 1, storagebeat.WriterAgent, seq)
@@ -477,7 +476,7 @@ func testTwoOfOneName(t *testing.T, p Place) {
 }
 
 func testReinit(t *testing.T, p Place) {
-	old := p.made(t)
+	old := p.create(t)
 	s := p.open(t)
 	put(t, s, old.ID, 1, storagebeat.WriterAgent, 1)
 	sequences(t, s)
@@ -497,7 +496,7 @@ func testVanish(t *testing.T, p Place) {
 	if p.Vanish == nil {
 		t.Skip("this place cannot be taken away")
 	}
-	id := p.made(t)
+	id := p.create(t)
 	s := p.open(t)
 	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
 	sequences(t, s)
@@ -521,7 +520,7 @@ func testContext(t *testing.T, p Place) {
 	if id, err := s.Init(ended, storagebeat.InitOptions{Cluster: Cluster}); !errors.Is(err, context.Canceled) {
 		t.Errorf("init: %v, %v", id, err)
 	}
-	id := p.made(t)
+	id := p.create(t)
 	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
 	if _, err := s.ReadAll(ended); !errors.Is(err, context.Canceled) {
 		t.Errorf("read: %v", err)
@@ -543,7 +542,7 @@ func testContext(t *testing.T, p Place) {
 }
 
 func testCheck(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	s := p.open(t)
 	put(t, s, id.ID, 1, storagebeat.WriterAgent, 1)
 	put(t, s, id.ID, 2, storagebeat.WriterAgent, 1)

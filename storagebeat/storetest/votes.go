@@ -9,7 +9,7 @@ import (
 
 // testVote: each host reads the blocks that the other wrote, and they disturb nothing else.
 func testVote(t *testing.T, p Place) {
-	id := p.made(t)
+	id := p.create(t)
 	first, second, reader := p.members(t, id.ID)
 	a, votes := first.(storagebeat.Voter)
 	b, _ := second.(storagebeat.Voter)

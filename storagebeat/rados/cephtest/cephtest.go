@@ -1,7 +1,7 @@
-// Package cephtest starts a Ceph cluster of one monitor and one OSD for tests. It
-// lives in memory and in one directory, speaks on the loopback address unless it
-// is put into a network namespace, and asks everybody for a key. It needs the
-// packages that test/lab/packages-ceph.txt names, and root only for a namespace.
+// Package cephtest starts a Ceph cluster of one monitor and one OSD for tests. The
+// cluster keeps its data in memory and in a temporary directory, and requires cephx.
+// It listens on loopback, or in a given network namespace, which needs root. The
+// required packages are listed in test/lab/packages-ceph.txt.
 package cephtest
 
 import (
@@ -23,13 +23,13 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// programs are what must be installed.
+// programs lists the required executables.
 var programs = []string{"ceph", "ceph-mon", "ceph-osd", "ceph-authtool", "monmaptool"}
 
 // ErrNotInstalled is returned when this machine has no Ceph.
 var ErrNotInstalled = errors.New("ceph is not installed")
 
-// Times within which a part must be ready, on a busy machine.
+// Timeouts, long enough for a busy machine.
 const (
 	monitorTime = 60 * time.Second
 	osdTime     = 60 * time.Second
@@ -37,10 +37,10 @@ const (
 	commandTime = 20 * time.Second
 )
 
-// Config says where a cluster is reached.
+// Config selects where the cluster listens.
 type Config struct {
-	// Netns is the path of the network namespace that it runs in, and Address its
-	// IP address there. Both empty: here, on the loopback address.
+	// Netns is the path of the cluster's network namespace, and Address is its IP address
+	// there. If both are empty, the cluster uses loopback in the current namespace.
 	Netns, Address string
 }
 
@@ -53,15 +53,15 @@ type Cluster struct {
 	cfg Config
 }
 
-// Start makes a cluster and waits until its OSD is up. Of one that fails nothing
-// stays; of the other, Close takes everything away.
+// Start creates a cluster and waits until its OSD is up. After a successful Start
+// the caller must call Close.
 func Start(ctx context.Context, cfg Config) (c *Cluster, err error) {
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotInstalled, err)
 		}
 	}
-	// Short, for the sockets in it.
+	// Keep the path short, because the directory holds Unix sockets.
 	dir, err := os.MkdirTemp("", "ceph-")
 	if err != nil {
 		return nil, err
@@ -89,13 +89,13 @@ func Start(ctx context.Context, cfg Config) (c *Cluster, err error) {
 // Conf is the path of the configuration for clients.
 func (c *Cluster) Conf() string { return filepath.Join(c.Dir, "ceph.conf") }
 
-// keyring is where a user's key is.
+// keyring returns the path of a user's keyring.
 func (c *Cluster) keyring(user string) string {
 	return filepath.Join(c.Dir, "client."+user+".keyring")
 }
 
-// MakeUser makes a user with capabilities, such as "osd", "allow rw", whom the
-// configuration then knows.
+// MakeUser creates a user with capabilities, such as "osd", "allow rw", and writes
+// its keyring where the client configuration expects it.
 func (c *Cluster) MakeUser(ctx context.Context, name string, caps ...string) error {
 	_, err := c.Ceph(ctx, append([]string{"auth", "get-or-create", "client." + name, "-o", c.keyring(name)}, caps...)...)
 	return err
@@ -176,8 +176,8 @@ func (c *Cluster) RBD(ctx context.Context, args ...string) (string, error) {
 	return c.run(ctx, append([]string{"rbd", "-c", c.Conf(), "--no-progress"}, args...)...)
 }
 
-// config is for the daemons and for clients. Nothing in it is good for data that
-// somebody needs.
+// config returns the ceph.conf for daemons and clients. Its settings are unsafe for
+// real data.
 func (c *Cluster) config(fsid, monitor string) string {
 	ipv6 := strings.Contains(c.cfg.Address, ":")
 	return fmt.Sprintf(`[global]
@@ -240,7 +240,7 @@ func (c *Cluster) State(ctx context.Context) string {
 func (c *Cluster) run(ctx context.Context, command ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTime)
 	defer cancel()
-	command = c.there(command)
+	command = c.inNetns(command)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.WaitDelay = time.Second
 	var out, errOut bytes.Buffer
@@ -251,15 +251,15 @@ func (c *Cluster) run(ctx context.Context, command ...string) (string, error) {
 	return strings.TrimSpace(out.String()), nil
 }
 
-// there makes a command run where the cluster is; it becomes that command.
-func (c *Cluster) there(command []string) []string {
+// inNetns wraps a command in nsenter if the cluster has a namespace. nsenter execs the command, so the PID stays.
+func (c *Cluster) inNetns(command []string) []string {
 	if c.cfg.Netns == "" {
 		return command
 	}
 	return append([]string{"nsenter", "--net=" + c.cfg.Netns, "--"}, command...)
 }
 
-// WaitFor asks again and again until ask is content.
+// WaitFor polls ask until it succeeds, limit has passed or a daemon has exited.
 func (c *Cluster) WaitFor(ctx context.Context, limit time.Duration, what string, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -270,7 +270,7 @@ func (c *Cluster) WaitFor(ctx context.Context, limit time.Duration, what string,
 		}
 		for _, d := range []*Daemon{c.Monitor, c.OSD} {
 			if d != nil && d.dead() {
-				return fmt.Errorf("wait for %s: ceph-%s ended: %s", what, d.name, d.lastWords())
+				return fmt.Errorf("wait for %s: ceph-%s ended: %s", what, d.name, d.logTail())
 			}
 		}
 		if !sleep.For(ctx, 100*time.Millisecond) {
@@ -297,14 +297,14 @@ type Daemon struct {
 	log     string
 
 	cmd   *exec.Cmd
-	ended chan struct{} // closed when cmd has
+	ended chan struct{} // closed when cmd has exited
 }
 
 func (c *Cluster) daemon(name string, command ...string) *Daemon {
-	return &Daemon{name: name, command: c.there(command), log: filepath.Join(c.Dir, "log", name+".out")}
+	return &Daemon{name: name, command: c.inNetns(command), log: filepath.Join(c.Dir, "log", name+".out")}
 }
 
-// Start starts it, unless it runs.
+// Start starts the daemon unless it is running.
 func (d *Daemon) Start() error {
 	if d.cmd != nil && !d.dead() {
 		return nil
@@ -313,22 +313,22 @@ func (d *Daemon) Start() error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = log.Close() }() // the process has its own
+	defer func() { _ = log.Close() }() // The child has its own descriptor.
 	cmd := exec.Command(d.command[0], d.command[1:]...)
 	cmd.Dir = "/" // As under systemd. In Debian 13, osd_class_dir is a relative path.
 	cmd.Stdout, cmd.Stderr = log, log
-	// A group of its own, so that a terminal's interrupt is the test's alone.
+	// Use a separate process group, so that Ctrl-C reaches only the test.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	started, ended := make(chan error, 1), make(chan struct{})
 	go func() {
-		// The kernel sends the signal when the thread that made the process ends, so
-		// that thread must stay, whatever others do to theirs.
+		// The kernel sends Pdeathsig when the thread that started the child exits, so
+		// keep that thread locked until the child has exited.
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		err := cmd.Start()
 		started <- err
 		if err == nil {
-			_ = cmd.Wait() // how it ends is the test's business
+			_ = cmd.Wait() // Tests kill daemons, so the exit status is ignored.
 			close(ended)
 		}
 	}()
@@ -339,10 +339,10 @@ func (d *Daemon) Start() error {
 	return nil
 }
 
-// Signal sends it a signal, such as SIGSTOP and SIGCONT.
+// Signal sends the daemon a signal, such as SIGSTOP or SIGCONT.
 func (d *Daemon) Signal(sig syscall.Signal) error { return d.cmd.Process.Signal(sig) }
 
-// Kill ends it as a power cut would, and waits for that.
+// Kill sends SIGKILL and waits for the daemon to exit.
 func (d *Daemon) Kill() error {
 	if d.cmd == nil {
 		return nil
@@ -367,7 +367,7 @@ func (d *Daemon) dead() bool {
 	}
 }
 
-func (d *Daemon) lastWords() string {
+func (d *Daemon) logTail() string {
 	b, err := os.ReadFile(d.log)
 	if err != nil {
 		return err.Error()
@@ -375,7 +375,7 @@ func (d *Daemon) lastWords() string {
 	return string(b[max(0, len(b)-1000):])
 }
 
-// freeAddress finds a port that nobody listens on.
+// freeAddress returns a loopback address with an unused port.
 func freeAddress() (string, error) {
 	l, err := netx.Real{}.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
