@@ -287,7 +287,7 @@ func (c *Cluster) SetMeta(m Meta) error {
 	return c.setMeta(m)
 }
 
-// setMeta does so for a caller that holds the lock.
+// setMeta is SetMeta for a caller that holds c.mu.
 func (c *Cluster) setMeta(m Meta) error {
 	if c.closing || c.leaving {
 		return ErrClosed
@@ -321,7 +321,7 @@ func (c *Cluster) Announce(reason haven.LeaveReason) error {
 	return nil
 }
 
-// poke fills a channel of capacity one; what is in it already is enough.
+// poke signals a channel of capacity one without blocking.
 func poke(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
@@ -329,9 +329,9 @@ func poke(ch chan struct{}) {
 	}
 }
 
-// change feeds the table and queues the events for the consumer. It never waits.
-// After Close it does nothing: memberlist's timers of suspicion outlive it, and
-// would find everybody dead.
+// change updates the table and queues the events for the consumer, without blocking.
+// After Close it does nothing, because memberlist's suspicion timers keep running and
+// would declare every member dead.
 func (c *Cluster) change(f func(t *table, now time.Time) []Event) {
 	c.mu.Lock()
 	lost := 0

@@ -27,7 +27,7 @@ func nodeAddr(ip net.IP, port uint16) netip.AddrPort {
 }
 
 // NotifyAlive refuses invalid members. They would be passed on to others or, if too long for a packet,
-// stay queued for ever.
+// stay queued forever.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	err := d.admit(n)
 	if err != nil {

@@ -88,9 +88,9 @@ func (s *stats) read(h *Health) {
 	h.Suspected, h.CalledDead, h.Drops = s.suspected, s.calledDead, maps.Clone(s.drops)
 }
 
-// lineSink takes memberlist's log. memberlist has no callback for what happens to
-// this agent itself, or to messages that it refuses, so those are counted
-// by their text; a test holds the texts against the library.
+// lineSink receives memberlist's log. memberlist has no callback for suspicions of this
+// agent or for rejected messages, so those are counted by matching log lines. A test
+// checks the patterns against the library.
 type lineSink struct{ c *Cluster }
 
 func (s *lineSink) Write(p []byte) (int, error) {

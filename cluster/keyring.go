@@ -27,8 +27,8 @@ func (c *Cluster) Keys() []KeyInfo {
 	return out
 }
 
-// Ring returns the installed keys themselves, the one that encrypts first: for whoever
-// keeps them for the next start.
+// Ring returns copies of the installed keys, the primary one first, so that the caller
+// can save them for the next start.
 func (c *Cluster) Ring() []Key {
 	c.keyMu.Lock()
 	defer c.keyMu.Unlock()
@@ -39,13 +39,13 @@ func (c *Cluster) Ring() []Key {
 	return out
 }
 
-// ErrKeyTooNew is returned when the key that is to encrypt was not installed before.
+// ErrKeyTooNew is returned when the new primary key is not installed yet.
 var ErrKeyTooNew = errors.New("the primary gossip key was not installed here before: other agents may not have it yet")
 
-// SetKeys makes these the installed keys, the first of them the one that encrypts,
-// and reports whether anything changed. The first must have been installed before, so
-// that no agent begins to talk in a key that nobody else had the time to learn. An
-// error changes nothing, unless it is of the key ring itself.
+// SetKeys replaces the installed keys, makes the first one primary, and reports whether
+// anything changed. The primary key must already be installed, so that no agent encrypts
+// with a key that the others have not received yet. Invalid input changes nothing, but an
+// error from memberlist may leave a partial change.
 func (c *Cluster) SetKeys(keys []Key) (changed bool, err error) {
 	if keys, err = checkKeys(keys); err != nil {
 		return false, err
@@ -85,10 +85,10 @@ func (c *Cluster) SetKeys(keys []Key) (changed bool, err error) {
 	return changed, nil
 }
 
-// removeKey takes k out of the ring. memberlist's RemoveKey shifts the keys behind
-// k in the array that its readers are walking, without a lock. Removing the
-// last key shifts nothing, so the tail is taken off and put back: for a few
-// microseconds a message under one of those keys may be lost, as any may.
+// removeKey removes k from the ring. memberlist's RemoveKey shifts the later keys in an
+// array that its readers use without a lock. Removing the last key shifts nothing, so
+// this removes keys from the end and adds the others back. For a few microseconds, a
+// message under one of those keys may be dropped, which gossip tolerates.
 func removeKey(ring *memberlist.Keyring, keys [][]byte, k []byte) error {
 	var tail [][]byte
 	for i := len(keys) - 1; i > 0; i-- {

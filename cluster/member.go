@@ -14,9 +14,9 @@ type State string
 // suspect is alive until it is dead.
 const (
 	StateUnknown State = "unknown" // a configured host that was not seen since this agent started
-	StateAlive   State = "alive"   // it answers, or somebody says so
+	StateAlive   State = "alive"   // it answers probes, or another member reports it alive
 	StateDead    State = "dead"    // it stopped answering without an announcement
-	StateLeft    State = "left"    // it said that it would leave, and is gone
+	StateLeft    State = "left"    // it announced its leave, and is gone
 )
 
 // Stranger is the reason why a member does not count as a configured host.
@@ -24,7 +24,7 @@ type Stranger string
 
 // The reasons for an unknown member.
 const (
-	StrangerNone    Stranger = ""        // it is a configured host, where it should be
+	StrangerNone    Stranger = ""        // a configured host at its configured address
 	StrangerName    Stranger = "name"    // no host of this name is configured
 	StrangerAddress Stranger = "address" // the host is configured with another address
 )
@@ -34,13 +34,13 @@ const (
 type Member struct {
 	// Host is a configured host's ID, or the name that an unknown member claims.
 	Host haven.HostID
-	// Addr is where gossip has it; invalid while it was never seen.
+	// Addr is the member's gossip address. It is invalid until the member has been seen.
 	Addr netip.AddrPort
 	// Self marks this agent.
 	Self  bool
 	State State
 	// Age is how long the member has been in State, by this agent's monotonic
-	// clock. Of an unknown member it is the time since the agent started.
+	// clock. For StateUnknown it is the time since the agent started.
 	Age time.Duration
 	// Leave is the reason given by a member that has left, or, while it is
 	// alive, by one that is about to. It is never that of an earlier session.
@@ -55,8 +55,8 @@ type Member struct {
 	MetaError string
 }
 
-// Trusted reports whether the member is alive, configured and readable, so that
-// hints in its meta are worth following.
+// Trusted reports whether the member is alive, is configured and has valid metadata,
+// so that its metadata may be used as a hint.
 func (m Member) Trusted() bool {
 	return m.State == StateAlive && m.Stranger == StrangerNone && m.MetaError == ""
 }
@@ -71,7 +71,7 @@ const (
 	EventDied     EventKind = "died"     // it is dead
 	EventLeft     EventKind = "left"     // it has left; Member.Leave says why
 	EventStranger EventKind = "stranger" // anything changed about a member that is not a configured host at its address
-	EventConflict EventKind = "conflict" // somebody else claims the name of Member; at most once a minute for each name
+	EventConflict EventKind = "conflict" // another address claims Member's name; at most once a minute for each name
 	EventResync   EventKind = "resync"   // events were lost: read Members
 )
 
@@ -80,15 +80,15 @@ const (
 type Event struct {
 	Kind   EventKind
 	Member Member
-	// Detail is for people.
+	// Detail is for display.
 	Detail string
 }
 
 // maxEvents bounds the events that wait for the consumer.
 const maxEvents = 256
 
-// eventQueue lies between the protocol's callbacks, which must not block, and the consumer, which may. It
-// is not safe for concurrent use.
+// eventQueue buffers events between memberlist's callbacks, which must not block, and the consumer, which
+// may. It is not safe for concurrent use.
 type eventQueue struct{ events []Event }
 
 // push appends events. When they do not fit, all that wait are replaced by one

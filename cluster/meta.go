@@ -34,7 +34,7 @@ type Meta struct {
 	// Leave is set by an agent that is about to leave. This package sets it; a
 	// value given to SetMeta is not used.
 	Leave haven.LeaveReason
-	// Version is that of the agent, for people, at most 64 bytes.
+	// Version is the agent's version, for display, at most 64 bytes.
 	Version string
 	// DataDiskLow means that the disk of the agent's data directory is nearly full or full.
 	DataDiskLow bool
@@ -45,10 +45,9 @@ type Meta struct {
 //	version 1 | flags 1 | leave 1 | API port 2 | session 8 | generation uvarint |
 //	master term: generation uvarint, term uvarint | boot, server, master, version: length 1, bytes
 //
-// Exactly one encoding stands for each value. A newer agent may set further flags and
-// put more behind it, which is passed over: so it can add what others need not know.
-// Anything else needs another version, and nobody may write that before every agent
-// reads it.
+// Each value has exactly one encoding. A newer agent may set further flags and append
+// optional data, which older agents ignore. Any other change needs a new version, which
+// must not be written until every agent can read it.
 const (
 	metaVersion   = 1
 	metaFixed     = 13
@@ -133,8 +132,7 @@ func (m Meta) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeMeta reads what encode wrote, here or in a newer agent, and refuses everything
-// else.
+// decodeMeta accepts only the output of encode, from this or a newer version.
 func decodeMeta(b []byte) (Meta, error) {
 	if len(b) == 0 {
 		return Meta{}, fmt.Errorf("%w: empty", errMeta)
@@ -183,7 +181,7 @@ type metaReader struct {
 
 func (d *metaReader) uvarint() uint64 {
 	v, n := binary.Uvarint(d.rest)
-	// A last byte of zero pads the number, a second form of the same value.
+	// A trailing zero byte is a non-canonical encoding.
 	if n <= 0 || (n > 1 && d.rest[n-1] == 0) {
 		d.bad, d.rest = true, nil
 		return 0
@@ -206,8 +204,8 @@ func (d *metaReader) string() string {
 	return s
 }
 
-// isPlainText reports whether s is short and printable, so that it can be shown in a
-// log or a table whoever wrote it.
+// isPlainText reports whether s is short and printable, and so safe to show in a log
+// or a table even if it is untrusted.
 func isPlainText(s string) bool {
 	if len(s) > maxMetaString {
 		return false

@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// pings is how many packets a Ping may take: single ones are lost on any network.
+// pings is the number of attempts per Ping, to tolerate packet loss.
 const pings = 3
 
-// Ping says how long a host takes to answer a packet on its gossip port, by UDP, both
-// ways. It changes nobody's state, and takes three probe timeouts at most.
+// Ping returns the UDP round-trip time to a host's gossip port. It changes no member's
+// state, and takes at most three probe timeouts.
 func (c *Cluster) Ping(host haven.HostID) (took time.Duration, err error) {
 	c.mu.Lock()
 	addr, known := c.table.peers[host]

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// rejoinLoop joins, for ever, every configured host that is not alive at its
+// rejoinLoop joins, forever, every configured host that is not alive at its
 // address. One exchange with one member of the other side is enough to merge
 // the halves of a partition; all are tried because any may be down.
 func (c *Cluster) rejoinLoop(ctx context.Context) {
@@ -42,8 +42,8 @@ func (c *Cluster) joinMissing() time.Duration {
 	if alone && len(missing) > 0 {
 		wait = t.RejoinAlone + rand.N(t.RejoinAlone/4+1)
 	}
-	// The order is drawn again each time, so that hosts which are down for long and
-	// take their whole timeout do not keep the same others waiting.
+	// Shuffle each time, so that hosts that are down and use their whole timeout do not
+	// always delay the same other hosts.
 	rand.Shuffle(len(missing), func(i, j int) { missing[i], missing[j] = missing[j], missing[i] })
 	earlier := len(c.joining)
 	for _, id := range missing {

@@ -19,10 +19,10 @@ const (
 	// maxPacket is the longest datagram of gossip: memberlist fills 1,400 bytes
 	// and adds less than 150 for label, checksum and encryption.
 	maxPacket = 2048
-	// maxStreams bounds the open connections that others have made.
+	// maxStreams bounds the open inbound connections.
 	maxStreams = 64
-	// maxStreamBytes bounds what one connection brings. A full exchange has
-	// less than 1 KiB for each member.
+	// maxStreamBytes bounds the bytes read from one connection. A full state exchange
+	// needs less than 1 KiB per member.
 	maxStreamBytes = 4 << 20
 	// maxRetryDelay bounds the pause after a socket failed to read or accept.
 	maxRetryDelay = time.Second
@@ -45,7 +45,7 @@ type transport struct {
 	in      chan *memberlist.Packet
 	inConn  chan net.Conn
 
-	// heard counts the packets and pieces of streams that came.
+	// heard counts received packets and stream reads.
 	heard atomic.Uint64
 
 	ctx  context.Context
@@ -54,7 +54,7 @@ type transport struct {
 
 	mu     sync.Mutex
 	open   map[*stream]struct{}
-	inward int // open streams that others made
+	inward int // number of open inbound streams
 }
 
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
@@ -83,8 +83,7 @@ func newTransport(cfg Config) (*transport, error) {
 // readPackets hands packets over one by one. While memberlist is busy they wait
 // in the socket's own bounded buffer.
 func (t *transport) readPackets() {
-	// memberlist keeps slices of what it is given, so each packet gets memory
-	// of its own, of its own size.
+	// memberlist retains slices of a packet, so each packet is copied out of buf.
 	buf := make([]byte, maxPacket+1)
 	delay := retryDelay{}
 	for {
@@ -136,9 +135,9 @@ func (t *transport) acceptStreams() {
 	}
 }
 
-// failed counts a socket's error and waits a little. It returns false when the
-// socket is closed. Any other error may pass: one of these loops must not end
-// because descriptors or memory were short for a moment.
+// failed counts a socket error and backs off. It returns false if the socket is closed.
+// Any other error is treated as temporary, so that a brief shortage of descriptors or
+// memory does not end the loop.
 func (t *transport) failed(err error, delay *retryDelay) bool {
 	if t.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
@@ -235,8 +234,8 @@ func (t *transport) takeAll() []*stream {
 	return all
 }
 
-// track makes conn one of the transport's own, or closes it and returns nil
-// when the transport is closed or has enough of its kind.
+// track registers conn for Shutdown. It closes conn and returns nil if the transport is
+// closed or has too many inbound streams.
 func (t *transport) track(conn net.Conn, inward bool) *stream {
 	s := &stream{Conn: conn, owner: t, inward: inward, left: maxStreamBytes}
 	t.mu.Lock()
@@ -267,13 +266,13 @@ func (t *transport) forget(s *stream) {
 	}
 }
 
-// stream is one connection: counted, limited in what it brings, and closed
-// when a write fails, because memberlist forgets to when it is the first one.
+// stream is a tracked connection with a read limit. It closes itself when a write fails,
+// because memberlist leaks the connection if its first write fails.
 type stream struct {
 	net.Conn
 	owner  *transport
 	inward bool
-	left   int // bytes that may still come; used by the one reader only
+	left   int // remaining read limit; only the reader uses it
 }
 
 func (s *stream) Read(p []byte) (int, error) {

@@ -48,7 +48,7 @@ type EndedHold struct {
 	Host haven.HostID  `json:"host,omitzero"` // empty for a cluster-wide hold
 	Hold Hold          `json:"hold"`          // as last reported
 	At   time.Duration `json:"at"`            // when it was found to have ended
-	Why  string        `json:"why"`           // why it ended, for people
+	Why  string        `json:"why"`           // why it ended, for display
 }
 
 // Judgement is the detector's result for one host.

@@ -16,7 +16,7 @@ type rec struct {
 	in  Input
 }
 
-// MarshalJSON writes a step for people.
+// MarshalJSON writes a step for display.
 func (r rec) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct {
 		Now time.Duration `json:"now"`
@@ -584,7 +584,7 @@ func (d *reference) judge(k int, h *Host, due map[haven.HostID]bool) refVerdict 
 	return out
 }
 
-// wrote says whether the host was unreachable in the course of this suspicion,
+// wrote reports whether the host was unreachable in the course of this suspicion,
 // and not idle since.
 func (st *refHost) wrote() bool {
 	for _, m := range slices.Backward(st.story) {

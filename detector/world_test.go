@@ -76,7 +76,7 @@ type worldHost struct {
 
 type worldStore struct {
 	name string
-	hung map[haven.HostID]bool // "" for everybody
+	hung map[haven.HostID]bool // "" foreverybody
 }
 
 type worldBeat struct {
@@ -97,7 +97,7 @@ func newWorld(cfg Config, self haven.HostID, ids ...haven.HostID) *world {
 	return w
 }
 
-// reaches says whether two hosts can speak with one another.
+// reaches reports whether two hosts can speak with one another.
 func (h *worldHost) reaches(o *worldHost) bool {
 	return h == o || h.group == o.group && !h.oneWay() && !o.oneWay()
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ErrAmbiguous is returned when a command may have been committed, or may be
-// yet. Any other error of Apply means that it was not and will not be.
+// ErrAmbiguous is returned when a command may have been committed, or may still be.
+// After any other error from Apply, the command will never be committed.
 var ErrAmbiguous = errors.New("the command may have been committed")
 
 // ErrTooLarge is returned when a command is larger than MaxCommand.
@@ -31,8 +31,8 @@ type Applied struct {
 	Value any // what FSM.Apply returned
 }
 
-// Apply commits a command and waits until it was applied here. Without a
-// deadline in ctx it waits ten seconds.
+// Apply commits a command and waits until this server has applied it, for at most
+// ten seconds.
 func (n *Node) Apply(ctx context.Context, cmd []byte) (Applied, error) {
 	if len(cmd) > MaxCommand {
 		return Applied{}, fmt.Errorf("apply command of %d bytes: %w", len(cmd), ErrTooLarge)
@@ -46,10 +46,10 @@ func (n *Node) Apply(ctx context.Context, cmd []byte) (Applied, error) {
 		return Applied{}, fmt.Errorf("apply command: %w: %w", haven.ErrUnavailable, err)
 	}
 	cmd = slices.Clone(cmd) // Raft keeps it.
-	patience := remaining(ctx)
+	timeout := remaining(ctx)
 	got := make(chan Applied, 1)
 	err := n.calls.do(ctx, func() error {
-		f := n.raft.Apply(cmd, patience)
+		f := n.raft.Apply(cmd, timeout)
 		if err := f.Error(); err != nil {
 			return err
 		}
@@ -62,16 +62,16 @@ func (n *Node) Apply(ctx context.Context, cmd []byte) (Applied, error) {
 	return <-got, nil
 }
 
-// Barrier waits until everything that was committed before it is applied here.
-// Only the leader can; an error means nothing about other commands.
+// Barrier waits until this server has applied every entry committed before the call.
+// It works only on the leader. An error does not imply that other commands failed.
 func (n *Node) Barrier(ctx context.Context) error {
 	if err := n.failure(); err != nil {
 		return notMaster("barrier", err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
-	patience := remaining(ctx)
-	if err := n.calls.do(ctx, func() error { return n.raft.Barrier(patience).Error() }); err != nil {
+	timeout := remaining(ctx)
+	if err := n.calls.do(ctx, func() error { return n.raft.Barrier(timeout).Error() }); err != nil {
 		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) {
 			return notMaster("barrier", err)
 		}
@@ -88,8 +88,8 @@ func remaining(ctx context.Context) time.Duration {
 	return max(time.Until(deadline), time.Millisecond)
 }
 
-// applyError sorts Raft's errors into "surely not" and "perhaps". What is not
-// known to come from before the command was taken is "perhaps".
+// applyError classifies an error from Raft. The result is ErrAmbiguous unless the error
+// proves that Raft never accepted the command.
 func applyError(what string, err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):

@@ -15,32 +15,31 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxVoters bounds the servers with a vote. Five survive two failures; more
-// make every commit dearer and nothing safer. There may be one more between the
-// two changes that replace a voter.
+// MaxVoters is the maximum number of voters. Five survive two failures; more would
+// slow down every commit. There may briefly be one more while a voter is replaced.
 const MaxVoters = 5
 
-// BootstrapStep is what a host does next to begin a cluster.
+// BootstrapStep is a host's next action in creating a cluster.
 type BootstrapStep string
 
 // The steps.
 const (
 	BootstrapDone     BootstrapStep = "done"     // there is a ledger
 	BootstrapWait     BootstrapStep = "wait"     // nothing to do now; the reason says why
-	BootstrapPropose  BootstrapStep = "propose"  // promise oneself to oneself
-	BootstrapAsk      BootstrapStep = "ask"      // ask the hosts named for their promise
-	BootstrapBegin    BootstrapStep = "begin"    // begin the cluster with the voters named
-	BootstrapWithdraw BootstrapStep = "withdraw" // take one's own round back
+	BootstrapPropose  BootstrapStep = "propose"  // start a round, with this server's own promise
+	BootstrapAsk      BootstrapStep = "ask"      // request promises from the hosts in Ask
+	BootstrapBegin    BootstrapStep = "begin"    // create the cluster with Voters
+	BootstrapWithdraw BootstrapStep = "withdraw" // withdraw this server's round
 )
 
-// BootstrapView is all that the decision rests on.
+// BootstrapView is the input of PlanBootstrap.
 type BootstrapView struct {
 	Self    ServerID
 	Address string
 	Members []haven.HostID // all configured hosts
 	Expect  int            // bootstrap_expect
 	Live    []haven.HostID // hosts that are seen to be alive
-	// HasLedger: this server has a log. LedgerSeen: where else one was seen.
+	// HasLedger is true if this server has a log. LedgerSeen describes evidence of a ledger elsewhere.
 	HasLedger  bool
 	LedgerSeen string
 	// Held is this server's own promise; the zero value is none.
@@ -49,17 +48,17 @@ type BootstrapView struct {
 	Replies map[haven.HostID]PromiseReply
 }
 
-// BootstrapPlan is the decision.
+// BootstrapPlan is the result of PlanBootstrap.
 type BootstrapPlan struct {
 	Step   BootstrapStep
 	Ask    []haven.HostID
-	Voters []Server // its first one is this server
+	Voters []Server // this server comes first
 	Reason string
 }
 
-// CheckExpect checks bootstrap_expect against the number of configured hosts.
-// More than half of them must agree: two sets of that size have a host in
-// common, and a host agrees once.
+// CheckExpect verifies that bootstrap_expect is a majority of the configured hosts.
+// Any two majorities overlap, and a host gives only one promise, so at most one
+// bootstrap can succeed.
 func CheckExpect(expect, members int) error {
 	if 2*expect <= members || expect > members {
 		return fmt.Errorf("bootstrap_expect is %d: with %d hosts it must be from %d to %d", expect, members, members/2+1, members)
@@ -69,11 +68,10 @@ func CheckExpect(expect, members int) error {
 
 // PlanBootstrap decides the next step. It is pure.
 //
-// The proposer is the host with the lowest name among the live ones. It begins
-// the cluster when at least Expect configured hosts, itself included, gave it
-// their promise in its current round. A proposer that learns of a lower live
-// host, or of a ledger, takes its round back, so that those who promised are
-// free again.
+// The live host with the lowest name is the proposer. It creates the cluster once
+// at least Expect configured hosts, including itself, have given it their promise
+// in its current round. A proposer that learns of a live host with a lower name,
+// or of an existing ledger, withdraws its round, which releases those promises.
 func PlanBootstrap(v BootstrapView) BootstrapPlan {
 	self := v.Self.Host()
 	mine := v.Held.Proposer == v.Self
@@ -147,8 +145,8 @@ func liveMembers(v BootstrapView, self haven.HostID) []haven.HostID {
 	return slices.Compact(live)
 }
 
-// promisers are the servers whose promise counts: this one first, then the
-// live ones, then the others.
+// promisers returns the servers that promised in the current round: this one first,
+// then the live ones, then the others.
 func promisers(v BootstrapView, live []haven.HostID) []Server {
 	servers := []Server{{ID: v.Self, Address: v.Address, Voter: true}}
 	for _, host := range sortedKeys(v.Replies) {
@@ -168,7 +166,7 @@ func promisers(v BootstrapView, live []haven.HostID) []Server {
 	return servers
 }
 
-// firstOdd takes as many as are odd in number and at most MaxVoters.
+// firstOdd returns the longest prefix of servers whose length is odd and at most MaxVoters.
 func firstOdd(servers []Server) []Server { return servers[:oddFloor(min(len(servers), MaxVoters))] }
 
 // oddFloor is the greatest odd number not above n, for n ≥ 1.
@@ -194,7 +192,7 @@ type BootstrapPeers interface {
 	ProposalWithdrawn(ctx context.Context, host haven.HostID, p Promise) (bool, error)
 }
 
-// Bootstrap says how a new cluster is begun.
+// Bootstrap configures RunBootstrap.
 type Bootstrap struct {
 	Members []haven.HostID        // all configured hosts
 	Expect  int                   // see CheckExpect
@@ -211,33 +209,31 @@ type Bootstrap struct {
 const (
 	bootstrapEvery   = time.Second
 	bootstrapTimeout = 3 * time.Second // for one round of requests
-	// believeLedger is how long a host's word that a ledger exists counts
-	// before it is asked again. Most hosts are never members: they hear it
-	// once, and should not ask all others every second.
-	believeLedger = time.Minute
+	// ledgerReplyTTL is how long a reply that reports a ledger is cached. Most hosts
+	// never become Raft members, and must not query all others every second.
+	ledgerReplyTTL = time.Minute
 )
 
-// RunBootstrap takes part in beginning the cluster until this server has a
-// ledger, or ctx ends. It is idempotent: after a crash at any point it goes on
-// where it was.
+// RunBootstrap takes part in creating the cluster until this server has a ledger
+// or ctx ends. It is idempotent, and resumes after a crash at any point.
 func (n *Node) RunBootstrap(ctx context.Context, b Bootstrap) error {
 	b.Members = slices.Sorted(slices.Values(b.Members))
 	tick := time.NewTicker(bootstrapEvery)
 	defer tick.Stop()
 	replies := map[haven.HostID]PromiseReply{}
-	var refused time.Time // since when a reply tells of a ledger
+	var refused time.Time // when a reply first reported a ledger
 	last := ""
 	for {
 		if b.Current != nil {
 			b.Members, b.Expect = b.Current()
 		}
 		plan := n.bootstrapStep(ctx, b, replies)
-		switch told := hasLedger(replies); {
-		case !told:
+		switch reported := hasLedger(replies); {
+		case !reported:
 			refused = time.Time{}
 		case refused.IsZero():
 			refused = time.Now()
-		case time.Since(refused) > believeLedger:
+		case time.Since(refused) > ledgerReplyTTL:
 			clear(replies)
 		}
 		if plan.Step == BootstrapDone {
@@ -267,7 +263,7 @@ func hasLedger(replies map[haven.HostID]PromiseReply) bool {
 	return false
 }
 
-// dropPromises forgets what was granted in a round that is over.
+// dropPromises forgets the replies of a finished round, except those that report a ledger.
 func dropPromises(replies map[haven.HostID]PromiseReply) {
 	maps.DeleteFunc(replies, func(_ haven.HostID, r PromiseReply) bool { return !r.Ledger })
 }
@@ -294,7 +290,7 @@ func (n *Node) bootstrapStep(ctx context.Context, b Bootstrap, replies map[haven
 		Self: n.id, Address: n.cfg.Address, Members: b.Members, Expect: b.Expect,
 		HasLedger: n.HasLedger(), LedgerSeen: n.ledgerSeen(), Held: held, Replies: replies,
 	}
-	if view.LedgerSeen == "" { // Hosts that never vote come by here for ever.
+	if view.LedgerSeen == "" { // Hosts that never vote repeat this step indefinitely, so keep it cheap.
 		view.Live = b.Live()
 	}
 	plan := PlanBootstrap(view)
@@ -327,7 +323,7 @@ func (n *Node) bootstrapStep(ctx context.Context, b Bootstrap, replies map[haven
 	return plan
 }
 
-// askPromises asks all hosts at once and keeps what was answered in time.
+// askPromises queries the hosts concurrently and stores the replies that arrive in time.
 func (n *Node) askPromises(ctx context.Context, b Bootstrap, held Promise, hosts []haven.HostID, replies map[haven.HostID]PromiseReply) {
 	req := PromiseRequest{Cluster: n.cfg.Cluster, Members: b.Members, Proposer: n.id, Round: held.Round}
 	type answer struct {
@@ -353,7 +349,7 @@ func (n *Node) askPromises(ctx context.Context, b Bootstrap, held Promise, hosts
 	}
 }
 
-// askWithdrawn frees this server when the proposer took its round back.
+// askWithdrawn releases this server's promise if the proposer has withdrawn its round.
 func (n *Node) askWithdrawn(ctx context.Context, peers BootstrapPeers, held Promise) error {
 	gone, err := peers.ProposalWithdrawn(ctx, held.Proposer.Host(), held)
 	if err != nil {
@@ -367,8 +363,8 @@ func (n *Node) askWithdrawn(ctx context.Context, peers BootstrapPeers, held Prom
 
 var errRoundOver = errors.New("the bootstrap round was withdrawn")
 
-// begin writes the first entry of the log. From here on there is a ledger,
-// and this server alone can be its first leader.
+// begin writes the first log entry, which creates the ledger. Only this server has
+// that entry, so only it can become the first leader.
 func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
 	var conf raft.Configuration
 	for _, s := range voters {
@@ -377,7 +373,7 @@ func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
 		})
 	}
 	n.cfg.Log.Info("bootstrapping a new cluster", "voters", len(voters), "round", held.Round)
-	err := n.promises.inTurn(ctx, func(rec promiseRecord) (func() error, error) {
+	err := n.promises.withLock(ctx, func(rec promiseRecord) (func() error, error) {
 		if rec.Held == nil || *rec.Held != held || held.Proposer != n.id {
 			return nil, errRoundOver
 		}
@@ -387,8 +383,8 @@ func (n *Node) begin(ctx context.Context, held Promise, voters []Server) error {
 		return nil
 	}
 	if !errors.Is(err, errRoundOver) && !errors.Is(err, haven.ErrUnavailable) {
-		// It was cut off between its two writes, perhaps: that is mended when
-		// the log is opened.
+		// The bootstrap may have stopped between its two writes. checkStorage repairs
+		// that at the next start.
 		n.fail(fmt.Errorf("bootstrap cluster: %w", err))
 	}
 	return fmt.Errorf("bootstrap cluster: %w", err)

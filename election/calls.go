@@ -13,7 +13,7 @@ import (
 // cannot be abandoned, so each that never ends costs a goroutine.
 const maxCalls = 128
 
-// errWaitEnded says that the caller's patience ended before the call did.
+// errWaitEnded is returned when the caller's context ends before the call does.
 var errWaitEnded = errors.New("no answer in time")
 
 // calls counts the requests to Raft that are under way.
@@ -50,7 +50,7 @@ func (c *calls) end() {
 	}
 }
 
-// do waits for f no longer than ctx allows. With errWaitEnded, f goes on.
+// do runs f and waits until it returns or ctx ends. After errWaitEnded, f keeps running.
 func (c *calls) do(ctx context.Context, f func() error) error {
 	done := make(chan error, 1)
 	if !c.start(func() { done <- f() }) {
@@ -66,9 +66,8 @@ func (c *calls) do(ctx context.Context, f func() error) error {
 
 var errBusy = errors.Join(errors.New("raft is shutting down or has too many pending calls"), haven.ErrUnavailable)
 
-// close lets no more calls start and waits for the others, at most for d.
-// Raft forgets to answer what is in its queues when it is shut down; a call
-// that had its answer before is not among that.
+// close rejects new calls and waits up to d for the pending ones. It must precede
+// Raft's shutdown, after which queued requests are never answered.
 func (c *calls) close(d time.Duration) {
 	c.mu.Lock()
 	if !c.closed {

@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/race"
 )
 
-// A cluster begins, its master dies, another takes over, and the first one
-// comes back with everything (P7).
+// After the master crashes another host takes over, and the old master catches up
+// when it returns (P7).
 func TestLeaderCrash(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
@@ -107,7 +107,7 @@ func TestLostDisk(t *testing.T) {
 }
 
 // A follower that comes back after the log was trimmed gets a snapshot.
-func TestFarBehind(t *testing.T) {
+func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, func(cfg *Config) {
 			cfg.SnapshotThreshold, cfg.SnapshotInterval, cfg.TrailingLogs = 20, time.Second, 5
@@ -138,10 +138,10 @@ func TestFarBehind(t *testing.T) {
 	})
 }
 
-// P8: a master whose disk hangs goes on sending heartbeats. It must notice,
-// cut itself off and say that the process is to exit.
+// P8: a master whose disk hangs still sends heartbeats. It must detect the hang,
+// close its connections and report a fatal error.
 func TestLeaderDiskHangs(t *testing.T) {
-	for idle := time.Duration(0); idle < 4*time.Second; idle += 900 * time.Millisecond { // wherever between two barriers
+	for idle := time.Duration(0); idle < 4*time.Second; idle += 900 * time.Millisecond { // at different points between two barriers
 		t.Run(idle.String(), func(t *testing.T) { leaderDiskHangs(t, idle) })
 	}
 }
@@ -188,7 +188,7 @@ func leaderDiskHangs(t *testing.T, idle time.Duration) {
 	})
 }
 
-// A master that cannot write its log fails at once; a follower only says so.
+// A master that cannot write its log fails at once; a follower only reports the error.
 func TestDiskErrors(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
@@ -271,7 +271,7 @@ func TestVotersReplaced(t *testing.T) {
 			}
 			return true
 		})
-		// A removed voter that comes back stays quiet: nobody's term moves.
+		// A removed voter that returns starts no election, so the term does not change.
 		term := lead.node.Leader().Term
 		for _, h := range c.hosts {
 			if !h.up {
@@ -285,8 +285,8 @@ func TestVotersReplaced(t *testing.T) {
 	})
 }
 
-// P3: a master without a majority cannot verify its leadership, says so in
-// time, and what it accepts is not sure.
+// P3: on a master without a majority, Verify fails in time, and the outcome of an
+// accepted command is ambiguous.
 func TestIsolatedLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
@@ -330,8 +330,8 @@ func TestIsolatedLeader(t *testing.T) {
 	})
 }
 
-// Raft counts the answers of servers without a vote when it verifies. We must
-// not: one of them and the leader are no majority of three voters.
+// Raft's VerifyLeader counts non-voters. Verify must not, because the leader and a
+// non-voter are not a majority of three voters.
 func TestVerifyCountsVotersOnly(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
@@ -363,8 +363,8 @@ func TestVerifyCountsVotersOnly(t *testing.T) {
 	})
 }
 
-// Changes coalesces and always ends with the truth.
-func TestChanges(t *testing.T) {
+// Changes coalesces updates, and its last value is the current leadership.
+func TestChangesEndsWithCurrentLeader(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
 		c.startAll()
@@ -391,7 +391,7 @@ func TestChanges(t *testing.T) {
 	})
 }
 
-// Two sides of a partition that both would begin a cluster: never two.
+// The two sides of a partition never both bootstrap a cluster.
 func TestBootstrapInPartition(t *testing.T) {
 	for split := 1; split <= 4; split++ {
 		t.Run(fmt.Sprintf("%d and %d hosts", split, 5-split), func(t *testing.T) {
@@ -424,8 +424,8 @@ func TestBootstrapInPartition(t *testing.T) {
 	}
 }
 
-// The proposer dies between the promises and the first entry, and in the
-// middle of writing it. It goes on where it was, and nobody else begins.
+// The proposer crashes before or while it writes the first entry. It resumes after
+// its restart, and no other host bootstraps.
 func TestBootstrapCrash(t *testing.T) {
 	for _, cutOff := range []Op{OpWriteState, OpWriteLog} {
 		t.Run(string(cutOff), func(t *testing.T) {
@@ -535,8 +535,8 @@ func TestFirstLeaderLostBeforeAllHaveTheLog(t *testing.T) {
 	})
 }
 
-// A round that was taken back begins nothing, even when its promises are there.
-func TestBeginNeedsItsRound(t *testing.T) {
+// A withdrawn round cannot bootstrap, even if it has enough promises.
+func TestWithdrawnRoundCannotBootstrap(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, 3, nil)
 		c.hosts[0].start()
@@ -594,7 +594,7 @@ func TestRestoreState(t *testing.T) {
 		if conf := lead.node.voterConfig(); !conf.Settled || conf.Index == 0 {
 			t.Fatalf("%+v", conf)
 		}
-		// And all of it survives a restart of everybody.
+		// The restored state survives a restart of all hosts.
 		for _, h := range c.hosts {
 			h.stop()
 		}
@@ -612,7 +612,7 @@ func TestRestoreState(t *testing.T) {
 	})
 }
 
-// An operator hands the leadership on, and takes a server out unless that would cost the
+// An operator can transfer leadership, and remove a server unless that would cost the
 // majority.
 func TestTransferAndRemove(t *testing.T) {
 	bubble(t, func(t *testing.T) {
@@ -663,9 +663,9 @@ func TestTransferAndRemove(t *testing.T) {
 	})
 }
 
-// Three of five voters are lost for good. One that is left goes on alone. Should the lost
-// ones come back after all, they are a majority of what was: neither side takes up
-// anything of the other's, and whoever loses his old log joins the survivor.
+// Three of five voters are lost, and the cluster is recovered from one survivor. If the lost
+// voters return, they form a majority of the old cluster. Neither side may accept the other's
+// entries, and a host that discards its old log joins the survivor.
 func TestRecovery(t *testing.T) {
 	race.Skip(t)
 	bubble(t, func(t *testing.T) {
@@ -718,7 +718,7 @@ func TestRecovery(t *testing.T) {
 		old := append(slices.Clone(lost), other)
 		was := c.waitLeader(time.Minute, old...)
 		c.apply(was, "four")
-		time.Sleep(5 * time.Minute) // for both to try to take in everybody
+		time.Sleep(5 * time.Minute) // Both leaders try to add every host.
 		if got := survivor.fsm.list(); !slices.Equal(got, want) || c.leader(survivor) == nil {
 			t.Fatalf("the survivor has %v", got)
 		}

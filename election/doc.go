@@ -1,27 +1,27 @@
-// Package election decides who is master and carries the replicated log.
+// Package election elects the master and replicates the log of the ledger.
 //
-// It wraps hashicorp/raft, which nothing else imports, and adds what a cluster
-// of hypervisors needs around it:
+// It wraps hashicorp/raft, which no other package imports, and adds the following:
 //
-//   - A server is a disk. Its random id is kept in the log store itself, so
-//     that an id never comes back without its log, and every Raft connection
-//     names the server it is meant for. A host that lost its disk is a new
-//     server and can never answer for the old one.
-//   - A cluster is begun once (bootstrap.go, promises.go): the proposer needs a
-//     durable, exclusive promise of more than half of the configured hosts, and
-//     a server without a log votes only in the cluster that it promised to join.
-//   - At most five hosts vote (voters.go, keeper.go). All others have an open
-//     but idle Raft node; the leader takes one in when a voter died.
-//   - With two hosts, a store is the third voter (store.go, internal/storevote).
-//   - Leadership can be verified, with a bound on how old the verification is
-//     (leadership.go). Only answers to requests that were sent after the
-//     verification began are counted.
-//   - A leader whose disk hangs notices and fails (selfcheck.go). Raft alone
-//     would go on sending heartbeats for ever.
+//   - A server's identity is tied to its disk. Its random ID is kept in the log
+//     store, so the ID cannot outlive the log, and every Raft connection names its
+//     target server. A host that has lost its disk is a new server and cannot
+//     answer for the old one.
+//   - A cluster is bootstrapped only once (bootstrap.go, promises.go). The proposer
+//     needs a durable, exclusive promise from a majority of the configured hosts,
+//     and a server without a log votes only in the cluster that it promised to join.
+//   - At most five hosts vote (voters.go, keeper.go). The others run an idle Raft
+//     node, which the leader can promote when a voter fails.
+//   - With two hosts, a store (shared storage) is the third voter (store.go,
+//     internal/storevote).
+//   - Leadership can be verified, with a bound on the verification's age
+//     (leadership.go). Only responses to requests sent after the verification
+//     began are counted.
+//   - A leader whose disk hangs detects that and fails (selfcheck.go). Raft alone
+//     would keep sending heartbeats.
 //
-// Not guaranteed: a host that restores an old copy of its data directory (a
-// rolled-back virtual disk, say) breaks Raft's promises; remove its data
-// directory instead. A partition during the very first bootstrap, together
-// with the loss of a disk that held a promise, can begin two clusters when
-// nothing else (a store, a reachable peer) shows that a ledger exists.
+// There are two limits. Restoring an old copy of a host's data directory, as by
+// rolling back a virtual disk, breaks Raft's guarantees; remove the directory
+// instead. And a partition during the first bootstrap, combined with the loss of a
+// disk that held a promise, can create two clusters unless a store or a reachable
+// peer shows that a ledger exists.
 package election

@@ -17,13 +17,13 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// FSM is the replicated state, as its owner implements it. Apply, Snapshot and
-// Restore are never called at the same time.
+// FSM is the replicated state machine, which the caller implements. Apply, Snapshot
+// and Restore are never called concurrently.
 type FSM interface {
-	// Apply carries out a committed command. It must be deterministic and
-	// must not block. Its result goes to the caller of Node.Apply. A command
-	// may come twice under different indexes: commands carry ids. At is when the
-	// leader took it, by its clock: for people only.
+	// Apply executes a committed command, and its result is returned by Node.Apply.
+	// It must be deterministic and must not block. A command may arrive twice under
+	// different indexes, so commands carry IDs. at is the leader's clock when it
+	// accepted the command, and is for display only.
 	Apply(index, term uint64, at time.Time, cmd []byte) any
 	// Snapshot returns the whole state. Nothing is applied meanwhile.
 	Snapshot() ([]byte, error)
@@ -39,12 +39,12 @@ type Config struct {
 	Address string // where the other hosts reach this one's Raft, ip:port
 	Log     *slog.Logger
 
-	// AddressOf, if set, gives the address of a host as it is now. It goes
-	// before the one in the Raft configuration.
+	// AddressOf, if set, returns a host's current address, which takes precedence
+	// over the one in the Raft configuration.
 	AddressOf func(haven.HostID) (addr string, ok bool)
-	// LedgerSeen, if set, says where a sign of an existing ledger was seen
-	// (a peer, a store), or "". It must not block. While it says something,
-	// this host takes no part in a bootstrap.
+	// LedgerSeen, if set, describes evidence of an existing ledger (on a peer or a
+	// store), or returns "". It must not block. While there is such evidence, this
+	// host takes no part in a bootstrap.
 	LedgerSeen func() string
 	// Stores, if set, returns the stores that can vote, the best first. StoreKeys returns the keys that
 	// all hosts share, the one in use first. Neither must block.
@@ -56,18 +56,18 @@ type Config struct {
 	// Heartbeat when zero.
 	// A stall of the leader longer than the lease costs a change of master.
 	Heartbeat, Election, Lease time.Duration
-	// CommitTimeout is how often the leader tells an idle follower what is
-	// committed: 200 ms.
+	// CommitTimeout is how often the leader sends the commit index to an idle
+	// follower: 200 ms.
 	CommitTimeout time.Duration
 	// RPCTimeout bounds one request to another server: 3 s.
 	RPCTimeout time.Duration
-	// CheckEvery and CheckDeadline rule the leader's self-check (see
-	// selfCheck): 1 s, and 5 s or twice Heartbeat, which is the least.
+	// CheckEvery (1 s) and CheckDeadline (5 s) configure the leader's self-check; see
+	// selfCheck. CheckDeadline is at least twice Heartbeat.
 	CheckEvery    time.Duration
 	CheckDeadline time.Duration
-	// A snapshot is taken when SnapshotThreshold entries (4096) came since the
-	// last one, looked at every SnapshotInterval (60 s); TrailingLogs entries
-	// (1024) are kept behind it for followers that are a little late.
+	// Every SnapshotInterval (60 s), a snapshot is taken if SnapshotThreshold entries
+	// (4096) have been added since the last one. TrailingLogs entries (1024) are kept
+	// for followers that lag slightly.
 	SnapshotThreshold uint64
 	SnapshotInterval  time.Duration
 	TrailingLogs      uint64
@@ -118,8 +118,8 @@ func (c Config) check() error {
 func (c Config) raft(id ServerID) *raft.Config {
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(id)
-	// A little longer than it is to be, so that hasten can make it shorter.
-	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = c.Heartbeat+nudge, c.Election+nudge, c.Lease
+	// Add a margin, so that hastenElections can shorten the timeout.
+	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = c.Heartbeat+timeoutMargin, c.Election+timeoutMargin, c.Lease
 	r.CommitTimeout = c.CommitTimeout
 	r.SnapshotThreshold, r.SnapshotInterval, r.TrailingLogs = c.SnapshotThreshold, c.SnapshotInterval, c.TrailingLogs
 	r.ShutdownOnRemove = false // A server that lost its vote stays, idle, and may get it back.
@@ -128,8 +128,7 @@ func (c Config) raft(id ServerID) *raft.Config {
 	return r
 }
 
-// Node is this host's part in electing a master. All methods may be called at
-// any time from any goroutine.
+// Node is this host's Raft server. It is safe for concurrent use.
 type Node struct {
 	cfg      Config
 	id       ServerID
@@ -156,13 +155,12 @@ type Node struct {
 	closeErr  error
 }
 
-// ErrFailed is returned when the node gave itself up: see Node.Run.
+// ErrFailed is returned after the node has stopped with a fatal error; see Node.Run.
 var ErrFailed = errors.New("the raft server failed")
 
-// Open starts the Raft server of this host on its storage. A server that is no
-// member of any configuration waits, idle, until a leader adds it or it is
-// part of a bootstrap. Open blocks while the disk does. The node owns stream
-// from now on; end it with Close.
+// Open starts this host's Raft server. A server that is in no configuration stays
+// idle until a leader adds it or it takes part in a bootstrap. Open blocks if the
+// disk hangs. The node takes ownership of stream. The caller must call Close.
 func Open(cfg Config, fsm FSM, stream Stream, storage Storage) (*Node, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.check(); err != nil {
@@ -177,7 +175,7 @@ func Open(cfg Config, fsm FSM, stream Stream, storage Storage) (*Node, error) {
 		changes: make(chan Leadership, 1), fatal: make(chan error, 1),
 	}
 	n.stores = n.disk.watch(opened)
-	n.stores.snaps = notingSnapshots{opened.snaps, n.conf, &n.snapshot}
+	n.stores.snaps = trackedSnapshots{opened.snaps, n.conf, &n.snapshot}
 	if err := n.start(fsm, stream); err != nil {
 		if n.trans != nil {
 			_ = n.trans.Close()
@@ -192,7 +190,7 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	if n.id, err = loadServerID(n.stores, n.cfg.Cluster, n.cfg.Host); err != nil {
 		return err
 	}
-	if err := checkWhole(n.stores); err != nil {
+	if err := checkStorage(n.stores); err != nil {
 		return err
 	}
 	if n.promises, err = openPromises(n); err != nil {
@@ -228,10 +226,10 @@ func (n *Node) start(fsm FSM, stream Stream) error {
 	close(n.trans.started)
 	n.wg.Go(n.store.watch)
 	n.wg.Go(func() { n.trans.filter(ctx.Done(), n.mayVote, n.strays, n.matchSnapshot) })
-	n.wg.Go(func() { n.fetchStrays(ctx) })
+	n.wg.Go(func() { n.repairStrays(ctx) })
 	n.wg.Go(func() { n.watch(ctx) })
 	n.wg.Go(func() { n.selfCheck(ctx) })
-	n.wg.Go(func() { n.hasten(ctx) })
+	n.wg.Go(func() { n.hastenElections(ctx) })
 	return nil
 }
 
@@ -251,17 +249,17 @@ func (n *Node) mayVote() bool {
 	return ok && p.Proposer != n.id
 }
 
-// ServerID is this host's server. It changes when the disk is lost.
+// ServerID returns this server's ID, which changes if the data directory is lost.
 func (n *Node) ServerID() ServerID { return n.id }
 
-// Promises are what this server promised about bootstraps.
+// Promises returns this server's record of bootstrap promises.
 func (n *Node) Promises() *Promises { return n.promises }
 
-// HasLedger says whether this server has, or has heard of, a replicated log.
+// HasLedger reports whether this server has, or has heard of, a replicated log.
 func (n *Node) HasLedger() bool { return n.raft.LastIndex() > 0 || n.raft.CurrentTerm() > 1 }
 
-// fail gives the node up: it cuts its connections, so that the others elect a
-// leader, and only a new process can help. It does not wait for anything.
+// fail marks the node as failed and closes its connections, so that the others elect
+// a new leader. Only a process restart recovers from this. It does not block.
 func (n *Node) fail(err error) {
 	err = errors.Join(ErrFailed, err)
 	if !n.failed.CompareAndSwap(nil, &err) {
@@ -279,9 +277,9 @@ func (n *Node) failure() error {
 	return nil
 }
 
-// diskFailed is called when a write to the log failed. Raft makes such a
-// leader a follower and may elect it again at once; what is really on the disk
-// is not known. A follower just has no success to report, and is shown.
+// diskFailed handles a failed write to the log. On a leader the error is fatal: Raft
+// would step down but might re-elect it at once, with its disk in an unknown state.
+// A follower just does not acknowledge the write, and Status shows the error.
 func (n *Node) diskFailed(err error) {
 	if errors.Is(err, errTermUnsaved) {
 		// A panic would leave the watchdog armed. Raft must not go on either, so its goroutine ends here.
@@ -302,19 +300,19 @@ func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 	case failure = <-n.fatal:
-		n.fatal <- failure // For whoever else looks.
+		n.fatal <- failure // Put it back for other waiters.
 	}
 	return errors.Join(failure, n.Close())
 }
 
-// Bounds of closing.
+// Timeouts for Close.
 const (
 	quiesceTimeout  = time.Second
 	shutdownTimeout = 10 * time.Second
 )
 
-// ErrStuck is returned when Raft or its disk did not end in time. Goroutines
-// are left behind; only the end of the process helps.
+// ErrStuck is returned when Raft or its disk does not shut down in time. Its
+// goroutines keep running until the process exits.
 var ErrStuck = errors.New("raft did not shut down in time")
 
 // Close ends the node within about ten seconds. Calling it again gives the
@@ -333,7 +331,7 @@ func (n *Node) close() error {
 		err := n.raft.Shutdown().Error()
 		_ = n.trans.Close()
 		n.wg.Wait()
-		n.store.turn <- struct{}{} // An operation under way ends with its context.
+		n.store.lock <- struct{}{} // An operation under way ends with its context.
 		n.store.release("")
 		done <- errors.Join(err, n.stores.close())
 	}()

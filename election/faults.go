@@ -18,9 +18,9 @@ const (
 	OpWriteSnapshot Op = "write-snapshot" // create, write and finish
 )
 
-// WithFaults calls fault before each operation of s. An error from it is the
-// operation's result; while it blocks, the disk hangs. It is for tests and
-// the simulator.
+// WithFaults returns a Storage that calls fault before each operation of s, for tests
+// and the simulator. fault can return an error to fail the operation, or block to
+// simulate a hanging disk.
 func WithFaults(s Storage, fault func(Op) error) Storage { return faultyStorage{s, fault} }
 
 type faultyStorage struct {

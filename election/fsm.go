@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// fsmAdapter shows an FSM to Raft.
+// fsmAdapter adapts an FSM to raft.FSM.
 type fsmAdapter struct {
 	fsm  FSM
 	conf *committedConfig
@@ -44,10 +44,10 @@ func (a *fsmAdapter) StoreConfiguration(index uint64, conf raft.Configuration) {
 	a.conf.note(index, conf)
 }
 
-// committedConfig is the newest committed configuration with its index. Raft
-// needs the index for a change that must not overtake another, and tells it
-// to the state machine and in snapshots only: Raft.GetConfiguration always
-// says 0, which switches the comparison off.
+// committedConfig is the newest committed configuration and its index. A membership
+// change needs the index to detect a concurrent change. Raft exposes it only to the
+// state machine and in snapshots: Raft.GetConfiguration always returns index 0,
+// which disables that check.
 type committedConfig struct {
 	mu      sync.Mutex
 	index   uint64
@@ -69,15 +69,15 @@ func (c *committedConfig) get() (uint64, []Server) {
 	return c.index, c.servers
 }
 
-// notingSnapshots tells conf of the configuration in every snapshot that is
-// opened: Raft opens those that it restores. Older ones do no harm.
-type notingSnapshots struct {
+// trackedSnapshots records the configuration and log position of every snapshot that
+// Raft opens, which includes those that it restores. Older snapshots are ignored.
+type trackedSnapshots struct {
 	raft.SnapshotStore
 	conf   *committedConfig
 	newest *newestSnapshot
 }
 
-func (s notingSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+func (s trackedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err == nil {
 		s.conf.note(meta.ConfigurationIndex, meta.Configuration)

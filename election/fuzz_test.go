@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzHello: whatever the first message of a Raft connection is, it is read to its end
-// and no further, or refused.
+// FuzzHello checks that readHello either rejects its input or consumes exactly one
+// message.
 func FuzzHello(f *testing.F) {
 	good, err := hello{Cluster: "prod-a", From: "kvm-01/a", To: "kvm-02/b"}.encode()
 	if err != nil {
@@ -22,14 +22,14 @@ func FuzzHello(f *testing.F) {
 			return
 		}
 		if r.Len() < len("rest") {
-			t.Skip() // it took what was added for its own
+			t.Skip() // The appended bytes were read as part of the message.
 		}
 		text, err := h.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if len(text) > len(helloMagic)+2+maxHello {
-			return // what was not UTF-8 became longer
+			return // Invalid UTF-8 grew when it was re-encoded.
 		}
 		if again, err := readHello(bytes.NewReader(text)); err != nil || again != h {
 			t.Fatalf("%+v became %+v, %v", h, again, err)

@@ -91,7 +91,7 @@ func (h *testHost) onOp(op Op) error {
 	return f(op)
 }
 
-// testCluster is several machines in one bubble, with real Raft over real TLS.
+// testCluster is several hosts in one synctest bubble, with real Raft over real TLS.
 type testCluster struct {
 	t      *testing.T
 	net    *memNet
@@ -217,7 +217,7 @@ func (h *testHost) start() {
 	})
 }
 
-// stop ends the agent in good order.
+// stop shuts the agent down cleanly.
 func (h *testHost) stop() {
 	h.c.mu.Lock()
 	up := h.up
@@ -240,7 +240,7 @@ func (h *testHost) crash() {
 	h.stop()
 }
 
-// reaches says whether messages pass between two hosts, both up.
+// reaches reports whether messages pass between two hosts, both up.
 func (c *testCluster) reaches(a, b *testHost) bool {
 	c.mu.Lock()
 	up := a.up && b.up
@@ -375,7 +375,7 @@ func (c *testCluster) apply(h *testHost, cmd string) {
 	}
 }
 
-// voters are the hosts with a vote, as h has the configuration.
+// voters returns the voting hosts in h's configuration.
 func (h *testHost) voters() []haven.HostID {
 	var out []haven.HostID
 	for _, s := range h.node.servers() {

@@ -7,21 +7,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// nudge is by how much the heartbeat timeout is changed to have Raft look at it.
-const nudge = time.Millisecond
+// timeoutMargin is the amount by which the heartbeat timeout is shortened to make Raft check it.
+const timeoutMargin = time.Millisecond
 
-// leastLook bounds how often a follower looks whether its leader is silent.
-const leastLook = 10 * time.Millisecond
+// minLeaderCheck is the minimum interval between two checks of the leader's last contact.
+const minLeaderCheck = 10 * time.Millisecond
 
-// hasten has this follower stand for election as soon as its leader was silent for
-// the heartbeat timeout.
+// hastenElections makes this follower start an election as soon as it has not heard
+// from its leader for the heartbeat timeout.
 //
-// By itself Raft looks for that when a timer ends that takes one to two timeouts, and
-// began some time. Nobody votes while he believes in a leader, so an election waits
-// for the slowest of a majority: two to three timeouts. But Raft looks at once when
-// the timeout is made shorter. Who votes for whom, and when somebody may stand, does
-// not change by this.
-func (n *Node) hasten(ctx context.Context) {
+// Raft checks for that only on a randomized timer of one to two timeouts. A follower
+// grants no vote while it still has a leader, so an election waits for the slowest
+// member of a majority, which takes two to three timeouts. However, Raft checks at
+// once when its timeout is shortened, so this loop shortens and restores it. The
+// rules for campaigning and voting do not change.
+func (n *Node) hastenElections(ctx context.Context) {
 	timer := time.NewTimer(n.cfg.Heartbeat)
 	defer timer.Stop()
 	for {
@@ -36,25 +36,25 @@ func (n *Node) hasten(ctx context.Context) {
 			timer.Reset(n.cfg.Heartbeat)
 			continue
 		}
-		if silent < n.cfg.Heartbeat+nudge {
-			timer.Reset(max(n.cfg.Heartbeat+nudge-silent, leastLook))
+		if silent < n.cfg.Heartbeat+timeoutMargin {
+			timer.Reset(max(n.cfg.Heartbeat+timeoutMargin-silent, minLeaderCheck))
 			continue
 		}
 		conf := n.raft.ReloadableConfig()
-		for _, timeout := range []time.Duration{n.cfg.Heartbeat, n.cfg.Heartbeat + nudge} {
+		for _, timeout := range []time.Duration{n.cfg.Heartbeat, n.cfg.Heartbeat + timeoutMargin} {
 			conf.HeartbeatTimeout = timeout
 			if err := n.raft.ReloadConfig(conf); err != nil {
 				n.cfg.Log.Error("raft rejected its heartbeat timeout", "timeout", timeout, "err", err)
 			}
 		}
-		timer.Reset(n.cfg.Heartbeat) // It stands now, or is no voter.
+		timer.Reset(n.cfg.Heartbeat) // The server is now a candidate, unless it has no vote.
 	}
 }
 
-// adaptElectionTimeout gives a slow store the time to vote. Only hasten calls it, so that no change
-// of Raft's configuration undoes another.
+// adaptElectionTimeout gives a slow store the time to vote. Only hastenElections calls it, so that no
+// change of Raft's configuration undoes another.
 func (n *Node) adaptElectionTimeout() {
-	conf, timeout := n.raft.ReloadableConfig(), n.store.electionTimeout()+nudge
+	conf, timeout := n.raft.ReloadableConfig(), n.store.electionTimeout()+timeoutMargin
 	if conf.ElectionTimeout == timeout {
 		return
 	}

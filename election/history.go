@@ -10,17 +10,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// history names the history that a server's log is of. It is empty until an operator
-// recovers the cluster from one survivor: that one draws a name, and whoever gets its log
-// from there takes it over. Two logs of different histories must never be continued by
-// one another: the same index would mean different things, and nobody would notice.
+// history identifies the lineage of a server's log. Its name is empty until an operator
+// recovers the cluster from one survivor. The survivor then generates a random name, which
+// every server that receives its log adopts. Logs of different histories must never be
+// mixed, because the same index would hold different entries and Raft would not notice.
 type history struct {
 	stable  raft.StableStore
 	awaited bool // see keyAwaited
 
 	mu     sync.Mutex
 	name   string
-	saving bool        // another name is on its way to the disk
+	saving bool        // a new name is being written to disk
 	hasLog func() bool // nil while the server is starting
 }
 
@@ -57,9 +57,9 @@ func (h *history) started(hasLog func() bool) {
 	h.hasLog = hasLog
 }
 
-// admit says whether a server of another history may speak to this one. One without a
-// log takes that history over, on the disk first. Meanwhile it admits nobody, so that
-// connections do not pile up behind a disk that hangs (P8).
+// admit returns an error unless a peer with the given history may connect. A server without
+// a log adopts the peer's history, after saving it. During that write it rejects all peers,
+// so that connections do not pile up behind a hanging disk (P8).
 func (h *history) admit(theirs string) error {
 	if save, err := h.consider(theirs); !save {
 		return err
@@ -75,7 +75,7 @@ func (h *history) admit(theirs string) error {
 	return nil
 }
 
-// consider says whether a history is to be saved by the caller, or why it is not admitted.
+// consider reports whether the caller must save the peer's history, or returns why the peer is rejected.
 func (h *history) consider(theirs string) (save bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slowStable does something in the middle of each write.
+// slowStable runs a hook during each write.
 type slowStable struct {
 	raft.StableStore
 	meanwhile func()
@@ -16,8 +16,8 @@ type slowStable struct {
 
 func (s slowStable) Set(_, _ []byte) error { s.meanwhile(); return nil }
 
-// TestHistoryOnHungDisk: while a history is written, nobody waits for that (P8), and nobody
-// is admitted (P7).
+// While a history is being saved, other connections neither wait for the disk (P8) nor are
+// admitted (P7).
 func TestHistoryOnHungDisk(t *testing.T) {
 	h := &history{hasLog: func() bool { return false }}
 	h.stable = slowStable{meanwhile: func() {
@@ -34,9 +34,9 @@ func TestHistoryOnHungDisk(t *testing.T) {
 	}
 }
 
-// TestHistoryWriterEnds: a write that does not come back, as by a panic or in a process that the
-// simulator has killed, does not take the whole program down with a lock that is not held.
-func TestHistoryWriterEnds(t *testing.T) {
+// If the goroutine exits during the write, by a panic or a simulated crash, the program must
+// not die from unlocking a mutex that is not held.
+func TestHistorySurvivesWriterExit(t *testing.T) {
 	h := &history{hasLog: func() bool { return false }, stable: slowStable{meanwhile: runtime.Goexit}}
 	var writer sync.WaitGroup
 	writer.Go(func() { _ = h.admit("new") })

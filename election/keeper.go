@@ -11,19 +11,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Member is a host as gossip shows it.
+// Member is a host as seen through gossip.
 type Member struct {
 	Host    haven.HostID
-	Server  ServerID // its Raft server, as it says itself
+	Server  ServerID // the Raft server ID that the host advertises
 	Address string   // of that server, ip:port
 	Alive   bool
 }
 
-// Keeper says where the leader learns who could vote.
+// Keeper supplies the information from which the leader chooses voters; see RunKeeper.
 type Keeper struct {
 	Configured func() []haven.HostID // all configured hosts; it must not block
 	Members    func() []Member       // it must not block
-	// Places says where configured hosts stand; nil for nowhere in particular.
+	// Places returns the zone and witness role of the configured hosts. It is optional.
 	Places func() map[haven.HostID]Place
 	Policy VoterPolicy // the zero value is DefaultVoterPolicy
 	// Leaving returns [Health.Leaving]. It is optional, and must not block.
@@ -39,8 +39,8 @@ const (
 	changeTimeout = 5 * time.Second
 )
 
-// RunKeeper keeps the set of voters in shape while this server leads, until
-// ctx ends.
+// RunKeeper adds and removes voters as PlanVoters decides, whenever this server is
+// the leader. It returns when ctx ends.
 func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 	if k.Policy == (VoterPolicy{}) {
 		k.Policy = DefaultVoterPolicy()
@@ -58,7 +58,7 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		now := time.Now()
 		lead := n.Leader()
 		var members []Member
-		if lead.Self { // To list them costs as much as there are hosts.
+		if lead.Self { // Listing members is linear in the number of hosts, so followers skip it.
 			members = k.Members()
 		}
 		conf := n.voterConfig()
@@ -85,28 +85,28 @@ func (n *Node) RunKeeper(ctx context.Context, k Keeper) {
 		}
 		err := n.change(ctx, change, conf.Index)
 		n.cfg.Log.Info("voters change", "kind", change.Kind, "server", change.Server.ID, "reason", change.Reason, "err", err)
-		if err == nil && len(n.servers()) == 2 && len(health.staying()) <= 2 { // Neither of two voters may fail, so go on at once.
+		if err == nil && len(n.servers()) == 2 && len(health.staying()) <= 2 { // Two voters tolerate no failure, so make the next change soon.
 			tick.Reset(keeperEvery / 20)
 		}
 		if change.Kind == RemoveVoter {
-			t.setBack(now, change.Server.ID.Host())
+			t.deprioritize(now, change.Server.ID.Host())
 		}
 	}
 }
 
-// memberTracker remembers since when hosts have been alive, as one leader saw
-// it in one term.
+// memberTracker records how long each host has been alive, as observed by this leader
+// in its current term.
 type memberTracker struct {
 	term  uint64
 	since time.Time
 	hosts map[haven.HostID]HostHealth
-	// servers is since when each server has been in the configuration.
+	// servers holds when each server was first seen in the configuration.
 	servers map[ServerID]time.Time
 	stores  storeChoice
 }
 
-// observe takes in hosts and configuration as they are now. It returns false when this
-// server does not lead; all is forgotten then.
+// observe records the current hosts and configuration. If this server is not the
+// leader, it resets the tracker and returns false.
 func (t *memberTracker) observe(now time.Time, lead Leadership, members []Member, servers []Server) bool {
 	if !lead.Self {
 		*t = memberTracker{}
@@ -138,9 +138,9 @@ func (t *memberTracker) observe(now time.Time, lead Leadership, members []Member
 	return true
 }
 
-// setBack puts a host that was just removed behind all others, so that one
-// that never gets ready does not keep better ones waiting.
-func (t *memberTracker) setBack(now time.Time, host haven.HostID) {
+// deprioritize resets the uptime of a host that was just removed, so that a host that
+// never catches up does not block other candidates.
+func (t *memberTracker) deprioritize(now time.Time, host haven.HostID) {
 	if h, ok := t.hosts[host]; ok && !h.Since.IsZero() {
 		h.Since = now
 		t.hosts[host] = h
@@ -151,8 +151,8 @@ func (t *memberTracker) health(configured []haven.HostID, contacts map[ServerID]
 	return Health{LeaderSince: t.since, Configured: configured, Hosts: t.hosts, Contacts: contacts, MemberSince: t.servers}
 }
 
-// voterConfig is the newest configuration. It is settled when it is the
-// committed one, whose index is known.
+// voterConfig returns the newest configuration. It is settled once it is committed,
+// because only then is its index known.
 func (n *Node) voterConfig() VoterConfig {
 	latest := n.servers()
 	index, committed := n.conf.get()
@@ -181,8 +181,8 @@ func (n *Node) change(ctx context.Context, c Change, index uint64) error {
 	addr := raft.ServerAddress(joinAddress(c.Server.ID, c.Server.Address))
 	return n.calls.do(ctx, func() error {
 		switch c.Kind {
-		// To raft, a non-voter that is a member already is one with a new address.
-		// Whether it votes stays as it is.
+		// For an existing member, Raft's AddNonvoter only updates the address. A voter
+		// stays a voter.
 		case AddNonvoter, SetAddress:
 			return n.raft.AddNonvoter(id, addr, index, changeTimeout).Error()
 		case AddVoter:

@@ -13,13 +13,13 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Leadership says who leads, as far as this server knows.
+// Leadership identifies the leader, as far as this server knows.
 type Leadership struct {
 	Server  ServerID     `json:"server,omitempty"` // empty: none is known
 	Host    haven.HostID `json:"host,omitempty"`
 	Address string       `json:"address,omitempty"`
 	Term    uint64       `json:"term"`
-	Self    bool         `json:"self"` // it is this server
+	Self    bool         `json:"self"` // this server is the leader
 }
 
 // Leader returns the current leader. Followers may be wrong for a while; a leader that
@@ -29,9 +29,8 @@ func (n *Node) Leader() Leadership {
 		before := n.raft.CurrentTerm()
 		state := n.raft.State()
 		addr, _ := n.raft.LeaderWithID()
-		// Raft leaves a state before it takes the next term, and enters one
-		// after. The same term on both sides means that all three belong
-		// together.
+		// Raft leaves a state before it increments the term, and enters the next state
+		// afterwards. If the term has not changed, the three values are consistent.
 		if n.raft.CurrentTerm() != before {
 			continue
 		}
@@ -57,19 +56,19 @@ func (n *Node) leadership(term uint64, state raft.RaftState, leader string) Lead
 	return l
 }
 
-// IsLeader says whether this server believes to lead.
+// IsLeader reports whether this server considers itself the leader.
 func (n *Node) IsLeader() bool { return n.Leader().Self }
 
-// Changes gives the newest leadership whenever it changed. Steps that nobody
-// read in time are left out: a leader that lost and won again between two
-// reads shows as a new term. There is one reader.
+// Changes returns a channel of leadership changes, for a single reader. It holds only
+// the latest value: if a leader loses and wins again between two reads, the reader
+// sees only the new term.
 func (n *Node) Changes() <-chan Leadership { return n.changes }
 
-// watchEvery bounds how late a change is seen that Raft did not announce.
+// watchEvery is the polling interval for changes that Raft did not announce.
 const watchEvery = time.Second
 
-// watch publishes changes. Raft's announcements only wake it up: it never
-// waits for us, and may drop them.
+// watch publishes leadership changes. It uses Raft's notifications only as wake-ups,
+// because Raft drops them rather than block.
 func (n *Node) watch(ctx context.Context) {
 	wake := make(chan raft.Observation, 1)
 	obs := raft.NewObserver(wake, false, func(o *raft.Observation) bool {
@@ -97,7 +96,7 @@ func (n *Node) watch(ctx context.Context) {
 			continue
 		}
 		last = now
-		select { // Nobody else sends, so there is room after this.
+		select { // This is the only sender, so the send below cannot block.
 		case <-n.changes:
 		default:
 		}
@@ -105,16 +104,15 @@ func (n *Node) watch(ctx context.Context) {
 	}
 }
 
-// Verified says that this server led in Term at the moment At, and at any
-// moment before it since it was elected.
+// Verified confirms that this server was the leader in Term from its election until
+// at least At.
 type Verified struct {
 	Term uint64
 	At   time.Time // with Go's monotonic reading
 }
 
-// Age is how old the verification is: by the monotonic clock, or by the wall
-// clock when that says more, because the monotonic one stands still while the
-// machine is suspended.
+// Age returns the verification's age by the monotonic clock or the wall clock,
+// whichever is greater, because the monotonic clock stops during a suspend.
 func (v Verified) Age(now time.Time) time.Duration {
 	return max(now.Sub(v.At), now.Round(0).Sub(v.At.Round(0)))
 }
@@ -122,7 +120,7 @@ func (v Verified) Age(now time.Time) time.Duration {
 const (
 	// verifyTimeout bounds Verify when its context does not.
 	verifyTimeout = 5 * time.Second
-	// verifyPause lies between two rounds of heartbeats for one Verify.
+	// verifyPause is the delay between two heartbeat rounds of one Verify.
 	verifyPause = 10 * time.Millisecond
 )
 
@@ -155,9 +153,9 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 		if err != nil {
 			return Verified{}, notMaster("verify leadership", err)
 		}
-		// Raft also counts non-voters, and answers that were on their way
-		// already when it was asked. We count voters by the time of sending,
-		// and ask again when that is not enough.
+		// Raft also counts non-voters, and responses that were already in flight. So
+		// count only voters, by the time the request was sent, and repeat if they are
+		// not a majority.
 		at, now := n.confirmed()
 		if !now.Self || now.Term != lead.Term {
 			return Verified{}, notMaster("verify leadership", raft.ErrLeadershipLost)
@@ -171,16 +169,16 @@ func (n *Node) Verify(ctx context.Context) (Verified, error) {
 	}
 }
 
-// VerifiedWithin says, from what heartbeats showed and without asking anybody,
-// whether this server led at some moment within the last d.
+// VerifiedWithin reports whether past heartbeats prove that this server was the
+// leader at some time within the last d. It sends nothing.
 func (n *Node) VerifiedWithin(d time.Duration) (Verified, bool) {
 	at, lead := n.confirmed()
 	v := Verified{Term: lead.Term, At: at}
 	return v, lead.Self && !at.IsZero() && v.Age(time.Now()) <= d
 }
 
-// confirmed gives the latest moment at which a majority of the voters, this
-// server included, is known to have followed the given leadership.
+// confirmed returns the current leadership, and the latest time at which a majority
+// of the voters, including this server, is known to have followed it.
 func (n *Node) confirmed() (time.Time, Leadership) {
 	return n.confirmedBy(func(ServerID) bool { return true })
 }

@@ -13,16 +13,16 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// listed is an operation on the list that the cluster keeps: to add an item, or, without
-// one, to read it all. The answer is the list as it was then, with the item.
-type listed struct {
+// listOp is an operation on the replicated list: an append or, without an item, a read.
+// Its answer is the list after the operation.
+type listOp struct {
 	client       int
 	add, list    string
 	begun, ended time.Duration
-	answered     bool // else nobody knows whether it was done
+	answered     bool // if false, the outcome is unknown
 }
 
-// listModel is the list as one machine would keep it.
+// listModel is the sequential specification of the list.
 func listModel() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
@@ -36,10 +36,9 @@ func listModel() porcupine.Model {
 	}
 }
 
-// inferred gives operations that were not answered the answer that they must have had:
-// an item that anybody saw later stands behind what was there before. One that nobody
-// saw may as well come after everything, and is left out.
-func inferred(all []listed) (known []listed) {
+// inferred fills in the result of each unanswered append from a later list that has its item.
+// An append whose item was never seen can be ordered last, and is dropped.
+func inferred(all []listOp) (known []listOp) {
 	seen := map[string]string{} // the list up to an item
 	for _, op := range all {
 		end := 0
@@ -60,9 +59,8 @@ func inferred(all []listed) (known []listed) {
 	return known
 }
 
-// TestLinearizable (P3, P7): clients add to what the cluster keeps and read it, through
-// whoever leads, while hosts crash and networks are cut. There is an order of all that they
-// did in which each answer is right, and which no answer contradicts by its time.
+// TestLinearizable (P3, P7) has clients append and read through the current leader while
+// hosts crash and the network is partitioned. The resulting history must be linearizable.
 func TestLinearizable(t *testing.T) {
 	seeds := 8
 	if testing.Short() {
@@ -71,8 +69,8 @@ func TestLinearizable(t *testing.T) {
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			var all []listed
-			bubble(t, func(t *testing.T) { all = played(t, seed) })
+			var all []listOp
+			bubble(t, func(t *testing.T) { all = runClients(t, seed) })
 			known := inferred(all)
 			t.Logf("%d operations, %d with an answer that is known", len(all), len(known))
 			if len(known) < 40 {
@@ -88,7 +86,7 @@ func TestLinearizable(t *testing.T) {
 	}
 }
 
-func linearizable(all []listed) bool {
+func linearizable(all []listOp) bool {
 	ops := make([]porcupine.Operation, 0, len(all))
 	for _, op := range all {
 		ops = append(ops, porcupine.Operation{ClientId: op.client, Input: op.add, Output: op.list, Call: int64(op.begun), Return: int64(op.ended)})
@@ -96,21 +94,21 @@ func linearizable(all []listed) bool {
 	return porcupine.CheckOperations(listModel(), ops)
 }
 
-// TestLinearizableNotices checks the check.
-func TestLinearizableNotices(t *testing.T) {
-	a := listed{add: "a", list: "a", begun: 1, ended: 2, answered: true}
-	b := listed{client: 1, add: "b", list: "a b", begun: 3, ended: 4, answered: true}
-	lost := listed{client: 2, add: "c", begun: 1, ended: 9}
+// The checker itself must reject histories that are not linearizable.
+func TestLinearizableCheckerRejectsViolations(t *testing.T) {
+	a := listOp{add: "a", list: "a", begun: 1, ended: 2, answered: true}
+	b := listOp{client: 1, add: "b", list: "a b", begun: 3, ended: 4, answered: true}
+	lost := listOp{client: 2, add: "c", begun: 1, ended: 9}
 	for _, c := range []struct {
 		name string
-		all  []listed
+		all  []listOp
 		want bool
 	}{
-		{"in order", []listed{a, b, lost}, true},
-		{"done after all", []listed{a, b, lost, {list: "a b c", begun: 20, ended: 21, answered: true}}, true},
-		{"stale read", []listed{a, b, {list: "a", begun: 5, ended: 6, answered: true}}, false},
-		{"lost update", []listed{a, {client: 1, add: "b", list: "b", begun: 3, ended: 4, answered: true}}, false},
-		{"done before it was asked", []listed{a, b, {client: 3, add: "d", begun: 30, ended: 31}, {list: "a b d", begun: 20, ended: 21, answered: true}}, false},
+		{"in order", []listOp{a, b, lost}, true},
+		{"done after all", []listOp{a, b, lost, {list: "a b c", begun: 20, ended: 21, answered: true}}, true},
+		{"stale read", []listOp{a, b, {list: "a", begun: 5, ended: 6, answered: true}}, false},
+		{"lost update", []listOp{a, {client: 1, add: "b", list: "b", begun: 3, ended: 4, answered: true}}, false},
+		{"done before it was asked", []listOp{a, b, {client: 3, add: "d", begun: 30, ended: 31}, {list: "a b d", begun: 20, ended: 21, answered: true}}, false},
 	} {
 		if got := linearizable(inferred(c.all)); got != c.want {
 			t.Errorf("%s: linearizable = %t, want %t", c.name, got, c.want)
@@ -118,8 +116,8 @@ func TestLinearizableNotices(t *testing.T) {
 	}
 }
 
-// played has four clients work on a cluster that is harmed meanwhile.
-func played(t *testing.T, seed uint64) (all []listed) {
+// runClients runs four clients against a cluster under faults, and returns their operations.
+func runClients(t *testing.T, seed uint64) (all []listOp) {
 	c := newTestCluster(t, 3+2*int(seed%2), 2+int(seed%2), nil)
 	c.startAll()
 	c.eventually(time.Minute, "a leader", func() bool { return c.leader(c.hosts...) != nil })
@@ -132,7 +130,7 @@ func played(t *testing.T, seed uint64) (all []listed) {
 		clients.Go(func() {
 			for n := 0; time.Now().Before(over); n++ {
 				time.Sleep(time.Duration(r.IntN(4000)) * time.Millisecond)
-				op := listed{client: client, begun: time.Since(begun)}
+				op := listOp{client: client, begun: time.Since(begun)}
 				if r.IntN(3) > 0 {
 					op.add = fmt.Sprintf("%d.%d", client, n)
 				}
@@ -147,13 +145,13 @@ func played(t *testing.T, seed uint64) (all []listed) {
 			}
 		})
 	}
-	c.harm(rand.New(rand.NewPCG(seed, 99)), over)
+	c.injectFaults(rand.New(rand.NewPCG(seed, 99)), over)
 	clients.Wait()
 	return all
 }
 
-// ask has a host do an operation, and says whether it may have been begun.
-func (c *testCluster) ask(h *testHost, op *listed) (sent bool) {
+// ask runs an operation on a host, and reports whether it may have taken effect.
+func (c *testCluster) ask(h *testHost, op *listOp) (sent bool) {
 	c.mu.Lock()
 	node, fsm, up := h.node, h.fsm, h.up
 	c.mu.Unlock()
@@ -176,8 +174,8 @@ func (c *testCluster) ask(h *testHost, op *listed) (sent bool) {
 	return true
 }
 
-// harm crashes hosts and cuts networks, one thing at a time, and mends it again.
-func (c *testCluster) harm(r *rand.Rand, until time.Time) {
+// injectFaults causes crashes and partitions, one at a time, and repairs each.
+func (c *testCluster) injectFaults(r *rand.Rand, until time.Time) {
 	for time.Now().Before(until) {
 		time.Sleep(time.Duration(1+r.IntN(8)) * time.Second)
 		h := c.hosts[r.IntN(len(c.hosts))]
@@ -193,7 +191,7 @@ func (c *testCluster) harm(r *rand.Rand, until time.Time) {
 			time.Sleep(length)
 			c.partition(false, []*testHost{h}, others)
 		default:
-			for _, o := range others { // what it says is not heard
+			for _, o := range others { // drop its outgoing traffic
 				c.net.cut(h.ip, o.ip, true)
 			}
 			time.Sleep(length)

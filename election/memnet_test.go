@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// memNet is a network in memory for tests in a bubble: streams with a latency,
-// one-way cuts and power-off. Writes never block. What is written into a cut
-// is lost, and the connection with it; it is reset when the cut heals.
+// memNet is an in-memory stream network for synctest, with latency, one-way partitions
+// and power-off. Writes never block. Data written across a partition is lost and breaks
+// the connection, which is reset when the partition heals.
 type memNet struct {
 	latency time.Duration
 
@@ -33,7 +33,7 @@ func newMemNet() *memNet {
 	}
 }
 
-// cut makes nothing pass from one address to another, or again.
+// cut blocks or unblocks traffic from one address to another.
 func (n *memNet) cut(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -57,7 +57,7 @@ func (n *memNet) resetLocked(c *memConn) {
 
 var errReset = errors.New("connection reset by peer")
 
-// powerOff ends everything of a machine; its peers hear nothing.
+// powerOff closes a machine's sockets without notifying its peers.
 func (n *memNet) powerOff(ip string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -76,7 +76,7 @@ func (n *memNet) powerOff(ip string) {
 	}
 }
 
-// stack is the network as one machine has it.
+// stack returns the network stack of one machine.
 func (n *memNet) stack(ip string) netx.Stack { return memStack{n, ip} }
 
 type memStack struct {
@@ -163,7 +163,7 @@ func (l *memListener) Addr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(l.addr))
 }
 
-// half is one direction, as its reader has it.
+// half is the receiving side of one direction of a connection.
 type half struct {
 	mu       sync.Mutex
 	segments []segment
@@ -217,7 +217,7 @@ func (h *half) setDeadline(t time.Time) {
 	h.notify()
 }
 
-// take reads what has arrived, or says how long to wait; below zero is for ever.
+// take reads the data that has arrived, or returns how long to wait; negative means indefinitely.
 func (h *half) take(p []byte) (n int, wait time.Duration, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

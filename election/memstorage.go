@@ -12,19 +12,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// errRevoked is what an opening gets that a crash or a newer opening ended.
+// errRevoked is returned by a handle that a crash or a later open has invalidated.
 var errRevoked = errors.New("storage was taken away")
 
-// MemStorage is a disk in memory for the simulator. It outlives the crash of
-// the agent that has it open: each opening can write until Crash, Wipe or the
-// next opening, so that what is left of a dead agent has no effect.
+// MemStorage is an in-memory disk for the simulator, which survives a simulated crash
+// of the agent. Crash, Wipe and the next open each invalidate the current handle, so
+// that leftover goroutines of a crashed agent cannot write.
 type MemStorage struct {
-	mu    sync.Mutex
-	life  int // counts openings and crashes
-	disk  *raft.InmemStore
-	snaps []*memSnapshot // newest first, finished ones only
-	names int
-	aside []*MemStorage
+	mu         sync.Mutex
+	generation int // incremented to invalidate the current handle
+	disk       *raft.InmemStore
+	snaps      []*memSnapshot // newest first, finished ones only
+	names      int
+	aside      []*MemStorage
 }
 
 // NewMemStorage returns an empty disk.
@@ -32,110 +32,110 @@ func NewMemStorage() *MemStorage {
 	return &MemStorage{disk: raft.NewInmemStore()}
 }
 
-// Crash ends the current opening. What was written stays.
+// Crash invalidates the current handle and keeps the data.
 func (m *MemStorage) Crash() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.life++
+	m.generation++
 }
 
-// Wipe ends the current opening and loses everything.
+// Wipe invalidates the current handle and discards the data.
 func (m *MemStorage) Wipe() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.life++
+	m.generation++
 	m.disk, m.snaps = raft.NewInmemStore(), nil
 }
 
 func (m *MemStorage) open(hclog.Logger) (*stores, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.life++
-	o := &memOpening{storage: m, life: m.life, disk: m.disk}
+	m.generation++
+	o := &memHandle{storage: m, generation: m.generation, disk: m.disk}
 	return &stores{log: o, stable: o, snaps: memSnapshots{o}, close: func() error { return nil }}, nil
 }
 
-// memOpening is the log and stable store of one opening.
-type memOpening struct {
-	storage *MemStorage
-	life    int
-	disk    *raft.InmemStore
+// memHandle is the log store and stable store returned by one open.
+type memHandle struct {
+	storage    *MemStorage
+	generation int
+	disk       *raft.InmemStore
 }
 
 // valid is called first by each operation. A crash between the check and the
 // operation is the same as a crash after it.
-func (o *memOpening) valid() error {
+func (o *memHandle) valid() error {
 	o.storage.mu.Lock()
 	defer o.storage.mu.Unlock()
-	if o.life != o.storage.life {
+	if o.generation != o.storage.generation {
 		return errRevoked
 	}
 	return nil
 }
 
-func (o *memOpening) FirstIndex() (uint64, error) {
+func (o *memHandle) FirstIndex() (uint64, error) {
 	if err := o.valid(); err != nil {
 		return 0, err
 	}
 	return o.disk.FirstIndex()
 }
 
-func (o *memOpening) LastIndex() (uint64, error) {
+func (o *memHandle) LastIndex() (uint64, error) {
 	if err := o.valid(); err != nil {
 		return 0, err
 	}
 	return o.disk.LastIndex()
 }
 
-// GetLog works for ever: reading has no effect, and Raft panics when it cannot
-// read an entry that was committed.
-func (o *memOpening) GetLog(index uint64, log *raft.Log) error {
+// GetLog also works on an invalidated handle: reading has no effect, and Raft panics
+// if it cannot read a committed entry.
+func (o *memHandle) GetLog(index uint64, log *raft.Log) error {
 	return o.disk.GetLog(index, log)
 }
 
-func (o *memOpening) StoreLog(log *raft.Log) error { return o.StoreLogs([]*raft.Log{log}) }
+func (o *memHandle) StoreLog(log *raft.Log) error { return o.StoreLogs([]*raft.Log{log}) }
 
-func (o *memOpening) StoreLogs(logs []*raft.Log) error {
+func (o *memHandle) StoreLogs(logs []*raft.Log) error {
 	if err := o.valid(); err != nil {
 		return err
 	}
 	copies := make([]*raft.Log, len(logs))
 	for i, l := range logs {
-		c := *l // The caller's entry dies with its process.
+		c := *l // Copy, so that the disk does not share the entry with the agent.
 		copies[i] = &c
 	}
 	return o.disk.StoreLogs(copies)
 }
 
-func (o *memOpening) DeleteRange(from, to uint64) error {
+func (o *memHandle) DeleteRange(from, to uint64) error {
 	if err := o.valid(); err != nil {
 		return err
 	}
 	return o.disk.DeleteRange(from, to)
 }
 
-func (o *memOpening) Set(key, value []byte) error {
+func (o *memHandle) Set(key, value []byte) error {
 	if err := o.valid(); err != nil {
 		return err
 	}
 	return o.disk.Set(key, slices.Clone(value))
 }
 
-func (o *memOpening) Get(key []byte) ([]byte, error) {
+func (o *memHandle) Get(key []byte) ([]byte, error) {
 	if err := o.valid(); err != nil {
 		return nil, err
 	}
 	return o.disk.Get(key)
 }
 
-func (o *memOpening) SetUint64(key []byte, value uint64) error {
+func (o *memHandle) SetUint64(key []byte, value uint64) error {
 	if err := o.valid(); err != nil {
 		return err
 	}
 	return o.disk.SetUint64(key, value)
 }
 
-func (o *memOpening) GetUint64(key []byte) (uint64, error) {
+func (o *memHandle) GetUint64(key []byte) (uint64, error) {
 	if err := o.valid(); err != nil {
 		return 0, err
 	}
@@ -147,9 +147,9 @@ type memSnapshot struct {
 	data []byte
 }
 
-// memSnapshots shows a snapshot only when it is finished; Raft's own store in
-// memory shows the torn one after a crash.
-type memSnapshots struct{ o *memOpening }
+// memSnapshots lists a snapshot only once it is complete. Raft's own in-memory store
+// would expose a partial snapshot after a crash.
+type memSnapshots struct{ o *memHandle }
 
 func (s memSnapshots) Create(version raft.SnapshotVersion, index, term uint64, conf raft.Configuration,
 	confIndex uint64, _ raft.Transport,
@@ -199,7 +199,7 @@ func (s memSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error)
 }
 
 type memSink struct {
-	o    *memOpening
+	o    *memHandle
 	snap *memSnapshot
 	done bool
 }
@@ -227,7 +227,7 @@ func (s *memSink) Close() error {
 	m := s.o.storage
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if s.o.life != m.life {
+	if s.o.generation != m.generation {
 		return errRevoked
 	}
 	s.snap.meta.Size = int64(len(s.snap.data))

@@ -12,13 +12,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ErrRefused is returned when an operator asks for a change that would leave the cluster
-// without a majority, or that means nothing.
+// ErrRefused is returned when an operator requests a change that is invalid, or that would
+// leave the cluster without a majority.
 var ErrRefused = errors.New("refused")
 
-// Transfer hands the leadership to the voter on the host named, or for an empty name to
-// the one with the most of the log. It returns when that one was told, which is a moment
-// before it leads.
+// Transfer hands leadership to the voter on the given host or, if to is empty, to the most
+// up-to-date voter. It may return shortly before that voter has become the leader.
 func (n *Node) Transfer(ctx context.Context, to haven.HostID) error {
 	if !n.IsLeader() {
 		return notMaster("transfer leadership", raft.ErrNotLeader)
@@ -63,10 +62,9 @@ func (n *Node) serverOf(host haven.HostID) (Server, bool) {
 	return all[i], true
 }
 
-// Remove takes the server of a host out of the configuration, as the keeper does with
-// those that are dead: never the leader, and never so that those which stay have no
-// majority that answered just now. The keeper takes a host that lives in again when it
-// needs a voter.
+// Remove removes a host's server from the Raft configuration. It refuses to remove the
+// leader, or a voter without which no majority has responded recently. RunKeeper adds a
+// live host again when it needs another voter.
 func (n *Node) Remove(ctx context.Context, host haven.HostID) error {
 	lead := n.Leader()
 	if !lead.Self {

@@ -7,30 +7,30 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Place is where a host stands, as far as it matters to who votes.
+// Place holds the properties of a host that affect the choice of voters.
 type Place struct {
-	Zone    string // what fails together; empty: the host alone
-	Witness bool   // it only votes and observes
+	Zone    string // failure domain; if empty, the host is its own
+	Witness bool   // the host only votes and observes, and runs no VMs
 }
 
-// standing is how good a set of voters is. A lower one is better.
-type standing struct {
-	hypervisors int // voters that are no witnesses
-	captive     int // voters by which one zone holds a majority, and takes it along when it fails
-	crowd       int // voters in the fullest zone
+// voterScore rates a set of voters. Lower is better.
+type voterScore struct {
+	hypervisors int // voters that are not witnesses
+	zoneExcess  int // voters that the largest zone must lose to no longer hold a majority
+	largestZone int // voters in the largest zone
 }
 
-func (a standing) compare(b standing) int {
-	return cmp.Or(cmp.Compare(a.hypervisors, b.hypervisors), cmp.Compare(a.captive, b.captive), cmp.Compare(a.crowd, b.crowd))
+func (a voterScore) compare(b voterScore) int {
+	return cmp.Or(cmp.Compare(a.hypervisors, b.hypervisors), cmp.Compare(a.zoneExcess, b.zoneExcess), cmp.Compare(a.largestZone, b.largestZone))
 }
 
-// betterBy says whether a is worth a change of voters that are all well. A fuller
-// zone alone is not.
-func (a standing) betterBy(b standing) bool {
-	return cmp.Or(cmp.Compare(a.hypervisors, b.hypervisors), cmp.Compare(a.captive, b.captive)) < 0
+// justifiesSwap reports whether a is enough of an improvement over b to replace a
+// healthy voter. A smaller largestZone alone is not.
+func (a voterScore) justifiesSwap(b voterScore) bool {
+	return cmp.Or(cmp.Compare(a.hypervisors, b.hypervisors), cmp.Compare(a.zoneExcess, b.zoneExcess)) < 0
 }
 
-// zone is what fails together with a host.
+// zone returns a key for the host's failure domain.
 func (m *voterMap) zone(host haven.HostID) string {
 	if z := m.h.Places[host].Zone; z != "" {
 		return "zone " + z
@@ -38,9 +38,9 @@ func (m *voterMap) zone(host haven.HostID) string {
 	return "host " + string(host)
 }
 
-// standingOf rates a set of voters.
-func (m *voterMap) standingOf(set []Server) standing {
-	var s standing
+// score rates a set of voters.
+func (m *voterMap) score(set []Server) voterScore {
+	var s voterScore
 	zones := map[string]int{}
 	for _, v := range set {
 		host := v.ID.Host()
@@ -48,21 +48,21 @@ func (m *voterMap) standingOf(set []Server) standing {
 			s.hypervisors++
 		}
 		zones[m.zone(host)]++
-		s.crowd = max(s.crowd, zones[m.zone(host)])
+		s.largestZone = max(s.largestZone, zones[m.zone(host)])
 	}
 	if len(set) > 1 {
-		s.captive = max(0, s.crowd-len(set)/2)
+		s.zoneExcess = max(0, s.largestZone-len(set)/2)
 	}
 	return s
 }
 
-// without returns a set of servers less one.
+// without returns a copy of set without the given server.
 func without(set []Server, id ServerID) []Server {
 	return slices.DeleteFunc(slices.Clone(set), func(s Server) bool { return s.ID == id })
 }
 
 // prefer orders candidates: witnesses first, then hosts in zones with the fewest
-// living voters, then those that have been well for longest.
+// live voters, then those that have been alive the longest.
 func (m *voterMap) prefer(a, b Server) int {
 	ha, hb := a.ID.Host(), b.ID.Host()
 	return cmp.Or(
@@ -91,9 +91,9 @@ func (m *voterMap) countVotes() {
 	}
 }
 
-// leastMissed is the voter, other than the leader, without whom the others stand
-// best; of equals the last by name.
-func (m *voterMap) leastMissed(set []Server) (Server, bool) {
+// leastUseful returns the voter, other than the leader, whose removal leaves the best
+// score. On a tie it returns the last by name.
+func (m *voterMap) leastUseful(set []Server) (Server, bool) {
 	var worst Server
 	for _, v := range set {
 		if v.ID == m.c.Self {
@@ -101,7 +101,7 @@ func (m *voterMap) leastMissed(set []Server) (Server, bool) {
 		}
 		by := -1
 		if worst.ID != "" {
-			by = cmp.Or(m.standingOf(without(set, v.ID)).compare(m.standingOf(without(set, worst.ID))), cmp.Compare(worst.ID, v.ID))
+			by = cmp.Or(m.score(without(set, v.ID)).compare(m.score(without(set, worst.ID))), cmp.Compare(worst.ID, v.ID))
 		}
 		if by < 0 {
 			worst = v
@@ -110,31 +110,31 @@ func (m *voterMap) leastMissed(set []Server) (Server, bool) {
 	return worst, worst.ID != ""
 }
 
-// improves says whether a server is worth to take the place of a voter that is
-// well: it is a witness and that one is not, or it ends the majority of one
-// zone. Both must have been so for long: what comes and goes is no gain.
+// improves reports whether s should replace a healthy voter: either s is a witness and
+// that voter is not, or the swap helps to end one zone's majority. The leader and s must
+// both have been stable for ImproveAfter, so that a flapping host causes no churn.
 func (m *voterMap) improves(s Server) bool {
 	since := later(m.h.Hosts[s.ID.Host()].Since, m.h.LeaderSince)
 	if len(m.dead) > 0 || len(m.voters) != m.target || since.IsZero() || m.now.Sub(since) < m.policy.ImproveAfter {
 		return false
 	}
 	more := append(slices.Clone(m.voters), s)
-	leaves, ok := m.leastMissed(more)
+	leaves, ok := m.leastUseful(more)
 	if !ok || leaves.ID == s.ID {
 		return false
 	}
-	was, then := m.standingOf(m.voters), m.standingOf(without(more, leaves.ID))
-	if then.hypervisors == was.hypervisors && m.outside(s) < was.captive {
-		return false // The zone keeps its majority, whoever changes places.
+	was, then := m.score(m.voters), m.score(without(more, leaves.ID))
+	if then.hypervisors == was.hypervisors && m.candidatesOutside(s) < was.zoneExcess {
+		return false // There are too few candidates in other zones to end the majority.
 	}
-	return then.betterBy(was)
+	return then.justifiesSwap(was)
 }
 
-// outside counts the hosts that could vote instead of hosts of the zone that
-// holds a majority, the one that is about to included.
-func (m *voterMap) outside(about Server) int {
+// candidatesOutside counts the candidates, including the given one, that are outside
+// the zone that holds a majority.
+func (m *voterMap) candidatesOutside(candidate Server) int {
 	n := 0
-	for _, s := range append(without(m.fresh, about.ID), about) {
+	for _, s := range append(without(m.fresh, candidate.ID), candidate) {
 		if 2*m.votesIn[m.zone(s.ID.Host())] <= len(m.voters) {
 			n++
 		}
@@ -142,7 +142,7 @@ func (m *voterMap) outside(about Server) int {
 	return n
 }
 
-// improve sends the log to a host that would make the voters stand better.
+// improve adds, as a non-voter, a host that should replace a healthy voter.
 func (m *voterMap) improve() (Change, bool) {
 	if len(m.staged) > 0 {
 		return Change{}, false
@@ -155,8 +155,8 @@ func (m *voterMap) improve() (Change, bool) {
 	return Change{}, false
 }
 
-// readdress tells the configuration the new address of a server whose host came
-// back with another one. It is the same server with the same disk.
+// readdress updates the address of a server whose host has returned with the same
+// server ID but a different address.
 func (m *voterMap) readdress() (Change, bool) {
 	for _, s := range m.c.Servers {
 		hh := m.h.Hosts[s.ID.Host()]

@@ -10,18 +10,18 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// town is a cluster in which all is well, and changes take no time.
-type town struct {
+// zonedCluster is a healthy cluster in which voter changes take no time.
+type zonedCluster struct {
 	now     time.Time
 	conf    VoterConfig
 	health  Health
 	changes int
 }
 
-// newTown has hosts named as in "k1:a" for one in zone a, and "w1:" or "w1:a"
-// for a witness. The first so many vote, and the first leads.
-func newTown(hosts []string, voters int) *town {
-	w := &town{
+// newZonedCluster takes hosts such as "k1:a" for a hypervisor in zone a, and "w1:" or
+// "w1:a" for a witness. The given number of leading hosts vote, and the first is the leader.
+func newZonedCluster(hosts []string, voters int) *zonedCluster {
+	w := &zonedCluster{
 		now:  time.Unix(1e9, 0),
 		conf: VoterConfig{Index: 1, Settled: true},
 	}
@@ -31,7 +31,7 @@ func newTown(hosts []string, voters int) *town {
 		id := haven.HostID(name)
 		w.health.Configured = append(w.health.Configured, id)
 		w.health.Places[id] = Place{Zone: zone, Witness: strings.HasPrefix(name, "w")}
-		w.rise(name, time.Hour)
+		w.setUptime(name, time.Hour)
 		if i < voters {
 			w.conf.Servers = append(w.conf.Servers, Server{ID: server(name, 0), Address: name + ":1", Voter: true})
 		}
@@ -40,19 +40,19 @@ func newTown(hosts []string, voters int) *town {
 	return w
 }
 
-// rise lets a host have been well for so long.
-func (w *town) rise(name string, d time.Duration) {
+// setUptime marks a host as having been alive for d.
+func (w *zonedCluster) setUptime(name string, d time.Duration) {
 	w.health.Hosts[haven.HostID(name)] = HostHealth{Server: server(name, 0), Address: name + ":1", Since: w.now.Add(-d)}
 	w.health.Contacts[server(name, 0)] = ServerContact{At: w.now, CaughtUp: w.now}
 }
 
-func (w *town) die(name string) {
+func (w *zonedCluster) die(name string) {
 	w.health.Hosts[haven.HostID(name)] = HostHealth{Server: server(name, 0), Address: name + ":1"}
 	w.health.Contacts[server(name, 0)] = ServerContact{At: w.now.Add(-time.Minute), CaughtUp: w.now.Add(-time.Minute)}
 }
 
 // settle makes changes until none is wanted, and returns who votes.
-func (w *town) settle(t *testing.T) string {
+func (w *zonedCluster) settle(t *testing.T) string {
 	t.Helper()
 	for w.changes = 0; ; w.changes++ {
 		c, ok := PlanVoters(w.now, DefaultVoterPolicy(), w.conf, w.health)
@@ -90,9 +90,8 @@ func rack(prefix string, n int, zone string) (hosts []string) {
 	return hosts
 }
 
-// TestWhoVotes is the table of who votes in clusters of each size, when all is
-// well and when the first voter is the only one to begin with.
-func TestWhoVotes(t *testing.T) {
+// A healthy cluster of each size starts with one voter, and must end with the listed voters.
+func TestVotersSpreadOverZonesAndWitnesses(t *testing.T) {
 	tests := []struct {
 		name  string
 		hosts []string
@@ -113,38 +112,38 @@ func TestWhoVotes(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := newTown(tt.hosts, 1).settle(t); got != tt.want {
+			if got := newZonedCluster(tt.hosts, 1).settle(t); got != tt.want {
 				t.Errorf("%s vote, want %s", got, tt.want)
 			}
 		})
 	}
 }
 
-// TestVotersStay: who votes stays, unless there is a reason.
-func TestVotersStay(t *testing.T) {
+// A healthy voter is not replaced without a reason.
+func TestHealthyVotersAreKept(t *testing.T) {
 	two := append(rack("k", 8, "a"), rack("m", 8, "b")...)
 	tests := []struct {
 		name    string
 		hosts   []string
 		voters  int // the first of the hosts
-		then    func(w *town)
+		then    func(w *zonedCluster)
 		want    string
 		changes int
 	}{
 		{"all well", rack("k", 16, ""), 5, nil, "k01 k02 k03 k04 k05", 0},
-		{"a voter is gone for two seconds", rack("k", 6, ""), 5, func(w *town) {
+		{"a voter is gone for two seconds", rack("k", 6, ""), 5, func(w *zonedCluster) {
 			w.health.Contacts[server("k03", 0)] = ServerContact{At: w.now.Add(-2 * time.Second), CaughtUp: w.now.Add(-2 * time.Second)}
 		}, "k01 k02 k03 k04 k05", 0},
 		{
 			"a dead one is replaced, from the zone with fewer votes",
 			[]string{"k1:a", "k2:a", "m1:b", "k3:a", "m2:b", "n1:c"},
 			3,
-			func(w *town) { w.health.Configured = w.health.Configured[:6]; w.die("m1") }, "k1 k2 k3 m2 n1", 7,
+			func(w *zonedCluster) { w.health.Configured = w.health.Configured[:6]; w.die("m1") }, "k1 k2 k3 m2 n1", 7,
 		},
 		{"a witness that came ends the vote of a hypervisor", append(rack("k", 5, ""), "w1:"), 5, nil, "k01 k02 k03 k04 w1", 3},
-		{"not before it has been there for long", append(rack("k", 5, ""), "w1:"), 5, func(w *town) { w.rise("w1", time.Minute) }, "k01 k02 k03 k04 k05", 0},
-		{"not under a new leader", append(rack("k", 5, ""), "w1:"), 5, func(w *town) { w.health.LeaderSince = w.now.Add(-time.Minute) }, "k01 k02 k03 k04 k05", 0},
-		{"not while a voter is dead", append(rack("k", 5, ""), "w1:"), 5, func(w *town) { w.die("k02"); w.rise("w1", 20*time.Second) }, "k01 k03 k04 k05 w1", 3},
+		{"not before it has been there for long", append(rack("k", 5, ""), "w1:"), 5, func(w *zonedCluster) { w.setUptime("w1", time.Minute) }, "k01 k02 k03 k04 k05", 0},
+		{"not under a new leader", append(rack("k", 5, ""), "w1:"), 5, func(w *zonedCluster) { w.health.LeaderSince = w.now.Add(-time.Minute) }, "k01 k02 k03 k04 k05", 0},
+		{"not while a voter is dead", append(rack("k", 5, ""), "w1:"), 5, func(w *zonedCluster) { w.die("k02"); w.setUptime("w1", 20*time.Second) }, "k01 k03 k04 k05 w1", 3},
 		{"a zone has a majority and need not", two, 5, nil, "k01 k02 k03 m01 m02", 6},
 		{"a zone has a majority and must", append(rack("k", 5, "a"), "m1:b"), 5, nil, "k01 k02 k03 k04 k05", 0},
 		{"a fuller zone without a majority", slices.Concat(rack("k", 2, "a"), rack("m", 2, "b"), rack("n", 1, "c"), rack("o", 4, "d")), 5, nil, "k01 k02 m01 m02 n01", 0},
@@ -152,7 +151,7 @@ func TestVotersStay(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			w := newTown(tt.hosts, tt.voters)
+			w := newZonedCluster(tt.hosts, tt.voters)
 			if tt.then != nil {
 				tt.then(w)
 			}

@@ -13,9 +13,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Promise is a server's word that it takes part in no other bootstrap of this
-// cluster than the one named by proposer and round. It is kept until the
-// proposer itself took that round back.
+// Promise is a server's commitment to take part in only one bootstrap, identified by
+// proposer and round. It is binding until the proposer withdraws that round.
 type Promise struct {
 	Proposer ServerID `json:"proposer"`
 	Round    uint64   `json:"round"`
@@ -35,15 +34,15 @@ type PromiseRequest struct {
 // PromiseReply is the answer to a PromiseRequest.
 type PromiseReply struct {
 	Granted bool     `json:"granted"`
-	Server  ServerID `json:"server"`  // who answers
+	Server  ServerID `json:"server"`  // the responding server
 	Address string   `json:"address"` // its Raft address, ip:port
-	Round   uint64   `json:"round"`   // that was granted
-	// Ledger says that a ledger exists already: the proposer must give up.
+	Round   uint64   `json:"round"`   // the round of the request
+	// Ledger is true if a ledger already exists. The proposer must then withdraw.
 	Ledger bool   `json:"ledger,omitempty"`
-	Reason string `json:"reason,omitempty"` // of a refusal
+	Reason string `json:"reason,omitempty"` // why the promise was refused
 }
 
-// promiseRecord is what is on the disk.
+// promiseRecord is the persistent state of Promises.
 type promiseRecord struct {
 	Held   *Promise `json:"held,omitempty"`
 	Rounds uint64   `json:"rounds"` // the newest round this server proposed
@@ -51,21 +50,21 @@ type promiseRecord struct {
 	HadMaster bool `json:"had_master,omitempty"`
 }
 
-// Promises keeps this server's promise. Every change is on the disk before
-// anybody learns of it. It lives in the log store, so it is lost with the
-// server and never without it.
+// Promises manages this server's bootstrap promise. Every change is saved before it
+// becomes visible. The record is kept in the log store, so it can only be lost
+// together with the server's ID.
 type Promises struct {
 	node   *Node
 	stable raft.StableStore
 	record atomic.Pointer[promiseRecord]
-	turn   chan struct{} // held while the record is being changed
+	lock   chan struct{} // held while the record is being changed
 }
 
-// ErrPromised is returned when this server's promise belongs to somebody else.
+// ErrPromised is returned when this server has already given a conflicting promise.
 var ErrPromised = errors.New("this server has voted in another bootstrap")
 
 func openPromises(n *Node) (*Promises, error) {
-	p := &Promises{node: n, stable: n.stores.stable, turn: make(chan struct{}, 1)}
+	p := &Promises{node: n, stable: n.stores.stable, lock: make(chan struct{}, 1)}
 	raw, err := getStable(p.stable, keyPromise)
 	if err != nil {
 		return nil, fmt.Errorf("read bootstrap vote: %w", err)
@@ -89,10 +88,10 @@ func (p *Promises) Held() (Promise, bool) {
 	return *rec.Held, true
 }
 
-// change rewrites the record. When ctx ends in the middle, the change may
-// still happen; whoever asked does not count on it then.
+// change updates and saves the record. If ctx ends first, the change may still
+// happen, so the caller must not rely on either outcome.
 func (p *Promises) change(ctx context.Context, decide func(promiseRecord) (promiseRecord, error)) error {
-	return p.inTurn(ctx, func(rec promiseRecord) (func() error, error) {
+	return p.withLock(ctx, func(rec promiseRecord) (func() error, error) {
 		next, err := decide(rec)
 		if err != nil {
 			return nil, err
@@ -111,27 +110,26 @@ func (p *Promises) change(ctx context.Context, decide func(promiseRecord) (promi
 	})
 }
 
-// inTurn looks at the record and then does one thing, while nobody else
-// changes the record. The turn lasts until the thing is done, even when ctx
-// ends before.
-func (p *Promises) inTurn(ctx context.Context, decide func(promiseRecord) (func() error, error)) error {
+// withLock locks the record, passes it to decide, and runs the function that decide
+// returns. The lock is held until that function has finished, even if ctx ends first.
+func (p *Promises) withLock(ctx context.Context, decide func(promiseRecord) (func() error, error)) error {
 	select {
-	case p.turn <- struct{}{}:
+	case p.lock <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("wait for bootstrap vote: %w: %w", haven.ErrUnavailable, ctx.Err())
 	}
 	act, err := decide(*p.record.Load())
 	if err != nil {
-		<-p.turn
+		<-p.lock
 		return err
 	}
 	done := make(chan error, 1)
 	started := p.node.calls.start(func() {
-		defer func() { <-p.turn }()
+		defer func() { <-p.lock }()
 		done <- act()
 	})
 	if !started {
-		<-p.turn
+		<-p.lock
 		return errBusy
 	}
 	select {
@@ -142,9 +140,9 @@ func (p *Promises) inTurn(ctx context.Context, decide func(promiseRecord) (func(
 	}
 }
 
-// Request answers a proposer on the host from, as the connection's certificate
-// names it; members are the hosts configured here. A granted reply is on the
-// disk. A refusal is a reply, not an error.
+// Request handles a proposer's request. from is the host in the connection's certificate,
+// and members are the locally configured hosts. A promise is saved before it is
+// returned. A refusal is a reply, not an error.
 func (p *Promises) Request(ctx context.Context, from haven.HostID, members []haven.HostID, req PromiseRequest) (PromiseReply, error) {
 	reply := PromiseReply{Server: p.node.id, Address: p.node.cfg.Address, Round: req.Round}
 	members = slices.Sorted(slices.Values(members))
@@ -171,8 +169,8 @@ func (p *Promises) Request(ctx context.Context, from haven.HostID, members []hav
 	return reply, nil
 }
 
-// grant gives the promise and saves it, unless another one is in the way: then
-// it returns why.
+// grant saves the promise, or returns the reason for refusing it if it conflicts with
+// an earlier one.
 func (p *Promises) grant(ctx context.Context, want Promise) (refused string, err error) {
 	err = p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
 		if rec.Held != nil && (rec.Held.Proposer != want.Proposer || rec.Held.Round > want.Round) {
@@ -187,7 +185,7 @@ func (p *Promises) grant(ctx context.Context, want Promise) (refused string, err
 	return "", err
 }
 
-// ledger says whether a ledger is known to exist, and how.
+// ledger reports whether a ledger is known to exist, and describes the evidence.
 func (p *Promises) ledger() (bool, string) {
 	if p.node.HasLedger() {
 		return true, "this server has a ledger"
@@ -209,7 +207,7 @@ func (p *Promises) noteMaster(ctx context.Context) error {
 	})
 }
 
-// propose promises this server to itself, in a new round unless it is in one.
+// propose starts a new round with this server's own promise, unless it already has a round open.
 func (p *Promises) propose(ctx context.Context) error {
 	return p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
 		if rec.Held != nil {
@@ -224,8 +222,8 @@ func (p *Promises) propose(ctx context.Context) error {
 	})
 }
 
-// withdraw ends this server's own round for ever: it will not bootstrap with
-// what was granted in it.
+// withdraw permanently ends this server's own round. The promises granted in it will
+// never be used.
 func (p *Promises) withdraw(ctx context.Context) error {
 	return p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
 		if rec.Held != nil && rec.Held.Proposer == p.node.id {
@@ -235,7 +233,7 @@ func (p *Promises) withdraw(ctx context.Context) error {
 	})
 }
 
-// release gives up a promise whose proposer says that it took the round back.
+// release drops a promise whose round the proposer has withdrawn.
 func (p *Promises) release(ctx context.Context, gone Promise) error {
 	return p.change(ctx, func(rec promiseRecord) (promiseRecord, error) {
 		if rec.Held != nil && *rec.Held == gone {
@@ -245,14 +243,13 @@ func (p *Promises) release(ctx context.Context, gone Promise) error {
 	})
 }
 
-// Withdrawn tells a host that holds a promise for this server whether the
-// round was taken back. It is true only when this server can never bootstrap
-// with it.
+// Withdrawn reports whether this server has withdrawn the round of the given promise.
+// It returns true only if this server can never bootstrap with that promise.
 func (p *Promises) Withdrawn(promise Promise) bool {
-	return p.tookBack(promise) && !p.node.HasLedger()
+	return p.withdrew(promise) && !p.node.HasLedger()
 }
 
-func (p *Promises) tookBack(promise Promise) bool {
+func (p *Promises) withdrew(promise Promise) bool {
 	rec := p.record.Load()
 	if promise.Proposer != p.node.id || promise.Round > rec.Rounds {
 		return false

@@ -129,7 +129,7 @@ type founder struct {
 	begun   []Server
 }
 
-// boot starts the process anew: all that is not on the disk is forgotten.
+// boot restarts the process, which keeps only what is on the disk.
 func (f *founder) boot(t *rapid.T) {
 	n := &Node{id: server(string(f.host), 1), cfg: Config{Cluster: "c", Address: string(f.host) + ":1", Log: testLog()}, calls: newCalls()}
 	n.stores = &stores{stable: f.stable}
@@ -141,8 +141,8 @@ func (f *founder) boot(t *rapid.T) {
 	f.node, f.replies = n, map[haven.HostID]PromiseReply{}
 }
 
-// Whatever hosts see of each other, whatever is lost, late, repeated or
-// forgotten, at most one cluster is begun. When all is well in the end, one is.
+// At most one cluster is bootstrapped, despite partial visibility, restarts and lost, late
+// or repeated messages. Exactly one is, once the faults end.
 func TestBootstrapOnce(t *testing.T) {
 	// Two proposers with a chance each are rare.
 	property.CheckRounds(t, 10, bootstrapOnce, nil)
@@ -173,7 +173,7 @@ func bootstrapOnce(t *rapid.T) {
 	}
 }
 
-// founding is the small world of the property test.
+// founding is the simulated cluster of the property test.
 type founding struct {
 	t        *rapid.T
 	expect   int
@@ -219,7 +219,7 @@ func (w *founding) step(f *founder, live []haven.HostID, arrives func(haven.Host
 		dropPromises(f.replies)
 		if held != (Promise{}) && held.Proposer != f.node.id && arrives(held.Proposer.Host()) {
 			p := w.find(held.Proposer.Host())
-			if p.begun == nil && p.node.promises.tookBack(held) {
+			if p.begun == nil && p.node.promises.withdrew(held) {
 				err = f.node.promises.release(ctx, held)
 			}
 		}
@@ -240,7 +240,7 @@ func (w *founding) step(f *founder, live []haven.HostID, arrives func(haven.Host
 	}
 }
 
-// ask delivers a request now or never, its answer too, and once more later.
+// ask sends a request. The request or its reply may be lost, and a duplicate arrives later.
 func (w *founding) ask(f, to *founder, want Promise, arrives func(haven.HostID) bool) {
 	deliver := func() (PromiseReply, bool) {
 		if to.begun != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// Survivor is a server that is to go on alone, as its disk has it.
+// Survivor describes the stored state of the server from which a cluster is recovered.
 type Survivor struct {
 	Server  ServerID
 	Index   uint64 // of its newest log entry
@@ -19,24 +19,22 @@ type Survivor struct {
 	Servers []Server // the newest configuration that it knows
 }
 
-// Recovery makes one server, which does not run, the only one of its cluster. It is for
-// a cluster that lost most of its voters for good. Everything that only they had is lost.
+// Recovery turns a stopped server into the only member of its cluster. It is for a cluster
+// that has permanently lost a majority of its voters. Entries that only they had are lost.
 type Recovery struct {
 	Cluster string
 	Host    haven.HostID
 	Address string // see Config
 	Log     *slog.Logger
 	Storage Storage
-	// Renew is given the state as this server has it, entries included that were never
-	// committed, and the index from which the log goes on. It returns the state to go on
-	// with. After an error nothing was changed.
+	// Renew receives this server's state, including uncommitted entries, and the next log
+	// index. It returns the state for the recovered cluster. If it fails, nothing is changed.
 	Renew func(s Survivor, next uint64, state []byte) ([]byte, error)
 }
 
-// Run carries the recovery out. The server has another id afterwards, and its log another
-// history: should lost voters return after all, they cannot count it as one of theirs, and
-// neither side takes up the other's log. Servers with a log of before have to SetAside
-// that log to take part. Run may be run again when it was cut off.
+// Run performs the recovery. It gives the server a new ID and its log a new history, so that
+// lost voters that return can neither count its vote nor exchange log entries with it. A
+// server with an old log must call SetAside to rejoin. An interrupted Run can be repeated.
 func (r Recovery) Run(fsm FSM) error {
 	s, err := r.Storage.open(obs.HCLog(r.Log))
 	if err != nil {
@@ -50,7 +48,7 @@ func (r Recovery) run(s *stores, fsm FSM) error {
 	if err != nil {
 		return err
 	}
-	if err := checkWhole(s); err != nil {
+	if err := checkStorage(s); err != nil {
 		return err
 	}
 	was := Survivor{Server: id}
@@ -75,7 +73,7 @@ func (r Recovery) run(s *stores, fsm FSM) error {
 // may never be committed. It is for display while there is no leader. It blocks while the disk does.
 func (n *Node) Replay(fsm FSM) error { return new(Survivor).replay(n.stores, fsm) }
 
-// replay applies the newest snapshot and every entry behind it.
+// replay applies the newest snapshot and every later entry.
 func (v *Survivor) replay(s *stores, fsm FSM) error {
 	snaps, err := s.snaps.List()
 	if err != nil {
@@ -115,16 +113,15 @@ func (v *Survivor) replay(s *stores, fsm FSM) error {
 			}
 		case raft.LogConfiguration:
 			v.Servers = convertServers(raft.DecodeConfiguration(l.Data))
-		default: // those of Raft itself
+		default: // Raft's internal entries
 		}
 		v.Index, v.Term = l.Index, l.Term
 	}
 	return nil
 }
 
-// write makes the new state the newest on the disk. The log before it is of the old
-// history, and goes last: a server that is cut off in between has both, and the newer
-// one counts.
+// write saves the new state as the newest snapshot, and then deletes the old log. If it
+// is interrupted in between, the snapshot takes precedence.
 func (r Recovery) write(s *stores, was Survivor, next uint64, state []byte) error {
 	id := newServerID(r.Host)
 	if err := s.stable.Set(keyServerID, []byte(id)); err != nil {
@@ -133,7 +130,7 @@ func (r Recovery) write(s *stores, was Survivor, next uint64, state []byte) erro
 	if err := s.stable.Set(keyHistory, []byte(newHistory())); err != nil {
 		return fmt.Errorf("save history: %w", err)
 	}
-	_, trans := raft.NewInmemTransport("") // it only writes addresses down
+	_, trans := raft.NewInmemTransport("") // only used to encode addresses
 	conf := raft.Configuration{Servers: []raft.Server{{
 		Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(joinAddress(id, r.Address)),
 	}}}

@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// keyAwaited is set in a storage that SetAside began. Such a server waits for the log of one
+// keyAwaited is set in a storage that SetAside created. Such a server waits for the log of one
 // history: it refuses the leaders of any other, and takes no part in a bootstrap.
 var keyAwaited = []byte("HavenAwaitsHistory")
 
@@ -81,7 +81,7 @@ func (d dirStorage) setAside(label string) (string, error) {
 func (m *MemStorage) setAside(label string) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.life++
+	m.generation++
 	m.aside = append(m.aside, &MemStorage{disk: m.disk, snaps: m.snaps, names: m.names})
 	m.disk, m.snaps = raft.NewInmemStore(), nil
 	return label, nil

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// diskWatch knows which operations on the log are under way, and since when.
+// diskWatch tracks the running operations on the log, and when each started.
 type diskWatch struct {
 	mu      sync.Mutex
 	next    uint64
@@ -39,7 +39,7 @@ func (w *diskWatch) do(op Op, f func() error) error {
 	delete(w.running, id)
 	report := w.onError
 	if op != OpWriteLog && op != OpWriteState {
-		report = nil // What is missing is an error of reading too.
+		report = nil // Only writes are reported: a read also fails for a missing entry.
 	} else {
 		w.lastErr = err
 	}
@@ -56,7 +56,7 @@ func (w *diskWatch) setOnError(f func(error)) {
 	w.onError = f
 }
 
-// oldest is the operation that has been under way for longest.
+// oldest returns the longest-running operation and its age, and the error of the last write.
 func (w *diskWatch) oldest(now time.Time) (op Op, age time.Duration, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -68,8 +68,8 @@ func (w *diskWatch) oldest(now time.Time) (op Op, age time.Duration, err error) 
 	return op, age, w.lastErr
 }
 
-// watch wraps the log and the stable store; snapshots are written beside
-// Raft's main loop and do not hold it up.
+// watch wraps the log store and the stable store. Snapshots are not watched, because
+// they are written outside Raft's main loop and cannot block it.
 func (w *diskWatch) watch(s *stores) *stores {
 	return &stores{log: watchedLog{s.log, w}, stable: watchedStable{s.stable, w}, snaps: s.snaps, close: s.close}
 }
@@ -114,24 +114,22 @@ func (s watchedStable) SetUint64(key []byte, value uint64) error {
 	})
 }
 
-// errTermUnsaved marks the failed write that Raft answers with a panic.
+// errTermUnsaved marks a failed write of the term, on which Raft would panic.
 var errTermUnsaved = errors.New("cannot save the new term")
 
-// selfCheck makes the leader prove, at every other CheckEvery, that it can still
-// commit. Heartbeats do not prove it: they are sent beside the log, and a
-// leader whose disk hangs keeps its followers quiet for ever. Each proof is a write to
-// the disks of all voters.
+// selfCheck makes the leader commit a barrier at every second CheckEvery, which writes to
+// the disks of all voters. Heartbeats bypass the log, so without this check a leader
+// whose disk hangs would prevent an election indefinitely.
 //
-// A leader fails when an operation on its own disk hangs for CheckDeadline, or
-// when it has tried to commit for three times as long whatever the reason: then
-// its followers' disks or Raft itself are stuck, and another leader may do
-// better. CheckDeadline is several leases long: a disk that is only slow costs
-// less than a change of master.
+// The leader fails if an operation on its own disk hangs for CheckDeadline. It also fails
+// if it cannot commit for three times as long: then the followers' disks or Raft itself
+// are stuck, and another leader may do better. CheckDeadline is several leases long,
+// because a disk that is merely slow does less harm than a change of master.
 func (n *Node) selfCheck(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.CheckEvery)
 	defer tick.Stop()
 	var term uint64
-	var due time.Time // from when on a barrier has to be committed
+	var due time.Time // when the next barrier is due
 	answers := make(chan selfCheckAnswer, 1)
 	waiting := false
 	for {

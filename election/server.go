@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ServerID names one Raft server: a host and one life of its data directory,
-// as in "kvm-01/5f0c3a9be2d41788". It is drawn when the directory is created.
+// ServerID identifies a Raft server by its host and a random suffix, as in
+// "kvm-01/5f0c3a9be2d41788". A new data directory gets a new suffix.
 type ServerID string
 
 func newServerID(host haven.HostID) ServerID {
@@ -21,8 +21,8 @@ func newServerID(host haven.HostID) ServerID {
 
 // Host is the host that the server is on, or "" when the id is malformed.
 func (s ServerID) Host() haven.HostID {
-	host, life, ok := strings.Cut(string(s), "/")
-	if !ok || len(life) != 16 {
+	host, suffix, ok := strings.Cut(string(s), "/")
+	if !ok || len(suffix) != 16 {
 		return ""
 	}
 	id, err := haven.ParseHostID(host)
@@ -46,8 +46,8 @@ type Server struct {
 	Voter   bool     `json:"voter"`
 }
 
-// In Raft's configuration and messages an address is ID@ip:port, so that
-// whoever connects to it can say which server is meant.
+// joinAddress returns ID@ip:port, the address form used inside Raft, so that the
+// dialer can name the server that it expects.
 func joinAddress(id ServerID, addr string) string { return string(id) + "@" + addr }
 
 func splitAddress(s string) (ServerID, string, error) {

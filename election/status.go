@@ -25,7 +25,7 @@ type Status struct {
 	Servers       []ServerStatus `json:"servers"`
 	// Store is the vote of a store, which is not among the Servers.
 	Store StoreStatus `json:"store,omitzero"`
-	// LeaderContactMS is how long ago a follower heard of its leader.
+	// LeaderContactMS is the time since a follower last heard from its leader.
 	LeaderContactMS int64      `json:"leader_contact_ms"`
 	Disk            DiskStatus `json:"disk"`
 	// Promise is what this server promised about a bootstrap, if anything.
@@ -41,8 +41,8 @@ type ServerStatus struct {
 	Self      bool         `json:"self"`
 	ContactMS int64        `json:"contact_ms"` // age of its last acknowledgement
 	LastIndex uint64       `json:"last_index,omitempty"`
-	// BehindMS is for how long it has not had all that is committed. One that
-	// answers heartbeats and stays behind has a hung disk.
+	// BehindMS is how long the server has lacked committed entries. A server that
+	// answers heartbeats but stays behind has a hung disk.
 	BehindMS int64 `json:"behind_ms"`
 }
 
@@ -62,7 +62,7 @@ func (n *Node) servers() []Server {
 	return convertServers(f.Configuration())
 }
 
-// Votes says whether this server votes in the newest configuration that it has.
+// Votes reports whether this server votes in the newest configuration that it has.
 func (n *Node) Votes() bool {
 	return slices.ContainsFunc(n.raft.GetConfiguration().Configuration().Servers, func(s raft.Server) bool {
 		return ServerID(s.ID) == n.id && s.Suffrage == raft.Voter

@@ -17,13 +17,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Storage keeps what a server must not forget: DirStorage, MemStorage, or one
-// of them with faults.
+// Storage holds a server's persistent state. See DirStorage, MemStorage and WithFaults.
 type Storage interface {
 	open(log hclog.Logger) (*stores, error)
 }
 
-// stores is one opening of a Storage.
+// stores is an open Storage.
 type stores struct {
 	log    raft.LogStore
 	stable raft.StableStore
@@ -34,8 +33,8 @@ type stores struct {
 const (
 	// lockTimeout bounds the wait for another process that has the log open.
 	lockTimeout = 5 * time.Second
-	// snapshotsKept is one more than needed, for the case that the newest
-	// one turns out to be unreadable.
+	// snapshotsKept includes older snapshots as a fallback, in case the newest is
+	// unreadable.
 	snapshotsKept = 3
 	// logCacheSize is how many of the newest entries are served to followers
 	// without reading the disk.
@@ -44,9 +43,8 @@ const (
 
 type dirStorage string
 
-// DirStorage keeps everything below the directory path, which is created when
-// missing: log.db (bbolt) and snapshots/. Opening it blocks while the disk
-// does.
+// DirStorage keeps log.db (bbolt) and snapshots/ in the directory path, which is
+// created if missing. Opening it blocks if the disk hangs.
 func DirStorage(path string) Storage { return dirStorage(path) }
 
 func (d dirStorage) open(log hclog.Logger) (*stores, error) {
@@ -57,7 +55,7 @@ func (d dirStorage) open(log hclog.Logger) (*stores, error) {
 		Path: filepath.Join(string(d), "log.db"),
 		BoltOptions: &bbolt.Options{
 			Timeout:        lockTimeout,
-			NoFreelistSync: true, // Less to write for each entry; it is rebuilt at opening.
+			NoFreelistSync: true, // Saves a write per entry; bbolt rebuilds the list on open.
 			FreelistType:   bbolt.FreelistMapType,
 		},
 	})
@@ -75,8 +73,8 @@ func (d dirStorage) open(log hclog.Logger) (*stores, error) {
 	return &stores{log: cache, stable: db, snaps: snaps, close: db.Close}, nil
 }
 
-// openSnapshots also removes what a crash left of unfinished snapshots, which
-// Raft never does.
+// openSnapshots opens the snapshot store and removes unfinished snapshots left by a
+// crash, which Raft never does.
 func openSnapshots(dir string, log hclog.Logger) (raft.SnapshotStore, error) {
 	snaps, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotsKept, log)
 	if err != nil {
@@ -97,7 +95,7 @@ func openSnapshots(dir string, log hclog.Logger) (raft.SnapshotStore, error) {
 	return snaps, nil
 }
 
-// Keys of ours in the stable store, beside Raft's own.
+// Haven's keys in the stable store.
 var (
 	keyServerID = []byte("HavenServerID")
 	keyCluster  = []byte("HavenCluster")
@@ -105,14 +103,14 @@ var (
 	keyHistory  = []byte("HavenHistory")
 )
 
-// Keys of Raft's, as its sources name them. They are read to see whether a
-// bootstrap was cut off in the middle.
+// Raft's unexported keys in the stable store, which are read to detect an interrupted
+// bootstrap.
 var (
 	keyCurrentTerm  = []byte("CurrentTerm")
 	keyLastVoteTerm = []byte("LastVoteTerm")
 )
 
-// getStable reads a key; what is missing is nil.
+// getStable returns the value of a key, or nil if it is missing.
 func getStable(s raft.StableStore, key []byte) ([]byte, error) {
 	b, err := s.Get(key)
 	if err != nil && err.Error() != "not found" { // Raft itself compares this text.
@@ -129,7 +127,7 @@ func getStableUint64(s raft.StableStore, key []byte) (uint64, error) {
 	return v, nil
 }
 
-// loadServerID reads the server's id, or draws one for a new directory.
+// loadServerID reads the server's ID, or generates one for a new directory.
 func loadServerID(s *stores, cluster string, host haven.HostID) (ServerID, error) {
 	raw, err := getStable(s.stable, keyServerID)
 	if err != nil {
@@ -166,7 +164,7 @@ func loadServerID(s *stores, cluster string, host haven.HostID) (ServerID, error
 	return id, nil
 }
 
-// logRange tells the first and the last index of the log.
+// logRange returns the first and the last index of the log.
 func (s *stores) logRange() (first, last uint64, err error) {
 	if first, err = s.log.FirstIndex(); err != nil {
 		return 0, 0, fmt.Errorf("read first log index: %w", err)
@@ -177,9 +175,9 @@ func (s *stores) logRange() (first, last uint64, err error) {
 	return first, last, nil
 }
 
-// checkWhole looks for damage that Raft would answer with a panic, and mends
-// a bootstrap that was cut off between its two writes.
-func checkWhole(s *stores) error {
+// checkStorage detects damage on which Raft would panic, and undoes a bootstrap that
+// was interrupted between its two writes.
+func checkStorage(s *stores) error {
 	snaps, err := s.snaps.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
@@ -202,9 +200,8 @@ func checkWhole(s *stores) error {
 	if err != nil {
 		return fmt.Errorf("read last vote: %w", err)
 	}
-	// Raft's bootstrap writes term 1, then the first entry. Term 1 with no
-	// entry and no vote is worth nothing to anybody, and would make Raft
-	// refuse to bootstrap for ever.
+	// Raft's bootstrap writes term 1, then the first entry. Term 1 without an entry or a
+	// vote is safe to reset, and would otherwise block every later bootstrap.
 	if term == 1 && voted == 0 {
 		if err := s.stable.SetUint64(keyCurrentTerm, 0); err != nil {
 			return fmt.Errorf("undo unfinished bootstrap: %w", err)

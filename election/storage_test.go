@@ -223,7 +223,7 @@ func TestDirStorage(t *testing.T) {
 	_ = db.Close()
 }
 
-// deafStream is a network on which nobody is.
+// deafStream is a Stream without peers.
 type deafStream struct{ done chan struct{} }
 
 func (s deafStream) Accept() (net.Conn, haven.HostID, error) {
@@ -244,8 +244,7 @@ func (s deafStream) Close() error {
 	return nil
 }
 
-// What is left of a dead agent cannot write any more, and a snapshot that was
-// cut off is not seen.
+// A crashed agent's handle cannot write, and an unfinished snapshot is not listed.
 func TestMemStorage(t *testing.T) {
 	m := NewMemStorage()
 	old, err := m.open(nil)

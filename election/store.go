@@ -23,7 +23,7 @@ const (
 // StoreDevice is the part of a store that holds its vote. Calls come one at a time, and return soon
 // after their context ends.
 type StoreDevice interface {
-	// ReadBlocks reads past every cache.
+	// ReadBlocks reads from the storage, bypassing all caches.
 	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
 	// WriteBlocks returns when the data is durable. After an error it may still arrive.
 	WriteBlocks(ctx context.Context, first int, data []byte) error
@@ -80,7 +80,7 @@ type storeVoter struct {
 	n   *Node
 	ctx context.Context // ends with the node
 
-	turn     chan struct{}          // its holder owns the fields up to mu
+	lock     chan struct{}          // a lock for the fields from here to mu
 	devices  map[string]StoreDevice // by place
 	wantedAt time.Time              // when a device was last needed for anything but the seat
 	// The seat stays open if its store or key leaves the settings, until the vote is removed.
@@ -94,18 +94,18 @@ type storeVoter struct {
 }
 
 func newStoreVoter(ctx context.Context, n *Node) *storeVoter {
-	return &storeVoter{n: n, ctx: ctx, turn: make(chan struct{}, 1), devices: map[string]StoreDevice{}}
+	return &storeVoter{n: n, ctx: ctx, lock: make(chan struct{}, 1), devices: map[string]StoreDevice{}}
 }
 
-func (v *storeVoter) inTurn(timeout time.Duration, f func(context.Context) error) error {
+func (v *storeVoter) withLock(timeout time.Duration, f func(context.Context) error) error {
 	waiting, stop := context.WithTimeout(v.ctx, v.n.cfg.RPCTimeout)
 	defer stop()
 	select {
-	case v.turn <- struct{}{}:
+	case v.lock <- struct{}{}:
 	case <-waiting.Done():
 		return errors.New("an earlier operation on the store has not ended")
 	}
-	defer func() { <-v.turn }()
+	defer func() { <-v.lock }()
 	ctx, cancel := context.WithTimeout(v.ctx, timeout)
 	defer cancel()
 	return f(ctx)
@@ -113,7 +113,7 @@ func (v *storeVoter) inTurn(timeout time.Duration, f func(context.Context) error
 
 // use runs an operation that ends with a read of the other record, and returns both records.
 func (v *storeVoter) use(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
-	err = v.inTurn(v.n.cfg.RPCTimeout, func(ctx context.Context) error {
+	err = v.withLock(v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		err := v.open(ctx, id)
 		if err == nil {
 			err = f(ctx, v.seat)
@@ -175,7 +175,7 @@ func (v *storeVoter) device(s Store) (StoreDevice, error) {
 	return v.devices[s.Place], nil
 }
 
-// release closes all devices, except that of the given vote. The caller has the turn.
+// release closes all devices, except that of the given vote. The caller holds v.lock.
 func (v *storeVoter) release(keep ServerID) {
 	if keep != v.id {
 		v.id, v.store, v.seat = "", Store{}, nil
@@ -194,11 +194,11 @@ func (v *storeVoter) release(keep ServerID) {
 // releaseIdle closes the devices that are no longer used, so that their stores can be unmounted.
 func (v *storeVoter) releaseIdle(keep ServerID) {
 	select {
-	case v.turn <- struct{}{}:
+	case v.lock <- struct{}{}:
 		if time.Since(v.wantedAt) > storeWriteEvery {
 			v.release(keep)
 		}
-		<-v.turn
+		<-v.lock
 	default:
 	}
 }
@@ -215,8 +215,8 @@ func (v *storeVoter) nextLane(above uint64) (uint64, error) {
 // create makes a new vote on a store. The result has the store's name as its address.
 func (v *storeVoter) create(s Store) (Server, error) {
 	keys, id := v.n.cfg.StoreKeys(), ServerID(storePrefix+rand.Text())
-	// To create a file takes many more requests than to use it.
-	err := v.inTurn(2*v.n.cfg.RPCTimeout, func(ctx context.Context) error {
+	// Creating a file takes many more requests than using it.
+	err := v.withLock(2*v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		if len(keys) == 0 {
 			return errors.New("this host has no gossip key")
 		}

@@ -59,14 +59,14 @@ func (t *transport) appendToStore(id ServerID, args *raft.AppendEntriesRequest, 
 	return err
 }
 
-// preVote refuses while the other server leads with the store's vote, so that a cut cable leaves the
-// master where it is. If that server has died with entries that this one lacks, they are replayed first.
+// preVote refuses while the other server leads with the store's vote, so that a network partition does not
+// move the master. If that server has died with entries that this one lacks, they are replayed first.
 func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) (granted bool, storeTerm uint64, err error) {
 	if v.standsAside() {
 		return false, 0, nil
 	}
 	state, err := v.use(id, readSeat)
-	var firstPulseDue time.Time // of a leader that has only just lost this server
+	var firstPulseDue time.Time // when a leader that has just lost contact must have written to the store
 	if slack := v.slack(); slack > 0 {
 		firstPulseDue = v.n.raft.LastContact().Add(slack)
 	}
@@ -89,8 +89,8 @@ func (v *storeVoter) preVote(id ServerID, term uint64, last storevote.Position) 
 // without I/O is harmless: it covers only entries that are committed already, and Verify does not count it.
 // The call waits instead of failing, because Raft backs off for up to ten seconds after errors.
 func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Position) (uint64, error) {
-	begun, patience := time.Now(), v.n.cfg.Lease/3
-	for wait := time.Millisecond; ; wait = min(2*wait, patience/4) {
+	begun, hostWait := time.Now(), v.n.cfg.Lease/3
+	for wait := time.Millisecond; ; wait = min(2*wait, hostWait/4) {
 		hostsAnswer, lead := v.hostsAnswer()
 		if server, _ := findStore(v.n.servers()); !lead.Self || lead.Term != term || server.ID != id {
 			return 0, errNoSeat
@@ -101,7 +101,7 @@ func (v *storeVoter) acknowledge(id ServerID, term uint64, last storevote.Positi
 		if last.Index == 0 && (hostsAnswer || v.extendsLease(term)) {
 			return term, nil
 		}
-		if (!hostsAnswer || time.Since(begun) >= patience) && !v.standsAside() {
+		if (!hostsAnswer || time.Since(begun) >= hostWait) && !v.standsAside() {
 			if storeTerm, err := v.append(id, term, last); err == nil {
 				return storeTerm, nil
 			}

@@ -10,14 +10,14 @@ import (
 	"github.com/haven-ha/haven/election/internal/storevote"
 )
 
-// No host may fail while the vote moves to another store, so it moves only for a lasting reason.
+// The cluster tolerates no host failure while the vote moves to another store, so only a lasting problem moves it.
 const (
 	// moveStoreAfter is how long a store must fail for either host, or be too slow for the leader.
 	moveStoreAfter = 30 * time.Second
 	// successorWorksFor is how long the next store must have been shared. A host that returns
 	// has written to the present vote by then.
 	successorWorksFor = storeWriteEvery
-	// betterStoreWorksFor takes its place if the present vote works.
+	// betterStoreWorksFor is how long a better-ranked store must have been shared to replace one that works.
 	betterStoreWorksFor = 5 * time.Minute
 	// avoidStoreFor is how long a store that failed is only the last resort.
 	avoidStoreFor = time.Hour
@@ -99,7 +99,7 @@ func (c *storeChoice) candidates(now time.Time, stores []Store, present string, 
 	return append(good, lastResort...)
 }
 
-// health creates a spare vote if one is wanted and due.
+// health returns the state of the store's vote for PlanVoters. It creates a spare vote if one is needed.
 func (v *storeVoter) health(c VoterConfig, wanted bool, choice *storeChoice) StoreHealth {
 	now, w := time.Now(), v.current()
 	server, votes := findStore(c.Servers)

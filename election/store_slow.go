@@ -15,7 +15,7 @@ import (
 
 // storeSpeed is how long the latest tests of the vote took.
 type storeSpeed struct {
-	read   time.Duration // which is all that a verification needs
+	read   time.Duration // one read, which is all that a verification needs
 	commit time.Duration // a write and a read; a vote needs one more read
 }
 
@@ -48,8 +48,8 @@ func (v *storeVoter) slowCommit() time.Duration {
 	return min(took, v.n.cfg.storeLimits().commit)
 }
 
-// slack returns how long a leader may need from one pulse to the next on a slow store, or 0 on a fast one.
-// That is a pause, a tick of watch, two operations that come first, and the pulse itself.
+// slack returns the longest expected gap between a leader's liveness writes (Seat.Pulse) on a slow store, or 0
+// on a fast one. It covers a pause, a tick of watch, two queued operations, and the write itself.
 func (v *storeVoter) slack() time.Duration {
 	took := v.slowCommit()
 	if took == 0 {
@@ -58,7 +58,7 @@ func (v *storeVoter) slack() time.Duration {
 	return v.n.cfg.Heartbeat + 4*took
 }
 
-// electionTimeout leaves time for a vote, and for one operation that comes first.
+// electionTimeout leaves time for a vote, and for one operation queued before it.
 func (v *storeVoter) electionTimeout() time.Duration { return v.n.cfg.Election + 3*v.slowCommit() }
 
 // hostsAnswer reports whether this leader has lately had a majority without the store.

@@ -19,7 +19,7 @@ type StoreStatus struct {
 	Usable bool   `json:"usable"`
 	Error  string `json:"error,omitempty"`
 	// OtherError says why the other server could not lead with the vote. It comes from the store, so
-	// it is also known during a cut cable, but only while Usable is set.
+	// it is also known during a network partition, but only while Usable is set.
 	OtherError string `json:"other_error,omitempty"`
 	// OtherLeads is set while the other server leads with the store's vote, so without this one.
 	OtherLeads bool `json:"other_leads,omitempty"`
@@ -29,7 +29,7 @@ type StoreStatus struct {
 	Delay time.Duration `json:"delay_ns,omitempty"`
 }
 
-// storeView is what the latest operations showed.
+// storeView holds the results of the latest operations on the store's vote.
 type storeView struct {
 	id    ServerID
 	state storevote.State
@@ -42,8 +42,8 @@ type storeView struct {
 	wrote, otherWrote time.Time
 	// asideUntil is how long this server does not use the vote; see StandAside.
 	asideUntil time.Time
-	// otherAliveUntil is how long the other server's last pulse keeps this one from the vote. pulsed is
-	// false if it was only read, and not seen to advance.
+	// otherAliveUntil is the time until which the other server is assumed to lead, because its Pulse
+	// counter advanced. pulsed is false if the counter was only read, and not seen to advance.
 	otherAliveUntil time.Time
 	pulsed          bool
 	// unreplayable is the end of a journal that this server cannot catch up from.
@@ -59,7 +59,7 @@ const (
 	storeReadEvery  = time.Second
 	storeWriteEvery = 10 * time.Second
 	maxSlowTests    = 3
-	// failoverOperations is about how many commits' time an election and the restart of a VM need.
+	// failoverOperations estimates the duration of an election and a VM restart, in commits.
 	failoverOperations = 30
 )
 
@@ -75,7 +75,7 @@ func (v *storeVoter) update(f func(*storeView)) {
 	f(&v.view)
 }
 
-// observe records the result of an operation. The caller has the turn.
+// observe records the result of an operation. The caller holds v.lock.
 func (v *storeVoter) observe(id ServerID, state storevote.State, err error) {
 	now := time.Now()
 	outdated := err == nil && v.outdated()
@@ -209,7 +209,7 @@ func (w storeView) otherError(timeout time.Duration, matched uint64) string {
 	return ""
 }
 
-// StandAside makes this server do without the store's vote for a while. If it leads alone, the other host can then take over.
+// StandAside stops this server from using the store's vote for at least d. If it leads alone, the other host can then take over.
 func (n *Node) StandAside(d time.Duration) {
 	d += 3 * n.store.slack()
 	n.store.update(func(w *storeView) { w.asideUntil = time.Now().Add(d) })

@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Raft restores a state on the leader first, as a snapshot that nobody has agreed to. When that
-// leader falls before a majority has it, the next one writes other entries in its place, and Raft
-// cannot take a snapshot back: such a stray server would refuse the log for thousands of entries,
-// or apply it to a state that is not the others'. So it says what it is, and is sent the state whole.
+// Raft restores a state on the leader first, as an uncommitted snapshot. If that leader is deposed
+// before a majority has the snapshot, its successor writes other entries at those indexes. Raft cannot
+// undo a snapshot, so the old leader becomes a stray server: it would reject thousands of entries, or
+// apply them to a diverged state. It therefore answers with errStray, and the leader sends it a snapshot.
 
-// errStray crosses the network as its text.
+// errStray is sent over the network and recognized by its text.
 var errStray = errors.New("this server has a restored state that was never committed")
 
-// newestSnapshot is the place in the log of the newest snapshot that was opened.
+// newestSnapshot is the log position of the newest snapshot that was opened.
 type newestSnapshot struct {
 	mu          sync.Mutex
 	index, term uint64
@@ -39,14 +39,14 @@ func (s *newestSnapshot) is(index, term uint64) bool {
 	return index == s.index && term == s.term
 }
 
-// contradicts says whether a log with these entries cannot have led to the snapshot: terms never fall.
+// contradicts reports whether the entries conflict with the snapshot, given that terms never decrease along a log.
 func (s *newestSnapshot) contradicts(entries []*raft.Log) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(entries, func(l *raft.Log) bool { return l.Index <= s.index && l.Term > s.term })
 }
 
-// strays returns the answer to a request that shows this server to be stray; else nil.
+// strays returns a rejection if the request shows that this server is stray, and nil otherwise.
 func (n *Node) strays(command any) *raft.AppendEntriesResponse {
 	if q, ok := command.(*raft.AppendEntriesRequest); ok && n.snapshot.contradicts(q.Entries) {
 		return &raft.AppendEntriesResponse{LastLog: n.raft.LastIndex()}
@@ -54,16 +54,16 @@ func (n *Node) strays(command any) *raft.AppendEntriesResponse {
 	return nil
 }
 
-// fetchStrays brings stray servers back, until the context ends. They tell of themselves again
-// for as long as that has not happened.
-func (n *Node) fetchStrays(ctx context.Context) {
+// repairStrays makes Raft send a snapshot to stray servers, until ctx ends. It need not retry,
+// because a stray server keeps answering with errStray.
+func (n *Node) repairStrays(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case last := <-n.trans.strays:
 			if n.raft.AppliedIndex() <= last {
-				continue // Raft takes no snapshot for the end of a log that is longer.
+				continue // The snapshot must reach beyond the end of the stray server's log.
 			}
 			err := n.calls.do(ctx, func() error { return n.compact(last) })
 			n.cfg.Log.Warn("a server has a restored state that was never committed; replacing it with the master's snapshot", "index", last, "error", err)
@@ -71,8 +71,8 @@ func (n *Node) fetchStrays(ctx context.Context) {
 	}
 }
 
-// compact puts a snapshot in the place of the log up to an index, so that Raft sends that to
-// whoever needs one of these entries.
+// compact takes a snapshot and deletes the log up to the given index, so that Raft sends the
+// snapshot to any server that needs those entries.
 func (n *Node) compact(upTo uint64) error {
 	if err := n.raft.Snapshot().Error(); err != nil {
 		return fmt.Errorf("take snapshot: %w", err)

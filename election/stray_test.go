@@ -10,26 +10,26 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/property"
 )
 
-// drawLog continues a log, whose terms never fall.
+// drawLog appends random entries to a log, with terms that never decrease.
 func drawLog(t *rapid.T, from []*raft.Log, term uint64, name string) []*raft.Log {
 	log := append([]*raft.Log{}, from...)
-	for _, rise := range rapid.SliceOfN(rapid.SampledFrom([]uint64{0, 0, 0, 1}), 1, 8).Draw(t, name) {
-		term += rise
+	for _, setUptime := range rapid.SliceOfN(rapid.SampledFrom([]uint64{0, 0, 0, 1}), 1, 8).Draw(t, name) {
+		term += setUptime
 		log = append(log, &raft.Log{Index: uint64(len(log) + 1), Term: term})
 	}
 	return log
 }
 
-// TestStrayTwin guards P7. Its twin knows the truth: a server is stray when its newest snapshot is not
-// at a place of the leader's log. No other one is called so, whatever it has opened and is sent; and
-// one that is, is found by each request with an entry that a later leader wrote in its snapshot's place.
-func TestStrayTwin(t *testing.T) {
+// P7: by the reference definition, a server is stray if its newest snapshot is not a position in the
+// leader's log. No other server may be reported as stray. A stray one must be detected by every request
+// with an entry that a later leader wrote within the range of its snapshot.
+func TestStrayDetectionMatchesReference(t *testing.T) {
 	found := 0
 	check := func(t *rapid.T) {
 		agreed := drawLog(t, nil, 1, "agreed")
 		fell := agreed[len(agreed)-1].Term
 		log := drawLog(t, agreed, fell+1, "written by later leaders")
-		// A leader restores above all that it has, in its own term, and falls.
+		// A leader restores a state beyond the end of its log, in its own term, and is deposed.
 		restored := &raft.Log{Index: uint64(len(agreed) + rapid.IntRange(1, 12).Draw(t, "above")), Term: fell}
 		// Snapshots are opened in any order: an old one, too, to be sent or to fall back on.
 		opened := rapid.SliceOfN(rapid.SampledFrom(append(slices.Clip(agreed), restored, restored, log[len(log)-1])), 0, 4).Draw(t, "opened")

@@ -17,12 +17,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Stream carries Raft's connections. Both ends know the host at the other end
-// for certain, by its certificate.
+// Stream provides Raft's connections. Both ends authenticate the other host by its
+// certificate.
 type Stream interface {
-	// Accept waits for a connection and tells which host made it.
+	// Accept waits for a connection and returns it with the remote host.
 	Accept() (net.Conn, haven.HostID, error)
-	// Dial connects to addr and fails unless host is there.
+	// Dial connects to addr, and fails unless the peer is the given host.
 	Dial(ctx context.Context, host haven.HostID, addr string) (net.Conn, error)
 	// Close ends Accept.
 	Close() error
@@ -38,10 +38,9 @@ const (
 
 var errMisdirected = errors.New("raft connection is not meant for this server")
 
-// hello is the first message on every Raft connection. Raft's own messages say
-// who sends them and not to whom: without it, a host that lost its disk would
-// answer for the server it once was, and entries and votes would be counted
-// that no disk holds.
+// hello is the first message on every Raft connection. Raft's own messages name their
+// sender but not their recipient. Without hello, a host that has lost its disk would
+// answer for its former server, and Raft would count entries and votes that no disk holds.
 type hello struct {
 	Cluster string   `json:"cluster"`
 	From    ServerID `json:"from"`
@@ -78,8 +77,8 @@ func readHello(r io.Reader) (hello, error) {
 	return h, nil
 }
 
-// streamLayer makes a raft.StreamLayer of a Stream. It keeps all open
-// connections, so that closing it ends every request that is under way.
+// streamLayer adapts a Stream to raft.StreamLayer. It tracks all open connections, so
+// that Close aborts every request in flight.
 type streamLayer struct {
 	stream    Stream
 	cluster   string
@@ -115,8 +114,8 @@ func (l *streamLayer) Accept() (net.Conn, error) {
 	return in, nil
 }
 
-// Dial connects to a server named as ID@ip:port. The host's configured address
-// goes before the one in Raft's configuration, which may be older.
+// Dial connects to a server given as ID@ip:port. The host's configured address takes
+// precedence over the one in Raft's configuration, which may be older.
 func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	id, addr, err := splitAddress(string(address))
 	if err != nil {
@@ -176,7 +175,7 @@ func (l *streamLayer) disown(conn net.Conn) {
 	delete(l.conns, conn)
 }
 
-// Close cuts all connections. It may be called again.
+// Close closes all connections. It is idempotent.
 func (l *streamLayer) Close() error {
 	l.mu.Lock()
 	l.closed = true
@@ -188,20 +187,20 @@ func (l *streamLayer) Close() error {
 	l.mu.Unlock()
 	err := l.stream.Close()
 	for _, c := range conns {
-		cut(c)
+		closeRaw(c)
 	}
 	return err
 }
 
-// cut closes a connection without the goodbye of TLS, which may wait.
-func cut(conn net.Conn) {
+// closeRaw closes a connection without a TLS close_notify, which may block.
+func closeRaw(conn net.Conn) {
 	if t, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = t.NetConn()
 	}
 	_ = conn.Close()
 }
 
-// ownedConn is forgotten by its layer when it is closed.
+// ownedConn removes itself from its streamLayer when it is closed.
 type ownedConn struct {
 	net.Conn
 	layer *streamLayer
@@ -209,12 +208,12 @@ type ownedConn struct {
 
 func (c *ownedConn) Close() error {
 	c.layer.disown(c.Conn)
-	cut(c.Conn)
+	closeRaw(c.Conn)
 	return nil
 }
 
-// inbound reads and checks the greeting with its first Read, which Raft does
-// in a goroutine of the connection's own: a silent peer holds nobody up.
+// inbound verifies the hello message in its first Read. Raft reads each connection in
+// its own goroutine, so a peer that sends nothing does not block Accept.
 type inbound struct {
 	ownedConn
 	peer    haven.HostID

@@ -13,7 +13,7 @@ import (
 // own, where damage crashes the process. A file that cannot be opened is left to Open.
 func VerifyDir(dir string) (err error) {
 	path := filepath.Join(dir, "log.db")
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // The file is mapped, and may be cut off.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // The file is memory-mapped, and may be truncated.
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("the Raft log %s is damaged (%v)", path, cause)

@@ -9,29 +9,29 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// VoterPolicy rules how the leader chooses voters.
+// VoterPolicy configures how the leader chooses voters. The comments give the defaults.
 type VoterPolicy struct {
-	Max    int           // most voters, odd: 5
-	Stable time.Duration // how long a host must have been alive to be taken in: 10 s
-	// DeadAfter is how long a voter may be silent to the leader before it is
-	// replaced: 5 s. A short stall must not cost a change of voters.
+	Max    int           // maximum number of voters, odd: 5
+	Stable time.Duration // how long a host must have been alive to be added: 10 s
+	// DeadAfter is how long a voter may fail to answer the leader before it is
+	// replaced: 5 s. A short stall must not cause a change of voters.
 	DeadAfter time.Duration
-	// StuckAfter is how long a voter may answer without taking new entries
-	// before it counts as dead too: 30 s. Its disk hangs.
+	// StuckAfter is how long a voter may answer without accepting new entries, as
+	// with a hanging disk, before it also counts as dead: 30 s.
 	StuckAfter time.Duration
-	// StageFor is how long a server may take to get the log before another
-	// one gets the chance: 5 min.
+	// StageFor is how long a non-voter may take to catch up before another host is
+	// tried: 5 min.
 	StageFor time.Duration
-	// ShrinkAfter is how long a leader must have led before it takes the vote
-	// from a living server to make the number odd, and how long two voters must
-	// have been dead before they go without successors: 30 s.
+	// ShrinkAfter is how long a leader must have led before it removes a live voter
+	// to make the number odd, and how long two voters must have been dead before
+	// they are removed without replacement: 30 s.
 	ShrinkAfter time.Duration
 	// ImproveAfter is how long a leader must have led, and a host must have been
-	// well, before it takes the place of a voter that is well too: 5 min.
+	// alive, before that host replaces a healthy voter: 5 min.
 	ImproveAfter time.Duration
 }
 
-// DefaultVoterPolicy gives the numbers above.
+// DefaultVoterPolicy returns the defaults documented in VoterPolicy.
 func DefaultVoterPolicy() VoterPolicy {
 	return VoterPolicy{
 		Max: MaxVoters, Stable: 10 * time.Second, DeadAfter: 5 * time.Second,
@@ -40,11 +40,11 @@ func DefaultVoterPolicy() VoterPolicy {
 	}
 }
 
-// VoterConfig is the Raft configuration as the leader has it.
+// VoterConfig is the leader's view of the Raft configuration.
 type VoterConfig struct {
 	Self    ServerID // the leader
-	Index   uint64   // of the configuration, for comparing before a change
-	Settled bool     // it is committed
+	Index   uint64   // log index of the configuration, to detect a concurrent change
+	Settled bool     // the configuration is committed
 	Servers []Server
 }
 
@@ -52,26 +52,25 @@ type VoterConfig struct {
 type HostHealth struct {
 	Server  ServerID // its Raft server now; empty when not known
 	Address string   // of that server, ip:port
-	// Since is from when on the host has been alive with this server without
-	// a break, as this leader saw it; zero when it is not alive.
+	// Since is the start of the period in which this leader has continuously seen the
+	// host alive with this server ID. It is zero if the host is not alive.
 	Since time.Time
 }
 
 // ServerContact is what the leader knows of a member through Raft.
 type ServerContact struct {
-	At       time.Time // its newest acknowledgement was asked for then
-	CaughtUp time.Time // it last had everything committed then
+	At       time.Time // when the newest acknowledged request was sent
+	CaughtUp time.Time // when the server last had all committed entries
 }
 
 // Health is what the leader knows about hosts and members.
 type Health struct {
 	LeaderSince time.Time
 	Configured  []haven.HostID
-	Places      map[haven.HostID]Place // of configured hosts; the zero Place for those that are not in it
+	Places      map[haven.HostID]Place // a missing host has the zero Place
 	Hosts       map[haven.HostID]HostHealth
 	Contacts    map[ServerID]ServerContact
-	// MemberSince is since when this leader has had a server in its
-	// configuration.
+	// MemberSince holds when this leader first saw each server in its configuration.
 	MemberSince map[ServerID]time.Time
 	// Leaving is a configured host that is about to be removed, if any.
 	Leaving haven.HostID
@@ -104,31 +103,30 @@ type Change struct {
 	Reason string
 }
 
-// PlanVoters decides the next change of the Raft configuration, if one is
-// needed. It is pure, and the leader carries out one change at a time.
+// PlanVoters returns the next change to the Raft configuration, if one is needed.
+// It is pure, and the leader makes one change at a time. The rules are:
 //
-//   - What stays after a removal must hold a majority that answered just now.
-//   - A server whose host came back with another disk, or is not configured
-//     any more, goes first.
-//   - A dead voter is replaced when there is a living host to take its place,
-//     which has the whole log and the vote before the dead one is removed:
-//     until then the dead one's return still counts. Without a successor one
-//     stays: fewer voters are no gain then. Two that have been dead for long go
-//     when three live, who can then lose one more.
-//   - The number of voters is odd when all is well, at most Max, and never
-//     grows to an even number to stay there. It is one more than Max between
-//     two changes that replace a voter.
-//   - A host that is leaving counts as not configured. If it leads, it keeps the
-//     other voters, and gives a vote to a successor if there are none.
-//   - Witnesses come first, then hosts of zones with few voters. A voter that
-//     is well gives way only to a witness, or to end a zone's majority.
+//   - A voter is removed only if a majority of the others has responded recently.
+//   - A server is removed first if its host has returned with a new disk or is no
+//     longer configured.
+//   - A dead voter is replaced if a live host is available. The replacement catches
+//     up and becomes a voter first, so the dead voter still counts if it returns
+//     meanwhile. Without a replacement a single dead voter stays, because removing
+//     it gains nothing. Two long-dead voters are removed if three are healthy,
+//     because those can then survive another failure.
+//   - In a healthy cluster the number of voters is odd and at most Max. It grows to
+//     an even number only temporarily, and is Max+1 while a voter is replaced.
+//   - A host that is leaving counts as not configured. If it is the leader, it keeps
+//     the other voters, and promotes a successor if there are none.
+//   - Witnesses are preferred, then hosts in zones with few voters. A healthy voter
+//     is replaced only by a witness, or to end a zone's majority.
 //   - Two hosts both vote, with a store as the third voter, until a third host has a vote.
 func PlanVoters(now time.Time, p VoterPolicy, c VoterConfig, h Health) (Change, bool) {
 	if !c.Settled {
 		return Change{}, false
 	}
 	m := newVoterMap(now, p, c, h)
-	for _, decide := range []func() (Change, bool){m.dropStore, m.dropForeign, m.readdress, m.addStore, m.dropNonvoter, m.dropVoter, m.promote, m.enlist, m.shrink, m.improve} {
+	for _, decide := range []func() (Change, bool){m.dropStore, m.dropObsolete, m.readdress, m.addStore, m.dropNonvoter, m.dropVoter, m.promote, m.addNonvoter, m.shrink, m.improve} {
 		if change, ok := decide(); ok {
 			return change, true
 		}
@@ -136,17 +134,17 @@ func PlanVoters(now time.Time, p VoterPolicy, c VoterConfig, h Health) (Change, 
 	return Change{}, false
 }
 
-// voterMap is the configuration sorted out.
+// voterMap groups servers and hosts by their state, for one call of PlanVoters.
 type voterMap struct {
 	now    time.Time
 	policy VoterPolicy
 	c      VoterConfig
 	h      Health
-	store  Server // its ID is empty if none votes; it is in no other field
+	store  Server // the store's vote, with an empty ID if there is none; not part of the lists below
 	voters []Server
 	dead   []Server // voters; longest dead first
 	staged []Server // non-voters
-	fresh  []Server // healthy hosts outside; best first
+	fresh  []Server // healthy hosts that are not in the configuration; best first
 	target int      // number of voters to reach
 	leaves bool     // the leader is Health.Leaving
 	// votesIn counts the living voters of each zone.
@@ -158,7 +156,7 @@ func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMa
 	store, _ := findStore(c.Servers)
 	c.Servers = without(c.Servers, store.ID)
 	m := &voterMap{now: now, policy: p, c: c, h: h, store: store, target: oddFloor(min(p.Max, max(1, len(h.Configured))))}
-	if m.pairs() {
+	if m.usesStore() {
 		m.target = 2
 	}
 	m.leaves = h.Leaving != "" && h.Leaving == c.Self.Host()
@@ -188,20 +186,20 @@ func newVoterMap(now time.Time, p VoterPolicy, c VoterConfig, h Health) *voterMa
 	return m
 }
 
-// healthy says whether a host may be taken in.
+// healthy reports whether a host may be added to the configuration.
 func (m *voterMap) healthy(host haven.HostID) bool {
 	hh := m.h.Hosts[host]
 	return hh.Server != "" && hh.Server.Host() == host && hh.Address != "" &&
 		!hh.Since.IsZero() && m.now.Sub(hh.Since) >= m.policy.Stable
 }
 
-// since is when this leader began to look at a member. It gets the benefit of
-// the doubt from there on.
+// since returns when this leader began to observe a member. The member's timeouts
+// start no earlier than that.
 func (m *voterMap) since(s Server) time.Time {
 	return later(m.h.LeaderSince, m.h.MemberSince[s.ID])
 }
 
-// lastContact is when a member was last heard of.
+// lastContact returns when a member last responded.
 func (m *voterMap) lastContact(s Server) time.Time {
 	return later(m.h.Contacts[s.ID].At, m.since(s))
 }
@@ -217,21 +215,21 @@ func (m *voterMap) alive(s Server) bool {
 	if s.ID == m.c.Self {
 		return true
 	}
-	patience := m.policy.StuckAfter
+	timeout := m.policy.StuckAfter
 	if !s.Voter {
-		patience = m.policy.StageFor
+		timeout = m.policy.StageFor
 	}
-	return m.now.Sub(m.lastContact(s)) <= m.policy.DeadAfter && m.now.Sub(m.caughtUp(s)) <= patience
+	return m.now.Sub(m.lastContact(s)) <= m.policy.DeadAfter && m.now.Sub(m.caughtUp(s)) <= timeout
 }
 
-// caughtUp is when a member last had all that was committed. One whose disk hangs still
-// answers, and falls behind.
+// caughtUp returns when a member last had all committed entries. A member whose disk
+// hangs still responds, but falls behind.
 func (m *voterMap) caughtUp(s Server) time.Time {
 	return later(m.h.Contacts[s.ID].CaughtUp, m.since(s))
 }
 
-// foreign says whether a server is not the one that its host has now.
-func (m *voterMap) foreign(s Server) (string, bool) {
+// obsolete reports whether, and why, a server no longer belongs to a configured host.
+func (m *voterMap) obsolete(s Server) (string, bool) {
 	if s.ID == m.c.Self {
 		return "", false
 	}
@@ -245,25 +243,25 @@ func (m *voterMap) foreign(s Server) (string, bool) {
 	return "", false
 }
 
-// freshContact is how new a voter's last answer must be for it to count as
-// there when another is removed. It is shorter than DeadAfter: one that fell
-// silent just now is not dead yet, and must not be relied upon either.
+// freshContact is the maximum age of a voter's last response for it to count towards
+// the majority in a change. It is shorter than DeadAfter, because a voter that has
+// just stopped responding is not yet considered dead but cannot be relied on.
 const freshContact = 2 * time.Second
 
-// safeWithout says whether the voters that stay have a majority that answered
-// just now.
+// safeWithout reports whether a majority of the voters other than s has responded
+// within freshContact.
 func (m *voterMap) safeWithout(s Server) bool {
-	left, here := 0, 0
+	left, responding := 0, 0
 	for _, v := range m.allVoters() {
 		if v.ID == s.ID {
 			continue
 		}
 		left++
 		if v.ID == m.c.Self || m.now.Sub(m.h.Contacts[v.ID].At) <= freshContact {
-			here++
+			responding++
 		}
 	}
-	return left > 0 && here >= left/2+1
+	return left > 0 && responding >= left/2+1
 }
 
 func (m *voterMap) remove(s Server, reason string) (Change, bool) {
@@ -273,9 +271,9 @@ func (m *voterMap) remove(s Server, reason string) (Change, bool) {
 	return Change{Kind: RemoveVoter, Server: s, Reason: reason}, true
 }
 
-func (m *voterMap) dropForeign() (Change, bool) {
+func (m *voterMap) dropObsolete() (Change, bool) {
 	for _, s := range m.c.Servers {
-		if why, ok := m.foreign(s); ok {
+		if why, ok := m.obsolete(s); ok {
 			if change, ok := m.remove(s, why); ok {
 				return change, true
 			}
@@ -284,8 +282,8 @@ func (m *voterMap) dropForeign() (Change, bool) {
 	return Change{}, false
 }
 
-// needed says whether there is a vote for one of so many candidates.
-func (m *voterMap) needed(candidates int) bool { return len(m.dead) > 0 || m.room(candidates) }
+// needed reports whether another voter is wanted, given the number of candidates.
+func (m *voterMap) needed(candidates int) bool { return len(m.dead) > 0 || m.mayGrow(candidates) }
 
 func (m *voterMap) dropNonvoter() (Change, bool) {
 	for i, s := range m.staged {
@@ -299,7 +297,7 @@ func (m *voterMap) dropNonvoter() (Change, bool) {
 	return Change{}, false
 }
 
-// ready is the staged server that has the whole log, if any.
+// ready returns a non-voter that has caught up with the log, if any.
 func (m *voterMap) ready() (Server, bool) {
 	for _, s := range m.staged {
 		caughtUp := m.h.Contacts[s.ID].CaughtUp
@@ -310,12 +308,11 @@ func (m *voterMap) ready() (Server, bool) {
 	return Server{}, false
 }
 
-// dropVoter removes a dead voter: when its successor votes, when the number
-// of voters becomes odd by it, when there are too many anyway, or as the first
-// of two.
+// dropVoter removes a dead voter if the number of voters is even or above the target,
+// as it is once a replacement votes, or if two dead voters should both be removed.
 func (m *voterMap) dropVoter() (Change, bool) {
 	n := len(m.voters)
-	if len(m.dead) > 0 && m.store.ID == "" && (n%2 == 0 || n > m.target || m.twoForNothing()) {
+	if len(m.dead) > 0 && m.store.ID == "" && (n%2 == 0 || n > m.target || m.shouldDropTwoDead()) {
 		s := m.dead[0]
 		silent := m.now.Sub(m.lastContact(s)).Round(time.Second)
 		return m.remove(s, fmt.Sprintf("unreachable or stuck, last contact %s ago", silent))
@@ -323,54 +320,54 @@ func (m *voterMap) dropVoter() (Change, bool) {
 	return Change{}, false
 }
 
-// twoForNothing says whether two dead voters only make a majority harder to reach: of five,
-// of whom they are two, all others must live; of the three that are left one may die.
-func (m *voterMap) twoForNothing() bool {
+// shouldDropTwoDead reports whether two dead voters should be removed without replacement.
+// Five voters with two dead survive no further failure, whereas three live voters survive one.
+func (m *voterMap) shouldDropTwoDead() bool {
 	for _, s := range m.dead[:min(2, len(m.dead))] {
 		if m.now.Sub(m.caughtUp(s)) < m.policy.ShrinkAfter {
 			return false
 		}
 	}
-	well := 0
+	healthy := 0
 	for _, s := range m.voters {
-		// One that fell silent just now, or behind, may be dead in a moment.
+		// Do not count a voter that has just stopped responding or fallen behind.
 		if s.ID == m.c.Self || m.now.Sub(m.h.Contacts[s.ID].CaughtUp) <= freshContact {
-			well++
+			healthy++
 		}
 	}
-	return len(m.dead) >= 2 && well >= 3 && len(m.fresh)+len(m.staged) == 0
+	return len(m.dead) >= 2 && healthy >= 3 && len(m.fresh)+len(m.staged) == 0
 }
 
-// room says whether the number of voters may grow by one: for the successor of
-// a dead one, to an odd number, or on to one, because another host stands ready
-// behind.
-func (m *voterMap) room(candidates int) bool {
+// mayGrow reports whether a voter may be added: as the successor of a leaving leader or
+// a dead voter, to reach an odd number (now or with a second candidate), or as the second
+// of two hosts that vote with a store.
+func (m *voterMap) mayGrow(candidates int) bool {
 	n := len(m.voters)
-	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.pairs())
+	return m.leaves && n == 1 || n <= m.target && len(m.dead) > 0 || n < m.target && (n%2 == 0 || candidates >= 2 || m.usesStore())
 }
 
-// safeWith says whether the voters and one more, who has the whole log, have a
-// majority that answered just now.
+// safeWith reports whether a majority of the voters, with s added, has responded within
+// freshContact.
 func (m *voterMap) safeWith(s Server) bool {
-	here := 0
+	responding := 0
 	for _, v := range append(m.allVoters(), s) {
 		if v.ID == m.c.Self || m.now.Sub(m.h.Contacts[v.ID].At) <= freshContact {
-			here++
+			responding++
 		}
 	}
-	return here >= (len(m.allVoters())+1)/2+1
+	return responding >= (len(m.allVoters())+1)/2+1
 }
 
 func (m *voterMap) promote() (Change, bool) {
 	s, ok := m.ready()
-	if !ok || !m.safeWith(s) || !m.room(1+len(m.fresh)) && !m.improves(s) {
+	if !ok || !m.safeWith(s) || !m.mayGrow(1+len(m.fresh)) && !m.improves(s) {
 		return Change{}, false
 	}
 	s.Voter = true
 	return Change{Kind: AddVoter, Server: s, Reason: "it has caught up with the log"}, true
 }
 
-func (m *voterMap) enlist() (Change, bool) {
+func (m *voterMap) addNonvoter() (Change, bool) {
 	if len(m.staged) > 0 || len(m.fresh) == 0 || !m.needed(len(m.fresh)) {
 		return Change{}, false
 	}
@@ -382,16 +379,16 @@ func (m *voterMap) enlist() (Change, bool) {
 	return Change{Kind: AddNonvoter, Server: s, Reason: reason}, true
 }
 
-// shrink takes the vote from a living server when there are too many, or an
-// even number with nobody to add.
+// shrink removes a live voter if there are too many, or if their number is even and
+// no host can be added.
 func (m *voterMap) shrink() (Change, bool) {
 	n := len(m.voters)
 	tooMany := n > m.target
-	lonely := n%2 == 0 && len(m.fresh) == 0 && len(m.staged) == 0
-	if m.leaves || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !lonely || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
+	staysEven := n%2 == 0 && len(m.fresh) == 0 && len(m.staged) == 0
+	if m.leaves || m.store.ID != "" || len(m.dead) > 0 || !tooMany && !staysEven || m.now.Sub(m.h.LeaderSince) < m.policy.ShrinkAfter {
 		return Change{}, false
 	}
-	last, ok := m.leastMissed(m.voters)
+	last, ok := m.leastUseful(m.voters)
 	if !ok {
 		return Change{}, false
 	}

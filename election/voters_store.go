@@ -19,12 +19,12 @@ type StoreHealth struct {
 	Lost, Outdated bool
 }
 
-// pairs reports whether two hosts are to vote with a store.
-func (m *voterMap) pairs() bool {
+// usesStore reports whether two hosts are to vote with a store.
+func (m *voterMap) usesStore() bool {
 	return len(m.h.Configured) == 2 && (m.store.ID != "" || m.h.Store.Spare.ID != "")
 }
 
-// allVoters returns the voters with the store.
+// allVoters returns the voters, including the store.
 func (m *voterMap) allVoters() []Server {
 	if m.store.ID == "" {
 		return slices.Clone(m.voters)
@@ -59,7 +59,7 @@ func (m *voterMap) dropStore() (Change, bool) {
 
 func (m *voterMap) addStore() (Change, bool) {
 	s := m.h.Store.Spare
-	if !m.pairs() || m.store.ID != "" || m.leaves || len(m.voters) != 2 {
+	if !m.usesStore() || m.store.ID != "" || m.leaves || len(m.voters) != 2 {
 		return Change{}, false
 	}
 	s.Address, s.Voter = storeAddress(m.voters[0].ID, m.voters[1].ID, s.Address), true

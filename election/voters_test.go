@@ -54,7 +54,7 @@ func newVoterWorld(t *rapid.T, hosts, voters int) *voterWorld {
 
 func (w *voterWorld) current(h haven.HostID) ServerID { return server(string(h), w.life[h]) }
 
-// lives says whether the server's host is up with that very disk.
+// lives reports whether the server's host is up with that very disk.
 func (w *voterWorld) lives(id ServerID) bool { return w.up[id.Host()] && w.current(id.Host()) == id }
 
 func (w *voterWorld) voters() (all, living []ServerID) {
@@ -124,7 +124,7 @@ func (w *voterWorld) plan() {
 	w.carryOut(change)
 }
 
-// carryOut changes the configuration as Raft would, and checks the promises.
+// carryOut changes the configuration as Raft would, and checks the invariants.
 func (w *voterWorld) carryOut(c Change) {
 	i := slices.IndexFunc(w.servers, func(s Server) bool { return s.ID == c.Server.ID })
 	w.index++
@@ -151,7 +151,7 @@ func (w *voterWorld) carryOut(c Change) {
 		}
 		w.checkOrder(c.Server)
 		w.servers = slices.Delete(w.servers, i, i+1)
-		w.members.setBack(w.now, c.Server.ID.Host())
+		w.members.deprioritize(w.now, c.Server.ID.Host())
 	}
 	all, _ := w.voters()
 	if len(all) > MaxVoters+1 || len(all) > MaxVoters && c.Kind != AddVoter {
@@ -169,10 +169,9 @@ func (w *voterWorld) carryOut(c Change) {
 	}
 }
 
-// checkOrder: a voter that may come back with its disk is not taken out before
-// its successor is in. Both ways no more failures are survived, but with the
-// dead one still in, its return can make up for the loss of another disk. Only when two
-// have been gone for long, the three that live can lose one more without them.
+// checkOrder checks that a dead voter that may return with its disk is not removed before its
+// replacement votes. While it is a member, its return can make up for the loss of another disk.
+// The exception is two long-dead voters, without which three live ones survive another failure.
 func (w *voterWorld) checkOrder(s Server) {
 	all, _ := w.voters()
 	gone, here := 0, 0
@@ -224,8 +223,8 @@ func (w *voterWorld) fault() {
 	}
 }
 
-// The keeper never loses the majority by its own change, never has more than
-// five voters, and comes to rest in the right shape when the faults end.
+// The keeper's changes never cost the majority or leave more than five voters, and the
+// configuration converges once the faults end.
 func TestPlanVotersProperty(t *testing.T) {
 	// Two faults within seconds of a change are rare.
 	property.CheckRounds(t, 3, keepVoters, nil)
@@ -287,8 +286,8 @@ func (w *voterWorld) checkRest() {
 	}
 }
 
-// checkPlaces: no living witness stands outside while a hypervisor other than
-// the leader votes.
+// checkPlaces checks that no live witness lacks a vote while a hypervisor other than
+// the leader has one.
 func (w *voterWorld) checkPlaces(voters []ServerID) {
 	for _, h := range w.configured {
 		if !w.up[h] || !w.places[h].Witness || slices.Contains(voters, w.current(h)) {

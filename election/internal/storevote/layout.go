@@ -18,10 +18,10 @@ import (
 	"fmt"
 )
 
-// Device is Blocks blocks of shared storage. A block that was never written reads as anything.
-// Calls come one at a time, and return soon after their context ends.
+// Device is shared storage that is Blocks blocks long. A block that was never written may hold any data.
+// Calls are never concurrent, and must return soon after their context ends.
 type Device interface {
-	// ReadBlocks reads past every cache.
+	// ReadBlocks reads from the storage, bypassing all caches.
 	ReadBlocks(ctx context.Context, first, count int) ([]byte, error)
 	// WriteBlocks returns when the data is durable. After an error, any part of it may arrive at any later time.
 	WriteBlocks(ctx context.Context, first int, data []byte) error

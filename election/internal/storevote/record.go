@@ -21,7 +21,7 @@ func (p Position) Before(q Position) bool {
 type Record struct {
 	// Lane and Sequence order the writes.
 	Lane, Sequence uint64
-	// Pulse advances while the server campaigns or leads with the store's vote.
+	// Pulse is a counter that advances while the server campaigns or leads with the store's vote.
 	Pulse   uint64
 	Term    uint64
 	Last    Position
@@ -34,7 +34,7 @@ type stored struct {
 	tail []byte
 }
 
-// reader reads one seat's record: the newest that is whole in any of its blocks.
+// reader reads one seat's record, which is the newest intact one in any of the seat's blocks.
 type reader struct {
 	m       *medium
 	first   int
@@ -90,9 +90,10 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 
 // writer writes a seat's record so that it never goes backwards.
 //
-// It alternates between the two blocks of a lane, so a torn write leaves the previous record. A write
-// that failed may still arrive, and so may one of an earlier process. So the writer then moves to the
-// next lane. It assumes only that no write stays under way while all lanes are used up.
+// A lane is a pair of blocks. The writer alternates between the two, so a torn write leaves the previous
+// record intact. A failed write, or one from an earlier process, may still reach the storage later, so
+// in both cases the writer moves to the next lane. It assumes only that no write stays in flight for a
+// full cycle through all lanes.
 type writer struct {
 	m        *medium
 	first    int
@@ -105,7 +106,7 @@ type writer struct {
 }
 
 func (w *writer) write(ctx context.Context, s stored) (err error) {
-	if w.failed { // Stay in the spoiled block until the storage works, so that an outage uses up one lane.
+	if w.failed { // Retry the same block until the storage works, so that an outage uses only one lane.
 		if _, err := w.attempt(ctx, &s); err != nil {
 			return err
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 )
 
-// Options say which seat of which vote a server has.
+// Options selects a vote on a device, and which of its two seats belongs to this server.
 type Options struct {
 	Device Device
 	// Keys must include the one given to Create, and Name is the name given there.
@@ -44,7 +44,7 @@ func Open(ctx context.Context, o Options) (*Seat, error) {
 	return s, nil
 }
 
-// State is both records.
+// State holds the records of both servers.
 type State struct{ Own, Other Record }
 
 // Term is the store's term. A leader with a lower one has lost the store's vote.
