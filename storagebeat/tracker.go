@@ -38,7 +38,7 @@ type TrackerConfig struct {
 func (c TrackerConfig) maxGap() time.Duration { return c.Interval * 5 / 2 }
 
 // lateBy returns by how much the gap since the last read of a record exceeded one interval.
-// Up to half an interval is normal jitter, and does not count.
+// It returns 0 for up to half an interval, which is normal jitter.
 func (c TrackerConfig) lateBy(shown, start time.Time) time.Duration {
 	if gap := start.Sub(shown); !shown.IsZero() && gap > c.Interval*3/2 {
 		return gap - c.Interval

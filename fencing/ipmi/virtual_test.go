@@ -304,7 +304,7 @@ func (r restoring) Power(ctx context.Context) (fencing.Reading, error) {
 }
 
 // The driver raises its timeout for a slow BMC and lowers it when the BMC is fast again.
-// Calls to a dead BMC stay bounded.
+// A dead BMC is then detected quickly.
 func TestTimeoutAdaptsToSlowBMC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWires(t, 1, simnet.Link{Latency: time.Millisecond})
