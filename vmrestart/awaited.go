@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Awaited lists the conditions that queued VMs wait for, by the VM that is to meet
-// them, whether or not it does. It names the same VMs as Waves.
+// Awaited maps each VM that a queued VM waits for to the readiness conditions that it must meet,
+// including those that it meets already. It resolves dependencies as [Waves] does.
 func Awaited(vms []WaveVM) map[haven.VMID][]haven.Readiness {
 	g := newStartGraph(vms)
 	all := map[haven.VMID][]haven.Readiness{}

@@ -1,5 +1,7 @@
-// Package vmrestart plans where VMs start and carries out orders to start them.
-// Plan is pure. Executor is the agent's side of an order: it writes what it
-// takes on to disk before it answers, asks the verified master right before a
-// start, and never starts a VM that may run already.
+// Package vmrestart decides where and in which order VMs are restarted, and starts them.
+//
+// [Plan] chooses hosts and [Waves] the start order; neither does any I/O. [Executor] runs on each host
+// and carries out the master's orders to start a VM. It writes an order to disk before it accepts it,
+// confirms it with the master right before the start, and never starts a VM that may already be
+// running.
 package vmrestart

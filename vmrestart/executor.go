@@ -15,65 +15,62 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Outcome says what became of an attempt to start a VM.
+// Outcome is the result of an attempt to start a VM.
 type Outcome int
 
 // The outcomes of a start.
 const (
-	Unclear Outcome = iota // it may happen yet: a deadline passed, or the connection broke
+	Unclear Outcome = iota // the VM may still start: a deadline passed, or the connection broke
 	Started                // the VM runs
-	Failed                 // it did not start and will not, nor will an earlier call start it
-	Locked                 // as Failed, because somebody holds a lock on its disks
-	Full                   // as Failed, for want of memory: no fault of the VM
+	Failed                 // the VM did not start, and neither this call nor an earlier one will start it
+	Locked                 // like Failed, because its disks are locked
+	Full                   // like Failed, because the host lacks memory; the VM is not at fault
 )
 
-// Hypervisor is the host's VM manager.
+// Hypervisor is the host's VM manager, such as libvirt.
 type Hypervisor interface {
-	// Inventory lists all VMs on the host, and all VM processes. A VM that a
-	// start may still be working on is not told as absent.
+	// Inventory lists all VMs and VM processes on the host. It must not report a VM as absent while a
+	// start of it may be in progress.
 	Inventory(ctx context.Context) (haven.Inventory, error)
-	// Start defines the VM as given, if it is not, and starts it. The error
-	// explains every outcome but Started; with Failed, haven.ErrUnavailable means
-	// that this call was not even made, which says nothing of earlier ones.
+	// Start defines the VM from xml if necessary, and starts it. Every outcome but Started comes with an
+	// error. Failed with haven.ErrUnavailable means that this request was never sent; an earlier one may
+	// still take effect.
 	Start(ctx context.Context, id haven.VMID, xml []byte) (Outcome, error)
 	// Disks lists the files and devices that a definition needs to read.
 	Disks(xml []byte) ([]string, error)
 }
 
-// Prober reads from a VM's disk. It must come back when its context ends, even
-// when the storage hangs.
+// Prober tests that a VM's disk is readable. It must return when its context ends, even if the storage hangs.
 type Prober interface {
 	ReadProbe(ctx context.Context, path string) error
 }
 
-// Master is whoever leads the cluster.
+// Master is the executor's connection to the cluster's leader.
 type Master interface {
-	// Confirm asks the master, which verifies that it still leads, whether the
-	// order stands. ErrVoid says that it does not; any other error says nothing.
+	// Confirm asks whether an order is still valid. The master first verifies that it is still the leader.
+	// ErrVoid means that the order is invalid; after any other error that is unknown.
 	Confirm(ctx context.Context, order haven.Order, boot haven.BootID, state haven.StateID) error
 }
 
-// ErrVoid is returned by a Master when an order does not stand any more.
+// ErrVoid is returned by a Master for an order that is no longer valid.
 var ErrVoid = errors.New("order is no longer valid")
 
-// ExecutorConfig is what an executor needs.
+// ExecutorConfig holds the settings and dependencies of an [Executor].
 type ExecutorConfig struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	State haven.StateID
-	// Lease is the most that may pass, in time that includes suspension,
-	// between asking the master and starting. One Raft lease.
+	// Lease is the longest time, measured by Boottime, between asking the master for confirmation and
+	// starting the VM. It is one Raft lease.
 	Lease time.Duration
 	// Boottime is a clock that counts while the machine is suspended.
 	Boottime func() time.Duration
-	// ProbeTimeout bounds the reading of one disk and one inventory,
-	// ConfirmTimeout all asking of the master, StartTimeout one call of the VM
-	// manager with what is asked of it after that.
+	// ProbeTimeout bounds one disk probe or one inventory. ConfirmTimeout bounds all attempts to confirm
+	// an order. StartTimeout bounds one start, including the checks of its outcome.
 	ProbeTimeout, ConfirmTimeout, StartTimeout time.Duration
-	// Parallel bounds the starts at one time.
+	// Parallel limits the number of concurrent starts.
 	Parallel int
-	// Limits, if set, is asked before each start for a lease and a number of starts. They count
-	// where they are less than Lease and Parallel.
+	// Limits, if set, is called before each start. Its results can lower Lease and Parallel, but not raise them.
 	Limits     func() (lease time.Duration, parallel int)
 	Hypervisor Hypervisor
 	Prober     Prober
@@ -89,22 +86,22 @@ type Executor struct {
 	slots chan struct{}
 	kick  chan struct{}
 
-	// writing is held while the journal is written. The disk may hang; who only
-	// reads waits for mu, which is never held for long.
+	// writing is held while the journal is written, which may hang on the disk. Readers take only mu,
+	// which is never held for long.
 	writing chan struct{}
 
 	mu      sync.Mutex
-	journal JournalState // changed under both
+	journal JournalState // changed only while both locks are held
 	starts  map[haven.OrderID]Starter
 	working map[haven.OrderID]bool
 	changed chan struct{}
 }
 
-// journalWait is the most that one writer waits for another.
+// journalWait is how long a writer of the journal waits for the lock.
 const journalWait = 5 * time.Second
 
-// NewExecutor reads the journal. Orders of other boots that had no outcome failed:
-// whatever they began ended with their boot.
+// NewExecutor loads the journal. It marks unfinished orders from earlier boots as failed, because any
+// VM that they started ended with that boot.
 func NewExecutor(cfg ExecutorConfig) (*Executor, error) {
 	st, err := cfg.Journal.Load()
 	if err != nil {
@@ -142,8 +139,7 @@ func (e *Executor) Highest() haven.Term {
 	return e.journal.Highest
 }
 
-// See notes a master's term. It returns haven.ErrStaleTerm when a newer one was
-// seen, and otherwise has it on disk when it returns.
+// See writes a master's term to disk. It returns haven.ErrStaleTerm if a newer term has been seen.
 func (e *Executor) See(term haven.Term) error {
 	if term == e.Highest() {
 		return nil
@@ -160,7 +156,7 @@ func (e *Executor) See(term haven.Term) error {
 	return e.save(next)
 }
 
-// lock makes the caller the one that writes the journal.
+// lock takes the journal's write lock, waiting at most journalWait.
 func (e *Executor) lock() error {
 	late := time.NewTimer(journalWait)
 	defer late.Stop()
@@ -187,9 +183,8 @@ func (e *Executor) save(next JournalState) error {
 	return nil
 }
 
-// Accept takes an order, or says how one that was taken before stands. The
-// answer is on disk before it is given; an error means that nothing is known to
-// be on disk, and the master asks again.
+// Accept accepts a new order, or returns the status of a known one. The status is on disk before it is
+// returned. After an error it may not be, and the master sends the order again.
 func (e *Executor) Accept(o haven.Order, xml []byte) (haven.OrderReport, error) {
 	return e.AcceptWith(o, xml, e.PlainStarter(o, xml))
 }
@@ -197,7 +192,7 @@ func (e *Executor) Accept(o haven.Order, xml []byte) (haven.OrderReport, error) 
 // AcceptWith is Accept for an order that the given Starter prepares and starts.
 func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.OrderReport, error) {
 	if o.Target != e.cfg.Host || o.TargetBoot != e.cfg.Boot || o.TargetState != e.cfg.State {
-		// Not this agent's to refuse: only the state that is named may speak for it.
+		// Return an error, not a refusal: only the agent state that the order names may report on it.
 		return haven.OrderReport{}, fmt.Errorf("order %s is for %s in boot %s with agent state %s, this is %s, %s, %s: %w",
 			o.ID, o.Target, o.TargetBoot, o.TargetState, e.cfg.Host, e.cfg.Boot, e.cfg.State, haven.ErrNotFound)
 	}
@@ -211,7 +206,7 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 	old, known := e.journal.VMs[o.VM]
 	if known && old.Order == o {
 		if !old.Status.Final() {
-			e.hand(o.ID, xml, s)
+			e.enqueue(o.ID, xml, s)
 		}
 		return e.report(old), nil
 	}
@@ -238,16 +233,15 @@ func (e *Executor) AcceptWith(o haven.Order, xml []byte, s Starter) (haven.Order
 		return haven.OrderReport{}, err
 	}
 	if rec.Status == haven.OrderAccepted {
-		e.hand(o.ID, xml, s)
+		e.enqueue(o.ID, xml, s)
 	}
 	return e.report(rec), nil
 }
 
-// supersede lets an order take the place of an older one for the same VM. The
-// ledger gives a new one only when it knows what became of the old one, even if
-// this agent does not: it may have been found running before the report came.
-// It returns whether the VM manager may have been called for the old one, with
-// an outcome that this agent does not know; the new one is then as if tried.
+// supersede checks that an order may replace an older one for the same VM. The ledger issues a new
+// order only once it knows the old one's outcome, which it may learn before this agent does. tried
+// reports whether the hypervisor may have been called for the old order with an unknown result. The
+// new order then counts as tried too.
 func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err error) {
 	if old.Order.Term.Generation == o.Term.Generation && o.Epoch <= old.Order.Epoch || o.Term.Generation < old.Order.Term.Generation {
 		return false, fmt.Errorf("order %s is older than order %s: %w", o.ID, old.Order.ID, haven.ErrStaleTerm)
@@ -261,8 +255,8 @@ func (e *Executor) supersede(old OrderRecord, o haven.Order) (tried bool, err er
 	return e.unanswered(old), nil
 }
 
-// hand gives Run the definition that it needs to work on an order.
-func (e *Executor) hand(id haven.OrderID, xml []byte, s Starter) {
+// enqueue passes an order's Starter to Run. It does nothing if the order came without a definition.
+func (e *Executor) enqueue(id haven.OrderID, xml []byte, s Starter) {
 	if len(xml) == 0 {
 		return
 	}
@@ -279,8 +273,7 @@ func (e *Executor) report(r OrderRecord) haven.OrderReport {
 	}
 }
 
-// Reports returns how the orders of this boot stand, and a channel that is
-// closed at the next change.
+// Reports returns the status of this boot's orders, and a channel that is closed at the next change.
 func (e *Executor) Reports() ([]haven.OrderReport, <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -294,10 +287,10 @@ func (e *Executor) Reports() ([]haven.OrderReport, <-chan struct{}) {
 	return all, e.changed
 }
 
-// Starting lists the VMs whose start may take effect at any time, though the ledger of the
-// given generation may know nothing of it: those whose orders are being worked on, and
-// those ordered by an earlier generation whose start was never answered. The VM manager
-// may carry that out yet, also after this agent was started anew.
+// Starting lists the VMs that may start at any moment, possibly unknown to the ledger of the given
+// generation. These are the orders in progress, and the orders of an earlier generation whose start
+// has no known result. The hypervisor may still complete such a start, even after the agent has
+// restarted.
 func (e *Executor) Starting(generation uint64) []haven.VMID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -311,14 +304,14 @@ func (e *Executor) Starting(generation uint64) []haven.VMID {
 	return all
 }
 
-// unanswered says whether the VM manager may have been called for an order, and nobody
-// knows what became of that.
+// unanswered reports whether the hypervisor may have been called for an order of this boot, with an
+// unknown result.
 func (e *Executor) unanswered(r OrderRecord) bool {
 	return r.Tried && !r.Status.Final() && r.Order.TargetBoot == e.cfg.Boot
 }
 
-// Found settles orders whose start was never answered and whose VM is up now: the master
-// may have seen that first, and asks no more.
+// Found marks orders with an unknown result as started if the inventory shows that their VM is up. The
+// master may have noticed that first, and then does not send the order again.
 func (e *Executor) Found(inv haven.Inventory) {
 	e.mu.Lock()
 	var found []OrderRecord
@@ -329,12 +322,12 @@ func (e *Executor) Found(inv haven.Inventory) {
 	}
 	e.mu.Unlock()
 	for _, r := range found {
-		e.settle(r, haven.OrderStarted, "it runs")
+		e.saveStatus(r, haven.OrderStarted, "it runs")
 	}
 }
 
-// wasStarted says whether a VM whose start was asked for has come up: it runs, or was paused
-// since, for a reason that only one that ran has.
+// wasStarted reports whether a VM's start has completed: it runs, or is paused for a reason that can
+// only arise after it has run.
 func wasStarted(info haven.VMInfo) bool {
 	switch info.Reason {
 	case "", "starting-up":

@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PlanFailure plans for the failure of the given hosts at once, as Survives does:
-// the field Last of a VM is the host that it runs on, and starts in flight bound
-// nothing. The answers are for the VMs on the failed hosts, in their order.
+// PlanFailure plans for the simultaneous failure of the given hosts. As in [Survives], PlanVM.Last is
+// the host that a VM runs on, and the limit on concurrent starts is ignored. It returns placements for
+// the VMs of the failed hosts, in the order of vms.
 func PlanFailure(hosts []PlanHost, vms []PlanVM, limits PlanLimits, failed []haven.HostID) []Placement {
 	hosts = withGroups(hosts, vms)
 	limits.StartsPerHost = math.MaxInt
@@ -24,20 +24,19 @@ func PlanFailure(hosts []PlanHost, vms []PlanVM, limits PlanLimits, failed []hav
 	return Plan(down, left, limits)
 }
 
-// forecastTurns bounds how often StartTimes looks who may start next.
+// forecastTurns limits the steps of the simulation in StartTimes.
 const forecastTurns = 1000
 
 // StartPace is how fast VMs are started.
 type StartPace struct {
 	PerHost int           // most starts in flight on one host, at least 1
-	Total   int           // and in the whole cluster; 0: no limit
-	Took    time.Duration // one start
+	Total   int           // the same for the whole cluster; 0: no limit
+	Took    time.Duration // duration of one start
 }
 
-// StartTimes estimates how long after the planning each placed VM runs: by priority,
-// by who starts after whom, and by the pace. A guest counts as ready as soon as it
-// runs. VMs that are in the phase running run from the beginning on. A VM whose turn
-// was not found is missing.
+// StartTimes estimates how long after planning each placed VM is running, from the priorities, the
+// start-after dependencies and the pace. It assumes that a guest is ready as soon as it runs. VMs in
+// WaveRunning count as running from the beginning. A VM that the simulation does not start is omitted.
 func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID]time.Duration {
 	begin := time.Unix(0, 0)
 	on := map[haven.VMID]haven.HostID{}
@@ -67,18 +66,18 @@ func StartTimes(vms []WaveVM, placed []Placement, pace StartPace) map[haven.VMID
 	return times
 }
 
-// forecast is a restart that is played through.
+// forecast is the state of a simulated restart.
 type forecast struct {
 	now      time.Time
 	vms      []WaveVM
-	at       map[haven.VMID]int // place in vms
+	at       map[haven.VMID]int // index in vms
 	on       map[haven.VMID]haven.HostID
 	busy     map[haven.HostID]int // starts in flight
-	starting int                  // and all of them
+	starting int                  // starts in flight on all hosts
 	pace     StartPace
 }
 
-// prepare makes a VM one that runs for long, or one that was queued just now.
+// prepare sets a VM's initial state: running for a long time, or queued just now.
 func (f *forecast) prepare(i int) {
 	vm := &f.vms[i]
 	f.at[vm.ID] = i
@@ -94,8 +93,8 @@ func (f *forecast) prepare(i int) {
 	}
 }
 
-// turn begins the starts that may begin now, and returns when something changes
-// next: a VM runs, or a wait is over. Zero: never.
+// turn begins the starts that are due. It returns the next time at which a start completes or a wait
+// ends, or zero if there is none.
 func (f *forecast) turn() (next time.Time) {
 	sooner := func(t time.Time) {
 		if t.After(f.now) && (next.IsZero() || t.Before(next)) {

@@ -26,7 +26,7 @@ func (h History) Equal(o History) bool {
 	return slices.Equal(h.Snapshots, o.Snapshots) && slices.Equal(h.Checkpoints, o.Checkpoints)
 }
 
-// HistoryStamp shows cheaply that a VM's history needs another look.
+// HistoryStamp is a cheap indicator of whether a VM's History must be read again.
 type HistoryStamp struct {
 	// Process changes when the VM gets a new QEMU process.
 	Process int64

@@ -13,8 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// Journal keeps what an executor must not forget. Save has it on disk when it
-// returns.
+// Journal stores an executor's state durably. The state must be on disk when Save returns.
 type Journal interface {
 	Load() (JournalState, error)
 	Save(JournalState) error
@@ -26,8 +25,7 @@ type JournalState struct {
 	Version int                        `json:"version"`
 	Highest haven.Term                 `json:"highest_term"`
 	VMs     map[haven.VMID]OrderRecord `json:"vms"`
-	// Released are the VMs that a configured response stopped, each with the boot
-	// in which it did; see Executor.Release.
+	// Released maps the VMs that Haven stopped on purpose to the boot in which it did so; see [Executor.Release].
 	Released map[haven.VMID]haven.BootID `json:"released,omitempty"`
 }
 
@@ -41,8 +39,8 @@ type OrderRecord struct {
 	Locked  bool `json:"locked,omitempty"`
 	// Superseded is as in haven.OrderReport.
 	Superseded bool `json:"superseded,omitempty"`
-	// Tried is on disk before the VM manager is called: a crash after it leaves
-	// the outcome unknown.
+	// Tried is written before the hypervisor is called, so that after a crash the agent knows that the VM
+	// may have been started.
 	Tried bool `json:"tried,omitempty"`
 }
 
@@ -57,8 +55,7 @@ const journalVersion = 1
 // FileJournal keeps the journal in one file, replaced as a whole.
 type FileJournal struct{ Path string }
 
-// Load reads the file. A file that does not exist is an empty journal; one that
-// cannot be read whole is an error, never an empty journal.
+// Load reads the file. A missing file is an empty journal, but a damaged file is always an error.
 func (j FileJournal) Load() (JournalState, error) {
 	s, err := atomicfile.ReadVersioned[JournalState](j.Path, journalVersion)
 	if err != nil {
@@ -78,10 +75,10 @@ func (j FileJournal) Load() (JournalState, error) {
 	return s, nil
 }
 
-// Save puts the new journal in the place of the old one.
+// Save replaces the file atomically. On a full disk it deletes the reserve file and tries again.
 func (j FileJournal) Save(s JournalState) error {
 	s.Version = journalVersion
-	// After an error the file may be either one. The caller takes neither for granted.
+	// After an error the file may have the old or the new content. The caller must assume neither.
 	err := atomicfile.WriteJSON(j.Path, s)
 	if full := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT); full && os.Remove(j.reserve()) == nil {
 		return atomicfile.WriteJSON(j.Path, s)
@@ -89,14 +86,14 @@ func (j FileJournal) Save(s JournalState) error {
 	return err
 }
 
-// reserveSize is what is kept of the disk for the moment in which it is full: enough for the
-// journal of a thousand VMs.
+// reserveSize is the disk space set aside for when the disk is full. It is enough for the journal of a
+// thousand VMs.
 const reserveSize = 1 << 20
 
 func (j FileJournal) reserve() string { return j.Path + ".reserve" }
 
-// Room fails when the journal could not be written now, or only by its reserve, which it makes.
-// That is for orders which are on their way by then.
+// Room creates the reserve file, and returns an error if the journal could not be written without
+// deleting it. The reserve is for the orders that are already on their way when the disk fills up.
 func (j FileJournal) Room() error {
 	if _, err := os.Stat(j.reserve()); err != nil {
 		if err := atomicfile.Write(j.reserve(), noise(reserveSize)); err != nil {
@@ -107,7 +104,7 @@ func (j FileJournal) Room() error {
 	return cmp.Or(os.WriteFile(probe, noise(8<<10), 0o600), os.Remove(probe))
 }
 
-// noise takes its room also where files are compressed.
+// noise returns random bytes, which occupy their full size even on a compressing file system.
 func noise(n int) []byte {
 	data := make([]byte, n)
 	_, _ = rand.Read(data) // It never fails.

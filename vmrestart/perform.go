@@ -15,8 +15,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Run works on accepted orders until the context ends. It returns when every
-// start that it began has come back; each is bounded.
+// Run carries out accepted orders until the context ends. It then waits for the starts in progress,
+// each of which has a timeout.
 func (e *Executor) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -61,9 +61,8 @@ type work struct {
 	starter Starter
 }
 
-// due returns the orders that can be worked on: not final, not being worked on,
-// and with a definition at hand. After a crash the definition comes with the
-// master's next reminder.
+// due returns the orders that are unfinished, not in progress, and have a definition. After a crash,
+// the definition is missing until the master sends the order again.
 func (e *Executor) due() []work {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -84,15 +83,14 @@ func (e *Executor) leave(id haven.OrderID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.working, id)
-	// Without a definition the order waits for the master's next reminder, which
-	// paces the attempts to learn what became of an unclear start.
+	// The order now waits until the master sends it again, which paces the checks on a start with an
+	// unknown outcome.
 	delete(e.starts, id)
 }
 
-// settle saves an order's status, and reports whether that is on disk. What is
-// not on disk is not said: the order stays as it was, and the next reminder
-// finds out again.
-func (e *Executor) settle(r OrderRecord, status haven.OrderStatus, detail string) bool {
+// saveStatus writes an order's status to the journal, and reports whether that succeeded. If not, the
+// order keeps its old status, and is evaluated again when the master repeats it.
+func (e *Executor) saveStatus(r OrderRecord, status haven.OrderStatus, detail string) bool {
 	r.Status, r.Detail = status, detail
 	err := e.lock()
 	if err == nil {
@@ -113,20 +111,20 @@ func (e *Executor) settle(r OrderRecord, status haven.OrderStatus, detail string
 	return err == nil
 }
 
-// perform takes an order to its end, or as far as it gets now.
+// perform carries out an order as far as is possible now.
 func (e *Executor) perform(ctx context.Context, w work) {
 	r := w.rec
 	log := e.cfg.Log.With("order", r.Order.ID, "vm", r.Order.Name)
-	if e.already(ctx, r) {
+	if e.skipStart(ctx, r) {
 		return
 	}
-	// Whether an earlier run of this agent, or an earlier turn, called the VM
-	// manager: then a refusal would be a lie.
+	// If an earlier attempt may have called the hypervisor, the order must not be refused, because a
+	// refusal guarantees that nothing was started.
 	called := r.Tried
 	if !called {
 		if err := w.starter.Prepare(ctx); err != nil {
 			if r.Superseded = errors.Is(err, ErrSuperseded); ctx.Err() == nil {
-				e.settle(r, haven.OrderRefused, err.Error())
+				e.saveStatus(r, haven.OrderRefused, err.Error())
 			}
 			return
 		}
@@ -136,9 +134,8 @@ func (e *Executor) perform(ctx context.Context, w work) {
 	}
 }
 
-// permitted says whether the VM manager may be called right now: the master has
-// just confirmed the order, and the journal says that the call may have been
-// made.
+// permitted reports whether the hypervisor may be called right now: the master has just confirmed the
+// order, and the journal marks it as tried.
 func (e *Executor) permitted(ctx context.Context, r OrderRecord, log *slog.Logger) (OrderRecord, bool) {
 	called := r.Tried
 	limit, cancel := context.WithTimeout(ctx, e.cfg.ConfirmTimeout)
@@ -146,15 +143,15 @@ func (e *Executor) permitted(ctx context.Context, r OrderRecord, log *slog.Logge
 	for {
 		asked, err := e.confirm(limit, r.Order)
 		if err != nil {
-			// When it may be on its way already, only the VM manager can tell.
+			// Do not refuse if a start may be in progress. Only the hypervisor knows its outcome.
 			if !called && (errors.Is(err, ErrVoid) || ctx.Err() == nil) {
-				e.settle(r, haven.OrderRefused, err.Error())
+				e.saveStatus(r, haven.OrderRefused, err.Error())
 			}
 			return r, false
 		}
 		if !r.Tried {
 			r.Tried = true
-			if !e.settle(r, haven.OrderAccepted, "starting") {
+			if !e.saveStatus(r, haven.OrderAccepted, "starting") {
 				return r, false
 			}
 		}
@@ -166,9 +163,9 @@ func (e *Executor) permitted(ctx context.Context, r OrderRecord, log *slog.Logge
 	}
 }
 
-// already settles an order whose VM runs, and stops one about which the host
-// cannot speak now.
-func (e *Executor) already(ctx context.Context, r OrderRecord) bool {
+// skipStart reports whether the start must be skipped, because the host has the VM or its inventory
+// cannot rule that out. If the VM runs, it marks the order as started.
+func (e *Executor) skipStart(ctx context.Context, r OrderRecord) bool {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.ProbeTimeout)
 	defer cancel()
 	inv, err := e.cfg.Hypervisor.Inventory(ctx)
@@ -182,9 +179,9 @@ func (e *Executor) already(ctx context.Context, r OrderRecord) bool {
 	case haven.Yes:
 		info, _ := inv.Find(r.Order.VM)
 		if info.State == haven.VMRunning || r.Tried && wasStarted(info) {
-			e.settle(r, haven.OrderStarted, "it runs")
+			e.saveStatus(r, haven.OrderStarted, "it runs")
 		} else {
-			e.settle(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is active, but not running: %s %s", info.State, info.Reason)))
+			e.saveStatus(r, haven.OrderUnknown, strings.TrimSpace(fmt.Sprintf("it is active, but not running: %s %s", info.State, info.Reason)))
 		}
 		return true
 	case haven.Unknown:
@@ -196,15 +193,15 @@ func (e *Executor) already(ctx context.Context, r OrderRecord) bool {
 	switch {
 	case ctx.Err() != nil && errors.Is(ctx.Err(), context.Canceled):
 	case !r.Tried:
-		e.settle(r, haven.OrderRefused, "cannot find out from libvirt whether it is already running: "+why)
+		e.saveStatus(r, haven.OrderRefused, "cannot find out from libvirt whether it is already running: "+why)
 	default:
-		e.settle(r, haven.OrderUnknown, "cannot find out from libvirt whether the start succeeded: "+why)
+		e.saveStatus(r, haven.OrderUnknown, "cannot find out from libvirt whether the start succeeded: "+why)
 	}
 	return true
 }
 
-// confirm asks the master until it answers or the time is up. It returns when
-// the question that was answered was asked.
+// confirm asks the master until it answers or ctx ends. It returns the Boottime at which the answered
+// request was sent.
 func (e *Executor) confirm(ctx context.Context, o haven.Order) (time.Duration, error) {
 	var err error
 	for {
@@ -220,11 +217,11 @@ func (e *Executor) confirm(ctx context.Context, o haven.Order) (time.Duration, e
 	}
 }
 
-// start calls the VM manager. earlier says that it may have been called before.
+// start calls the hypervisor and records the outcome. earlier is set if it may have been called for
+// this VM before.
 func (e *Executor) start(ctx context.Context, r OrderRecord, s Starter, earlier bool, log *slog.Logger) {
 	log.Info("starting VM", "epoch", r.Order.Epoch, "term", r.Order.Term.String())
-	// A start that was begun is seen through: the agent's stop must not make its
-	// outcome unknown. The call has its own bound.
+	// Finish the start even if the agent is stopping, so that its outcome is known. The call has its own timeout.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.cfg.StartTimeout)
 	defer cancel()
 	outcome, notes, err := s.Start(ctx)
@@ -233,7 +230,7 @@ func (e *Executor) start(ctx context.Context, r OrderRecord, s Starter, earlier 
 		if r.Adapted = len(notes) > 0; r.Adapted {
 			log.Warn("VM was started with changes", "changes", notes)
 		}
-		e.settle(r, haven.OrderStarted, strings.Join(notes, "; "))
+		e.saveStatus(r, haven.OrderStarted, strings.Join(notes, "; "))
 		return
 	case Failed, Locked, Full:
 		inv, ierr := e.cfg.Hypervisor.Inventory(ctx)
@@ -244,12 +241,12 @@ func (e *Executor) start(ctx context.Context, r OrderRecord, s Starter, earlier 
 			if outcome == Full {
 				status = haven.OrderRefused
 			}
-			e.settle(r, status, fmt.Sprint(err))
+			e.saveStatus(r, status, fmt.Sprint(err))
 			return
 		}
-		e.settle(r, haven.OrderUnknown, fmt.Sprintf("start failed (%v), and the VM is not confirmed stopped", err))
+		e.saveStatus(r, haven.OrderUnknown, fmt.Sprintf("start failed (%v), and the VM is not confirmed stopped", err))
 	case Unclear:
-		e.settle(r, haven.OrderUnknown, fmt.Sprintf("no response to the start: %v", err))
+		e.saveStatus(r, haven.OrderUnknown, fmt.Sprintf("no response to the start: %v", err))
 	}
 	log.Warn("outcome of start is not known yet", "error", err)
 }

@@ -52,7 +52,7 @@ func checkObstacles(t *testing.T, rows [][]string) {
 	}
 	holds := map[string]string{"`no-host`": haven.HoldNoHost, "`capacity`": haven.HoldCapacity, "none: it waits": ""}
 	var hosts []PlanHost
-	for i := range reasonsGiven + 1 {
+	for i := range maxReasons + 1 {
 		hosts = append(hosts, PlanHost{ID: haven.HostID(fmt.Sprint("h", i)), FreeMiB: 9})
 	}
 	// From the last to the first, each is added to those before: it must come first.

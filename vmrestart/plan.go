@@ -12,22 +12,21 @@ import (
 // fields are the same.
 type PlanGroup struct {
 	Name string
-	// Apart keeps the members on different hosts, and in different zones as far
-	// as that goes. Without it, they are kept together on one host.
+	// Apart keeps the members on different hosts and, if possible, in different zones. Otherwise they are
+	// kept together on one host.
 	Apart bool
-	// Strict rules are never broken: a VM rather stays without a host. Others
-	// are preferences.
+	// Strict rules are never broken, even if a VM then gets no host. Other rules are preferences.
 	Strict bool
 }
 
-// Offer is what a host said that it has, of one kind. The zero value is a host
-// that reported nothing, which rules out no VM.
+// Offer lists a host's capabilities of one kind, such as machine types. The zero value means that the
+// host reported nothing, and rules out no VM.
 type Offer struct {
 	Known bool
 	Names []string
 }
 
-// PlanVM is a VM that wants a host.
+// PlanVM is a VM to be placed.
 type PlanVM struct {
 	ID        haven.VMID
 	Name      string
@@ -35,8 +34,8 @@ type PlanVM struct {
 	// OverheadMiB is what the VM takes on its host beyond MemoryMiB.
 	OverheadMiB uint64
 	VCPUs       int
-	// Priority says which VMs are placed first: one of a lower priority never takes
-	// room that one of a higher one could have used. Those that are off are not planned.
+	// Priority determines the order of placement: a VM never takes room that a VM of higher priority could
+	// have used. VMs with priority off are not placed.
 	Priority haven.Priority
 	// Last is the host that ran it last. Among equals it is preferred, because
 	// its disks, networks and caches are known to be there.
@@ -44,15 +43,14 @@ type PlanVM struct {
 	// RanOn is a host on which it has run. That host's lists of machine types, CPU models and
 	// networks do not rule it out, because they may be incomplete.
 	RanOn haven.HostID
-	// Failed are hosts on which it failed to start, numbered in the order of the
-	// last failure on each, from 1. They are used only when nothing else is left,
-	// and then in turn.
+	// Failed ranks the hosts on which the VM failed to start, from 1 for the oldest failure. They are used
+	// only if no other host is left, and then in rotation.
 	Failed map[haven.HostID]int
-	// Allowed are the only hosts that may run it; empty: all. AllowedWhy says why,
-	// when it is not the VM's policy that says so.
+	// Allowed lists the only hosts that may run the VM; empty means all. AllowedWhy is the reason, if the
+	// restriction does not come from the VM's policy.
 	Allowed    []haven.HostID
 	AllowedWhy string
-	// Preferred are the hosts that should run it, all alike.
+	// Preferred lists the hosts that should run the VM. Their order does not matter.
 	Preferred []haven.HostID
 	Groups    []PlanGroup
 	// MachineType and CPUModel must be offered by the host; empty: any will do.
@@ -77,26 +75,25 @@ type PlanHost struct {
 	// FreeMiB is the memory that is neither used by running VMs, nor promised
 	// to VMs under orders, nor reserved for the host itself.
 	FreeMiB uint64
-	// Returning are waiting VMs that ran here, and that FreeMiB and VCPUs count already. They fit
-	// however little is free, have this host as their last one, and make way for no other VM.
+	// Returning lists waiting VMs that ran here and are already counted in FreeMiB and VCPUs. They always
+	// fit, count this host as their last, and are not moved to make room for other VMs.
 	Returning []haven.VMID
-	// CPUs is the number of the host's hardware threads; 0: not known, and the
-	// ratio is not checked. VCPUs is the number of those of the VMs that run
-	// there or are under orders.
+	// CPUs is the number of hardware threads. If it is 0, the vCPU ratio is not checked. VCPUs is the
+	// total of the VMs that run here or have an order to start here.
 	CPUs, VCPUs int
-	// LoadPercent is how busy the CPUs are; 0: idle or not known. It only sorts.
+	// LoadPercent is the CPU load; 0 means idle or unknown. It ranks hosts, but excludes none.
 	LoadPercent int
-	// Zone is the room or site; hosts without one are no zone.
+	// Zone is the host's room or site. Hosts without a zone do not count as sharing one.
 	Zone string
-	// Starting is the number of starts in flight. Slow says that they take long: nobody waits
-	// for the end of one.
+	// Starting is the number of starts in flight. Slow is set if they take so long that a VM should use
+	// another host rather than wait.
 	Starting int
 	Slow     bool
 	// Running is the number of VMs on the host, for spreading.
 	Running int
 	// Groups is how many members of each group run there or are under orders.
 	Groups map[PlanGroup]int
-	// What the host offers.
+	// The host's capabilities.
 	MachineTypes, CPUModels, Networks, Disks Offer
 }
 
@@ -109,29 +106,29 @@ type PlanLimits struct {
 	VCPURatio float64
 }
 
-// Placement is the answer for one VM.
+// Placement is the result of planning for one VM.
 type Placement struct {
 	VM   haven.VMID
-	Host haven.HostID // empty: none now
-	// Hold is why there is none: a Hold… constant, or empty when the VM only waits
-	// for starts in flight to end.
+	Host haven.HostID // empty if the VM was not placed
+	// Hold is why the VM was not placed: a haven.Hold… constant, or empty if it only waits for starts in
+	// flight to end.
 	Hold string
-	// Why explains the choice, or for each host why it was not chosen (P9). It
-	// speaks of reasonsGiven hosts at most and counts the others.
+	// Why explains the choice, or why each host was ruled out (P9). It names at most maxReasons hosts and
+	// counts the others.
 	Why string
 }
 
-// Plan places VMs on hosts: by priority, and large ones first, each on a host
-// where it did not fail, where no preferred rule is broken, on a preferred host,
-// else on its last one, else where fewest starts are in flight and most memory is
-// left over, which spreads them. Strict rules are never broken. For a host that is
-// better by more than that, a VM waits until a start there is over. A VM that finds
-// no host may push one placed before it to another host. It is deterministic and
-// changes none of its arguments. Every VM gets an answer; the answers come in the
-// order of the VMs.
+// Plan places VMs on hosts in the order of their priority, large VMs first. It never breaks a strict
+// rule. Among the possible hosts it prefers, in this order: one where the VM has not failed, one that
+// breaks no preferred rule, a preferred host, and the VM's last host. It breaks ties by fewest starts
+// in flight and most free memory, which spreads the VMs.
 //
-// It leaves no VM out for which there is room, but as it spreads, it does not
-// always find the plan that places most: docs/dev/benchmarks.md tells the gap.
+// If a host is better by more than these tie-breakers but is at its limit of starts, the VM waits for
+// it. A VM that fits nowhere may push an already placed VM to another host.
+//
+// Plan is deterministic and does not modify its arguments. It returns one placement for each VM, in
+// the order of vms. It omits no VM for which room is left, but because it spreads VMs, it does not
+// always place as many as possible. docs/dev/benchmarks.md measures the gap.
 func Plan(vms []PlanVM, hosts []PlanHost, limits PlanLimits) []Placement {
 	p := newPlanner(vms, hosts, limits)
 	p.run()
@@ -172,26 +169,26 @@ func (p *planner) place(v int) bool {
 		p.placed[v] = Placement{VM: p.vms[v].ID, Why: fmt.Sprintf("it waits for its turn to start on %s", p.hosts[b].ID)}
 		return true
 	}
-	p.settle(v, h, "")
+	p.assign(v, h, "")
 	return true
 }
 
-// worthWaiting is a host that only has its hands full of starts, and suits a VM better than
-// the best of the others by more than how busy hosts are; or -1.
+// worthWaiting returns a host that is only blocked by its limit of starts, and that suits the VM
+// better than other for a reason besides load. It returns -1 if there is none.
 func (p *planner) worthWaiting(v, other int) int {
 	best, top := -1, p.score(v, other)
 	for h := range p.hosts {
 		if host := &p.hosts[h]; host.Slow || host.Starting < p.limits.StartsPerHost || p.obstacle(v, h) != busy {
 			continue
 		}
-		if s := p.score(v, h); s.lasting(top) < 0 {
+		if s := p.score(v, h); s.compareStable(top) < 0 {
 			best, top = h, s
 		}
 	}
 	return best
 }
 
-// best is the host that suits a VM best, other than one and within what fits, or -1.
+// best returns the best host for a VM, or -1. It skips the host other, and those that fits rejects.
 func (p *planner) best(v, other int, fits func(h int) bool) int {
 	best := -1
 	var top score
@@ -210,13 +207,13 @@ func (p *planner) best(v, other int, fits func(h int) bool) int {
 // not outweigh memory.
 const loadBand = 25
 
-// score is how well a host suits a VM, in the order in which it counts.
+// score rates a host for a VM. The fields are in order of importance.
 type score struct {
 	failed    int // less is better
 	avoided   int // 1: a last resort
 	cramped   int // the rest of its group does not fit
-	broken    int // preferred rules
-	preferred int // 1: it should rather run elsewhere
+	broken    int // violations of preferred rules
+	preferred int // 1: not one of the VM's preferred hosts
 	zone      int // members of its keep-apart groups in the zone
 	last      int
 	starting  int
@@ -225,14 +222,14 @@ type score struct {
 	running   int
 }
 
-// lasting compares what is as it is for long. Less is better.
-func (a score) lasting(b score) int {
+// compareStable compares two scores without the criteria that vary with load. Less is better.
+func (a score) compareStable(b score) int {
 	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(a.avoided, b.avoided), cmp.Compare(a.cramped, b.cramped), cmp.Compare(a.broken, b.broken),
 		cmp.Compare(a.preferred, b.preferred), cmp.Compare(a.zone, b.zone), cmp.Compare(a.last, b.last))
 }
 
 func (a score) better(b score) bool {
-	lasting := a.lasting(b)
+	lasting := a.compareStable(b)
 	switch {
 	case lasting != 0:
 		return lasting < 0
@@ -266,16 +263,15 @@ func (p *planner) score(v, h int) score {
 }
 
 const (
-	// repairSteps bounds the looks at hosts and VMs that one plan spends on moving
-	// VMs aside, so that a plan for a full cluster stays short.
+	// repairSteps limits the work that one plan spends on moving VMs aside, so that planning stays fast in
+	// a full cluster. A step examines one host or VM.
 	repairSteps = 1_500_000
-	// swapSteps is what trying one change of places counts for.
+	// swapSteps is the cost, in steps, of trying one swap.
 	swapSteps = 25
 )
 
-// repair finds a host for a VM by moving one that was placed before it, and was
-// not started yet, to another host, or by having two of them change places.
-// Nobody loses its host, and nobody is moved to where it failed.
+// repair makes room for a VM by moving another VM of this plan to a different host, or by swapping two
+// of them. No VM loses its placement, or moves to a host where it has failed more recently.
 func (p *planner) repair(v int) bool {
 	roomiest, open := p.roomiest()
 	if !open {
@@ -304,7 +300,8 @@ func (p *planner) repair(v int) bool {
 	return false
 }
 
-// roomiest is the most memory free on a host that can begin a start now.
+// roomiest returns the most free memory on any host that can begin a start now, and whether there is
+// such a host.
 func (p *planner) roomiest() (mib uint64, open bool) {
 	for h := range p.hosts {
 		if host := &p.hosts[h]; host.Refuses == "" && host.Starting < p.limits.StartsPerHost {
@@ -326,14 +323,14 @@ func (p *planner) moveAside(v, q, h int) bool {
 		return false
 	}
 	p.put(v, h)
-	to := p.best(q, h, func(g int) bool { return !p.worse(q, h, g) })
+	to := p.best(q, h, func(g int) bool { return !p.failedMoreRecently(q, h, g) })
 	p.take(v, h)
 	if to < 0 {
 		p.put(q, h)
 		return false
 	}
-	p.settle(v, h, "in place of "+p.name(q))
-	p.settle(q, to, "makes room for "+p.name(v))
+	p.assign(v, h, "in place of "+p.name(q))
+	p.assign(q, to, "makes room for "+p.name(v))
 	return true
 }
 
@@ -342,11 +339,11 @@ func (p *planner) moveAside(v, q, h int) bool {
 func (p *planner) swap(v, q, h int) bool {
 	for g := range p.hosts {
 		p.steps += 1 + len(p.on[g])
-		if g == h || p.worse(q, h, g) || !p.suited(q, g) {
+		if g == h || p.failedMoreRecently(q, h, g) || !p.suited(q, g) {
 			continue
 		}
 		for _, r := range slices.Clone(p.on[g]) {
-			if p.hosts[h].FreeMiB+p.need[q] < p.need[v]+p.need[r] || p.hosts[g].FreeMiB+p.need[r] < p.need[q] || p.worse(r, g, h) || p.home[r] == g {
+			if p.hosts[h].FreeMiB+p.need[q] < p.need[v]+p.need[r] || p.hosts[g].FreeMiB+p.need[r] < p.need[q] || p.failedMoreRecently(r, g, h) || p.home[r] == g {
 				continue
 			}
 			if p.steps += swapSteps; p.steps > repairSteps {
@@ -354,13 +351,13 @@ func (p *planner) swap(v, q, h int) bool {
 			}
 			p.take(q, h)
 			p.take(r, g)
-			if p.inTurn([3]int{q, r, v}, [3]int{g, h, h}) {
+			if p.putAll([3]int{q, r, v}, [3]int{g, h, h}) {
 				p.take(v, h)
 				p.take(r, h)
 				p.take(q, g)
-				p.settle(q, g, "makes room for "+p.name(v))
-				p.settle(r, h, "makes room for "+p.name(v))
-				p.settle(v, h, "in place of "+p.name(q))
+				p.assign(q, g, "makes room for "+p.name(v))
+				p.assign(r, h, "makes room for "+p.name(v))
+				p.assign(v, h, "in place of "+p.name(q))
 				return true
 			}
 			p.put(r, g)
@@ -370,13 +367,13 @@ func (p *planner) swap(v, q, h int) bool {
 	return false
 }
 
-// worse says whether a VM failed on host g, and not or longer ago on host h.
-func (p *planner) worse(v, h, g int) bool {
+// failedMoreRecently reports whether a VM has failed on host g, and either not at all or earlier on host h.
+func (p *planner) failedMoreRecently(v, h, g int) bool {
 	return p.vms[v].Failed[p.hosts[g].ID] > p.vms[v].Failed[p.hosts[h].ID]
 }
 
-// inTurn puts each VM on its host, one after the other, or none of them.
-func (p *planner) inTurn(vms, hosts [3]int) bool {
+// putAll puts each VM on its host, in order. If one does not fit, it undoes the others.
+func (p *planner) putAll(vms, hosts [3]int) bool {
 	for i, v := range vms {
 		if p.obstacle(v, hosts[i]) == free {
 			p.put(v, hosts[i])

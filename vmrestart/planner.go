@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// planner is a plan in the making. VMs, hosts, groups and zones are known by
-// their numbers, because names are slow to compare.
+// planner is the working state of one plan. It refers to VMs, hosts, groups and zones by index,
+// because names are slow to compare.
 type planner struct {
 	vms    []PlanVM
 	hosts  []PlanHost // by id; what they have left changes as VMs are placed
@@ -20,7 +20,7 @@ type planner struct {
 	order  []int    // the VMs in the order of placing
 	need   []uint64 // memory for each VM with its overhead
 	home   []int    // for each VM the host that has it in Returning and takes VMs; -1: none
-	suits  []bool   // VM × host; nil when no VM asks for anything
+	suits  []bool   // VM × host: the host meets the VM's requirements; nil if no VM has any
 	placed []Placement
 	on     [][]int // for each host the VMs that this plan placed there
 
@@ -30,7 +30,7 @@ type planner struct {
 	inZones [][]int // zone × group: members
 	total   []int   // for each group: members
 	zone    []int   // for each host; -1: none
-	mates   [][]int // for each VM those that are to be on one host with it; nil when none
+	mates   [][]int // for each VM, the VMs that are to share its host; nil if none
 
 	steps    int    // spent on repairs
 	roomy    uint64 // the most memory free on one host, at the last repair
@@ -113,7 +113,7 @@ func (p *planner) sort() {
 	})
 }
 
-// lacks says what keeps a VM from a host for good, or nothing.
+// lacks returns the requirement of a VM that a host does not meet regardless of its load, or "".
 func lacks(vm *PlanVM, host *PlanHost) string {
 	missing := func(kind, name string, offer Offer) string {
 		if name == "" || !offer.Known || slices.Contains(offer.Names, name) || kind != "disk" && host.ID == vm.RanOn {
@@ -146,7 +146,7 @@ func lacks(vm *PlanVM, host *PlanHost) string {
 	return ""
 }
 
-// findSuits finds the hosts that have all that a VM asks for.
+// findSuits computes which hosts meet each VM's requirements.
 func (p *planner) findSuits() {
 	asks := func(vm PlanVM) bool {
 		return len(vm.Allowed)+len(vm.MachineType)+len(vm.CPUModel)+len(vm.Networks)+len(vm.Disks)+len(vm.Lacks) > 0 || vm.Checked != nil
@@ -159,7 +159,7 @@ func (p *planner) findSuits() {
 		name string
 	}
 	n := len(p.hosts)
-	has := map[offered][]bool{} // for each name the hosts that have it, or said nothing
+	has := map[offered][]bool{} // for each capability, the hosts that have it or reported nothing
 	index := make(map[haven.HostID]int, n)
 	for h := range p.hosts {
 		index[p.hosts[h].ID] = h
@@ -234,7 +234,7 @@ func (p *planner) offer(kind byte, h int) *Offer {
 
 func (p *planner) suited(v, h int) bool { return p.suits == nil || p.suits[v*len(p.hosts)+h] }
 
-// findGroups numbers the groups of the VMs and counts who runs already.
+// findGroups indexes the VMs' groups, and counts the members that already run.
 func (p *planner) findGroups() {
 	number := map[PlanGroup]int{}
 	p.member = make([][]int, len(p.vms))
@@ -293,7 +293,7 @@ func (p *planner) findMates(members [][]int) {
 	}
 }
 
-// count notes n more members of a group on a host.
+// count adds n members of a group to a host.
 func (p *planner) count(h, g, n int) {
 	p.here[h][g] += n
 	p.total[g] += n
@@ -302,7 +302,7 @@ func (p *planner) count(h, g, n int) {
 	}
 }
 
-// What keeps a VM from a host. Of several hosts the highest is what it waits for.
+// The obstacles that keep a VM off a host. The highest among all hosts determines why the VM waits.
 const (
 	free = iota
 	refuses
@@ -329,13 +329,13 @@ func (p *planner) obstacle(v, h int) int {
 	return free
 }
 
-// cpusFor says whether so many more vCPUs keep to the ratio.
+// cpusFor reports whether a host stays within the vCPU ratio with that many more vCPUs.
 func (p *planner) cpusFor(h, vcpus int) bool {
 	host := &p.hosts[h]
 	return p.limits.VCPURatio <= 0 || host.CPUs <= 0 || vcpus <= 0 || float64(host.VCPUs+vcpus) <= p.limits.VCPURatio*float64(host.CPUs)
 }
 
-// rule is the first strict group whose rule forbids the host, or -1.
+// rule returns the first strict group whose rule forbids the host, or -1.
 func (p *planner) rule(v, h int) int {
 	for _, g := range p.member[v] {
 		if p.groups[g].Strict && p.against(g, h) > 0 {
@@ -345,7 +345,7 @@ func (p *planner) rule(v, h int) int {
 	return -1
 }
 
-// against is how far one more member on a host is against the rule of a group.
+// against returns how many violations of a group's rule one more member on a host would cause.
 func (p *planner) against(g, h int) int {
 	switch n := p.here[h][g]; {
 	case p.groups[g].Apart:
@@ -356,7 +356,7 @@ func (p *planner) against(g, h int) int {
 	return 0
 }
 
-// broken is how far a host is against the preferred rules of a VM.
+// broken returns how many violations of preferred rules a VM would cause on a host.
 func (p *planner) broken(v, h int) int {
 	n := 0
 	for _, g := range p.member[v] {
@@ -367,7 +367,7 @@ func (p *planner) broken(v, h int) int {
 	return n
 }
 
-// inZone is how many VMs are in the host's zone that the VM is kept apart from.
+// inZone counts the VMs in the host's zone from which the VM is to be kept apart.
 func (p *planner) inZone(v, h int) int {
 	n := 0
 	if z := p.zone[h]; z >= 0 {
@@ -380,7 +380,7 @@ func (p *planner) inZone(v, h int) int {
 	return n
 }
 
-// cramped is 1 when a VM and those that are to be with it do not all fit on a host.
+// cramped returns 1 if a VM and the rest of its keep-together groups do not all fit on a host, and otherwise 0.
 func (p *planner) cramped(v, h int) int {
 	if len(p.mates[v]) == 0 {
 		return 0
@@ -402,7 +402,7 @@ func (p *planner) cramped(v, h int) int {
 	return 0
 }
 
-// put takes the room for a VM on a host, take gives it back.
+// put reserves room for a VM on a host. take undoes it.
 func (p *planner) put(v, h int) {
 	p.change(v, h, 1)
 	mib, _ := p.demand(v, h)
@@ -429,8 +429,8 @@ func (p *planner) change(v, h, by int) {
 	}
 }
 
-// settle puts a VM on a host and says why.
-func (p *planner) settle(v, h int, note string) {
+// assign puts a VM on a host, and records the placement with its explanation.
+func (p *planner) assign(v, h int, note string) {
 	host := &p.hosts[h]
 	if p.silent {
 		p.put(v, h)

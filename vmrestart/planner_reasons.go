@@ -10,18 +10,19 @@ import (
 )
 
 const (
-	// reasonsGiven is how many hosts an answer speaks of.
-	reasonsGiven = 8
+	// maxReasons is the number of hosts that an explanation names.
+	maxReasons = 8
 	// reasonLength is how much of one reason is shown, in bytes.
 	reasonLength = 200
-	// remedyLength is the same for an entry of PlanVM.Lacks, which ends with its remedy.
+	// remedyLength is the same for an entry of PlanVM.Lacks, which ends with advice on how to fix it.
 	remedyLength = 600
 )
 
 // clip shortens a reason.
 func clip(s string) string { return plain.Abbreviate(s, reasonLength) }
 
-// shortReason is reason for a list of all hosts. What several hosts lack is spelled out once.
+// shortReason returns the reason for one host in a list of hosts. A missing requirement that several
+// hosts share is spelled out only once.
 func (p *planner) shortReason(v, h, obstacle int) string {
 	why, vm := p.reason(v, h, obstacle), &p.vms[v]
 	if why != vm.Lacks[p.hosts[h].ID] {
@@ -35,7 +36,7 @@ func (p *planner) shortReason(v, h, obstacle int) string {
 	return plain.Abbreviate(why, remedyLength)
 }
 
-// unplaced says why there is no host for a VM.
+// unplaced returns the placement of a VM that got no host, with the reasons.
 func (p *planner) unplaced(v int) Placement {
 	if p.silent {
 		return Placement{}
@@ -46,14 +47,14 @@ func (p *planner) unplaced(v int) Placement {
 	for h := range p.hosts {
 		o := p.obstacle(v, h)
 		worst = max(worst, o)
-		if len(why) == reasonsGiven {
+		if len(why) == maxReasons {
 			others[o]++
 			continue
 		}
 		why = append(why, string(p.hosts[h].ID)+": "+p.shortReason(v, h, o))
 	}
 	a := Placement{VM: p.vms[v].ID, Why: cmp.Or(strings.Join(why, "; "), "no host is available")}
-	if more := len(p.hosts) - reasonsGiven; more > 0 {
+	if more := len(p.hosts) - maxReasons; more > 0 {
 		a.Why += "; and " + plain.Count(more, "more host")
 		sep := ": "
 		for o, name := range [...]string{refuses: "refuse", unsuited: "lack something", ruled: "against a strict rule", short: "without room", busy: "busy with starts"} {
@@ -73,7 +74,7 @@ func (p *planner) unplaced(v int) Placement {
 	return a
 }
 
-// reason puts an obstacle into words.
+// reason describes an obstacle.
 func (p *planner) reason(v, h, obstacle int) string {
 	host := &p.hosts[h]
 	switch obstacle {

@@ -113,7 +113,7 @@ func TestPlanReasonsAreBounded(t *testing.T) {
 		hosts = append(hosts, h)
 	}
 	p := Plan([]PlanVM{{ID: "1", MemoryMiB: 2}}, hosts, PlanLimits{StartsPerHost: 1})[0]
-	if want := "; and 492 more hosts: 246 refuse, 246 without room"; !strings.HasSuffix(p.Why, want) || len(p.Why) > reasonsGiven*(reasonLength+20)+100 {
+	if want := "; and 492 more hosts: 246 refuse, 246 without room"; !strings.HasSuffix(p.Why, want) || len(p.Why) > maxReasons*(reasonLength+20)+100 {
 		t.Errorf("%d octets: %s", len(p.Why), p.Why)
 	}
 }

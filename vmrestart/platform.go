@@ -139,8 +139,8 @@ type PlatformProblem struct {
 var (
 	// ErrRefused marks an error after which the manager has certainly not accepted the call.
 	ErrRefused = errors.New("the request was not accepted")
-	// ErrNotSent marks an error that came before the request was sent, so that the manager
-	// has not judged the call. It matches [ErrRefused].
+	// ErrNotSent marks an error that occurred before the request was sent, so the manager never saw it. It
+	// matches [ErrRefused].
 	ErrNotSent error = notSent{}
 	// ErrUnknownHost means that the manager has no host of a name, or several.
 	ErrUnknownHost = errors.New("unknown host")

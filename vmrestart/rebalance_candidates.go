@@ -92,7 +92,7 @@ func (b *balancer) likelyTargets(v int, all []int, focus []failureLoss) (some []
 	return append(some, slices.MinFunc(best, b.compareLoad), slices.MinFunc(best, b.compareRoom), slices.MaxFunc(best, b.compareRoom))
 }
 
-// against is how far a host is against a VM's preferred groups and hosts.
+// against counts the preferences, for groups and for hosts, that a VM would violate on a host.
 func (b *balancer) against(v, h int) int {
 	n := b.p.broken(v, h)
 	if hosts := b.vms[v].Preferred; len(hosts) > 0 && !slices.Contains(hosts, b.hosts[h].ID) {

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// commit makes the moves of a trial for good, and returns them with their reasons.
+// commit applies the moves of a trial permanently, and returns them with their reasons.
 func (b *balancer) commit(g goal, last *trial) []Move {
 	path := make([]*trial, last.depth)
 	for t := last; t.parent != nil; t = t.parent {
@@ -105,8 +105,8 @@ func (b *balancer) remaining(plan failoverPlan) (all []string) {
 			add(b.describeLoad(h))
 		}
 	}
-	if more := len(all) - reasonsGiven; more > 0 {
-		all = append(all[:reasonsGiven], "and "+plain.Count(more, "more problem"))
+	if more := len(all) - maxReasons; more > 0 {
+		all = append(all[:maxReasons], "and "+plain.Count(more, "more problem"))
 	}
 	return all
 }

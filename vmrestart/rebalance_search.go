@@ -12,7 +12,7 @@ const (
 	patience, rulePatience = 12, 3
 	// maxTrials bounds the moves that are kept for one depth, and so the memory.
 	maxTrials = 50_000
-	// trialSteps is what keeping and sorting a tried move counts for.
+	// trialSteps is the cost, in steps, of keeping and sorting one tried move.
 	trialSteps = 50
 )
 

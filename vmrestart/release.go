@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Release notes on disk that a VM is about to be stopped by a configured
-// response, so that nobody takes its end for its user's wish. It fails while an
-// order for the VM is at work.
+// Release records on disk that Haven is about to stop a VM as the configured response to a host's
+// problem, so that the stop is not mistaken for the user's. It fails while an order for the VM is in
+// progress.
 func (e *Executor) Release(id haven.VMID) error {
 	return e.changeReleased(func(st *JournalState) (bool, error) {
 		if r, ok := st.VMs[id]; ok && !r.Status.Final() && r.Order.TargetBoot == e.cfg.Boot {
@@ -24,7 +24,7 @@ func (e *Executor) Release(id haven.VMID) error {
 	})
 }
 
-// Unrelease forgets that a VM was to be stopped by a response: it runs, after all.
+// Unrelease undoes Release for a VM that has kept running.
 func (e *Executor) Unrelease(id haven.VMID) error {
 	return e.changeReleased(func(st *JournalState) (bool, error) {
 		_, known := st.Released[id]
@@ -33,8 +33,7 @@ func (e *Executor) Unrelease(id haven.VMID) error {
 	})
 }
 
-// Released lists the VMs that a response stopped, or was about to stop, in this
-// boot, and that no order started since.
+// Released lists the VMs that were released in this boot, and that no order has started since.
 func (e *Executor) Released() []haven.VMID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -48,7 +47,7 @@ func (e *Executor) Released() []haven.VMID {
 	return ids
 }
 
-// changeReleased has a change on disk when it returns nil.
+// changeReleased applies a change to the journal. If it returns nil, the change is on disk.
 func (e *Executor) changeReleased(change func(st *JournalState) (bool, error)) error {
 	if err := e.lock(); err != nil {
 		return err

@@ -10,24 +10,23 @@ import (
 )
 
 const (
-	// surviveCases is how many sets of failed hosts are tried when more than one
-	// fails at once. A single failure is tried for every host, however many.
+	// surviveCases limits the sets of hosts that are tried for a failure of several hosts at once. The
+	// failure of a single host is always tried for every host.
 	surviveCases = 2000
-	// lossesKept is how many lost cases are reported in full.
+	// lossesKept is how many losses are reported in full.
 	lossesKept = 8
-	// proofSteps bounds the search, for all lost cases together, for a plan that
-	// Plan did not find.
+	// proofSteps bounds the exhaustive search for a placement that Plan missed, over all losses together.
 	proofSteps = 200_000
 )
 
-// LossProof says whether a lost case could have been survived by any plan.
+// LossProof says whether any placement could have avoided a [Loss].
 type LossProof string
 
-// The proofs.
+// The results of the exhaustive search.
 const (
-	LossProved    LossProof = "no-plan"   // no plan places all of them
-	LossPlanThere LossProof = "plan"      // there is one, which Plan does not find
-	LossOpen      LossProof = "not-known" // the search for one was given up
+	LossProved    LossProof = "no-plan"   // no placement has room for all VMs
+	LossPlanThere LossProof = "plan"      // a placement exists, but Plan does not find it
+	LossOpen      LossProof = "not-known" // the search reached its limit
 )
 
 // Loss is a set of hosts whose failure leaves VMs without a host.
@@ -35,27 +34,27 @@ type Loss struct {
 	Hosts []haven.HostID
 	// Left are the VMs that Plan would leave out, and why.
 	Left []Placement
-	// MissingMiB is the memory of those that are left out for want of room: one
-	// more host with so much free memory, to which no rule objects, would take them.
+	// MissingMiB is the memory of the VMs that are left out for lack of room. One more host with that much
+	// free memory could take them, if no rule excludes it.
 	MissingMiB uint64
 	Proof      LossProof
 }
 
-// Survival is what failures of hosts would do.
+// Survival is the result of [Survives].
 type Survival struct {
 	// Failures is how many hosts fail at once.
 	Failures int
-	// Cases is how many different sets of hosts that are, at most the largest
-	// int; Tried is how many were looked at.
+	// Cases is the number of sets of that many hosts, capped at math.MaxInt. Tried is how many of them
+	// were simulated.
 	Cases, Tried int
-	// Lost is how many of the tried leave a VM without a host.
+	// Lost is how many of the simulated sets leave a VM without a host.
 	Lost int
-	// Worst are the worst of them: lossesKept at most.
+	// Worst holds the worst of these, at most lossesKept.
 	Worst []Loss
 }
 
-// Holds is Yes when every case was tried and Plan places all VMs in each, No when
-// it does not in one, and Unknown when the search was given up before.
+// Holds returns No if any case leaves a VM without a host. Otherwise it returns Yes if all cases were
+// tried, and Unknown if not.
 func (s Survival) Holds() haven.Tri {
 	switch {
 	case s.Lost > 0:
@@ -66,14 +65,13 @@ func (s Survival) Holds() haven.Tri {
 	return haven.Yes
 }
 
-// Survives tries what becomes of the VMs when any r of the hosts fail at once, r at
-// least 1. Here the field Last of a VM is the host that it runs on; VMs that run
-// on none of the hosts, and those whose priority is off, are left aside. The groups
-// of the hosts are counted from the VMs. Starts in flight bound nothing, as they
-// only take time.
+// Survives checks whether all VMs find a host when any r hosts fail at once; r is at least 1.
+// PlanVM.Last is the host that a VM runs on. VMs on none of the hosts, and those with priority off,
+// are ignored. PlanHost.Groups is computed from the VMs. The limit on concurrent starts is ignored,
+// because it only causes delay.
 //
-// Every single host is tried. Of several at once, at most surviveCases sets are
-// tried, those that displace most first, and Tried says so.
+// For r = 1 every host is tried. Otherwise at most surviveCases sets are, beginning with those that
+// have the most VM memory; see Survival.Tried.
 func Survives(hosts []PlanHost, vms []PlanVM, limits PlanLimits, r int) Survival {
 	hosts, on := running(hosts, vms)
 	r = min(max(1, r), len(hosts))
@@ -97,8 +95,8 @@ func Survives(hosts []PlanHost, vms []PlanVM, limits PlanLimits, r int) Survival
 	return s
 }
 
-// running returns the hosts with the groups that run there, those that displace
-// most first, and the VMs on each.
+// running returns the hosts with their groups filled in, those with the most VM memory first, and the
+// VMs on each.
 func running(hosts []PlanHost, vms []PlanVM) ([]PlanHost, [][]PlanVM) {
 	byHost := map[haven.HostID][]PlanVM{}
 	size := map[haven.HostID]uint64{}
@@ -187,7 +185,7 @@ func (p *planner) prove(budget *int) LossProof {
 	}
 	for v := range p.vms {
 		need += min(p.need[v], math.MaxUint64-need)
-		// A VM finds less and less room as others are placed, never more.
+		// Placing other VMs only takes room away, so a VM that does not fit now never will.
 		if p.best(v, -1, nil) < 0 {
 			return LossProved
 		}
@@ -198,7 +196,7 @@ func (p *planner) prove(budget *int) LossProof {
 	return p.search(p.order, budget)
 }
 
-// search tries all hosts for the first VM, and all for the others after it.
+// search tries all placements of the VMs by backtracking, until the budget is used up.
 func (p *planner) search(order []int, budget *int) LossProof {
 	if len(order) == 0 {
 		return LossPlanThere
@@ -230,7 +228,7 @@ func (s *Survival) keep(loss Loss) {
 	s.Worst = s.Worst[:min(len(s.Worst), lossesKept)]
 }
 
-// next goes on to the next set of numbers below n.
+// next advances set to the next combination of numbers below n. It returns false after the last.
 func next(set []int, n int) bool {
 	for i := len(set) - 1; i >= 0; i-- {
 		if set[i] < n-len(set)+i {
@@ -244,7 +242,7 @@ func next(set []int, n int) bool {
 	return false
 }
 
-// binomial is the number of sets of r out of n, at most the largest int.
+// binomial returns n choose r, capped at math.MaxInt.
 func binomial(n, r int) int {
 	if n == 0 {
 		return 0

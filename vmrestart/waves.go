@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// WavePhase is how far a VM is on its way to run.
+// WavePhase is the progress of a VM's start.
 type WavePhase string
 
 // The phases of a VM.
@@ -21,19 +21,18 @@ const (
 	WaveAbsent   WavePhase = "absent"   // nothing will start it: its user stopped it, its priority is off, an operator is needed
 )
 
-// WaveVM is a VM as Waves sees it. All times are of one clock.
+// WaveVM is the input of [Waves] for one VM. All times must come from the same clock.
 type WaveVM struct {
 	ID       haven.VMID
 	Name     string
 	Priority haven.Priority
 	After    []haven.StartAfter
 	Phase    WavePhase
-	// Queued is when it was first to be started. It stays the same while the VM
-	// fails, waits and is started again: all timeouts count from it. Zero for a
-	// VM that was not to be started.
+	// Queued is when the VM was first queued, or zero if it was not. All timeouts count from it, and
+	// failed starts do not reset it.
 	Queued time.Time
-	// Running is since when it runs, Agent since when its guest agent answers,
-	// Ports since when TCP ports of it take connections. Zero or missing: not now.
+	// Running, Agent and Ports are the times since which the VM runs, its guest agent answers, and its TCP
+	// ports accept connections. A zero or missing time means that this is not the case now.
 	Running time.Time
 	Agent   time.Time
 	Ports   map[int]time.Time
@@ -44,46 +43,44 @@ type WaveWait struct {
 	On    haven.VMID
 	Name  string
 	Ready haven.Readiness
-	Until time.Time // no longer than that, as things are now
+	Until time.Time // the latest end of the wait, as far as is known now
 }
 
 // WaveSkip is a VM that is not waited for although the policy names it.
 type WaveSkip struct {
 	VM  string // as the policy names it
 	Why string
-	// Late says that it was waited for, in vain.
+	// Late is set if the wait timed out.
 	Late bool
 }
 
-// Turn is the answer for one queued VM.
+// Turn is the result of [Waves] for one queued VM.
 type Turn struct {
 	VM haven.VMID
-	// Priority is the VM's own, or that of one that waits for it, if that is higher.
+	// Priority is the highest priority of the VM and the VMs that wait for it.
 	Priority haven.Priority
 	// Start says that it may start now. Otherwise Waits is not empty.
 	Start bool
 	Waits []WaveWait
-	// Skips are named, so that a start without what it was to wait for is seen.
+	// Skips lists the dependencies that are ignored, so that operators can be informed.
 	Skips []WaveSkip
 }
 
-// Waves says which of the queued VMs may start now, and which wait for whom. The
-// answers come in the order in which the VMs are to be started: by priority, by
-// how long they are queued, by id. A VM that others wait for has at least their
-// priority.
+// Waves decides which queued VMs may start now, and which must wait for other VMs. The results are in
+// start order: by priority, then by time in the queue, then by ID. A VM inherits the priority of those
+// that wait for it, if that is higher.
 //
-// No wait is for ever. It ends when the other VM is ready, or when its timeout
-// is over, which counts from when the other VM itself had nothing left to wait
-// for, whether or not it was then started. So a VM waits at most for the sum of
-// the timeouts along its longest chain, after the last VM of that was queued. A
-// VM that nothing will start, that is missing or that is part of a cycle is not
-// waited for at all. A time in the future counts as now.
+// Every wait ends, either when the other VM is ready or after its timeout. The timeout counts from
+// when the other VM's own waits ended, whether or not it then started. So a VM waits at most for the
+// sum of the timeouts along its longest chain of dependencies, after the last VM of that chain was
+// queued. There is no wait for a VM that is missing, will not be started, or is part of a cycle. A
+// time in the future counts as now.
 func Waves(now time.Time, vms []WaveVM) []Turn {
 	g := newStartGraph(vms)
 	open := make([]time.Time, len(g.vms))
-	// Of a VM and those it waits for the latter come first.
+	// Dependencies come first in this order.
 	for _, i := range g.order {
-		open[i] = g.opens(now, i, open)
+		open[i] = g.unblockedAt(now, i, open)
 	}
 	rank := g.ranks()
 	var queued []int
@@ -103,8 +100,8 @@ func Waves(now time.Time, vms []WaveVM) []Turn {
 	return turns
 }
 
-// opens is when VM i has nothing left to wait for, as far as is known now.
-func (g *startGraph) opens(now time.Time, i int, open []time.Time) time.Time {
+// unblockedAt returns when all waits of VM i end, as far as is known now.
+func (g *startGraph) unblockedAt(now time.Time, i int, open []time.Time) time.Time {
 	at := earlier(g.vms[i].Queued, now)
 	for _, e := range g.edges[i] {
 		if e.skip == "" {
@@ -119,8 +116,7 @@ func (g *startGraph) opens(now time.Time, i int, open []time.Time) time.Time {
 	return at
 }
 
-// wait says until when VM i waits along an edge, and whether the other VM is
-// ready, or will have been by then.
+// wait returns when VM i stops waiting for one dependency, and whether that is ready by then.
 func (g *startGraph) wait(now time.Time, i int, e startEdge, open []time.Time) (ready bool, until time.Time) {
 	other := &g.vms[e.to]
 	if other.Phase == WaveAbsent {
@@ -138,7 +134,7 @@ func (g *startGraph) wait(now time.Time, i int, e startEdge, open []time.Time) (
 	return ok && !at.After(now), end // Too late, but ready all the same.
 }
 
-// readyAt is when a VM became ready, or will be if nothing happens.
+// readyAt returns when a VM became ready, or will become ready once its delay has passed.
 func readyAt(now time.Time, vm *WaveVM, r haven.Readiness) (time.Time, bool) {
 	kind, n, err := r.Parse()
 	if err != nil || vm.Phase != WaveRunning || vm.Running.IsZero() {
@@ -191,19 +187,18 @@ func (g *startGraph) turn(now time.Time, i int, open []time.Time) Turn {
 	return t
 }
 
-// StartProblem is something wrong with who starts after whom.
+// StartProblem is an error in the start-after dependencies.
 type StartProblem struct {
-	VM   haven.VMID // whose policy it is; of a circle its first
+	VM   haven.VMID // the VM whose policy has the error, or the first VM of a cycle
 	Name string
-	// Circle are the names of VMs that wait for each other, the first again at
-	// the end. Empty for other problems.
+	// Circle names the VMs of a dependency cycle, with the first repeated at the end. It is empty for
+	// other problems.
 	Circle []string
 	Why    string
 }
 
-// CheckStartAfter finds circles and names that lead nowhere. Of VMs that are in
-// several circles with each other one circle is named, a shortest through the VM
-// with the lowest id. The answer is in the order of ids.
+// CheckStartAfter finds dependency cycles and names that cannot be resolved. Of overlapping cycles it
+// reports one, the shortest through the VM with the lowest ID. The problems are sorted by ID.
 func CheckStartAfter(vms []WaveVM) []StartProblem {
 	g := newStartGraph(vms)
 	var all []StartProblem
@@ -216,30 +211,30 @@ func CheckStartAfter(vms []WaveVM) []StartProblem {
 	}
 	named := map[int]bool{}
 	for i := range g.vms {
-		if !g.inCircle(i) || named[g.part[i]] {
+		if !g.inCycle(i) || named[g.component[i]] {
 			continue
 		}
-		named[g.part[i]] = true
-		names := g.circle(i)
+		named[g.component[i]] = true
+		names := g.shortestCycle(i)
 		all = append(all, StartProblem{VM: g.vms[i].ID, Name: g.vms[i].Name, Circle: names, Why: "each waits for the next: " + strings.Join(names, ", ")})
 	}
 	slices.SortStableFunc(all, func(a, b StartProblem) int { return cmp.Compare(a.VM, b.VM) })
 	return all
 }
 
-// startEdge is one start-after of one VM.
+// startEdge is one start-after dependency of a VM.
 type startEdge struct {
 	after haven.StartAfter
 	to    int    // the other VM, or -1
-	skip  string // why it is not waited for, from what the policies say alone
+	skip  string // why the dependency is ignored, if the policies alone show that
 }
 
-// startGraph is who starts after whom. VMs are sorted by id.
+// startGraph is the graph of start-after dependencies. Its VMs are sorted by ID.
 type startGraph struct {
-	vms   []WaveVM
-	edges [][]startEdge
-	part  []int // VMs of one part reach each other
-	order []int // each VM after all it waits for, circles aside
+	vms       []WaveVM
+	edges     [][]startEdge
+	component []int // each VM's strongly connected component
+	order     []int // topological order, dependencies first, apart from cycles
 }
 
 func newStartGraph(vms []WaveVM) *startGraph {
@@ -268,10 +263,10 @@ func newStartGraph(vms []WaveVM) *startGraph {
 			g.edges[i] = append(g.edges[i], e)
 		}
 	}
-	g.findParts()
+	g.findComponents()
 	for i := range g.edges {
 		for k := range g.edges[i] {
-			if e := &g.edges[i][k]; e.to >= 0 && g.part[e.to] == g.part[i] {
+			if e := &g.edges[i][k]; e.to >= 0 && g.component[e.to] == g.component[i] {
 				e.skip = "they wait for each other"
 			}
 		}
@@ -279,11 +274,11 @@ func newStartGraph(vms []WaveVM) *startGraph {
 	return g
 }
 
-// findParts is Tarjan's algorithm, without recursion: a chain may be as long as
-// there are VMs. It ends the parts in the order that Waves needs.
-func (g *startGraph) findParts() {
+// findComponents finds the strongly connected components with Tarjan's algorithm, which also yields
+// the order that Waves needs. It is iterative, because a chain may include every VM.
+func (g *startGraph) findComponents() {
 	n := len(g.vms)
-	g.part = make([]int, n)
+	g.component = make([]int, n)
 	index, low, next := make([]int, n), make([]int, n), make([]int, n) // index 0: not seen
 	onStack := make([]bool, n)
 	var stack, path []int
@@ -320,7 +315,7 @@ func (g *startGraph) findParts() {
 			for low[v] == index[v] {
 				w := stack[len(stack)-1]
 				stack, onStack[w] = stack[:len(stack)-1], false
-				g.part[w] = v
+				g.component[w] = v
 				g.order = append(g.order, w)
 				if w == v {
 					break
@@ -330,13 +325,13 @@ func (g *startGraph) findParts() {
 	}
 }
 
-// inCircle says whether a VM waits, over others or at once, for itself.
-func (g *startGraph) inCircle(i int) bool {
-	return slices.ContainsFunc(g.edges[i], func(e startEdge) bool { return e.to >= 0 && g.part[e.to] == g.part[i] })
+// inCycle reports whether a VM depends on itself, directly or indirectly.
+func (g *startGraph) inCycle(i int) bool {
+	return slices.ContainsFunc(g.edges[i], func(e startEdge) bool { return e.to >= 0 && g.component[e.to] == g.component[i] })
 }
 
-// circle names the VMs on a shortest way from a VM back to it.
-func (g *startGraph) circle(i int) []string {
+// shortestCycle returns the names of the VMs on a shortest cycle through VM i.
+func (g *startGraph) shortestCycle(i int) []string {
 	from := map[int]int{}
 	for queue := []int{i}; len(queue) > 0; queue = queue[1:] {
 		v := queue[0]
@@ -350,7 +345,7 @@ func (g *startGraph) circle(i int) []string {
 				slices.Reverse(names)
 				return names
 			}
-			if e.to < 0 || g.part[e.to] != g.part[i] {
+			if e.to < 0 || g.component[e.to] != g.component[i] {
 				continue
 			}
 			if _, seen := from[e.to]; !seen {
@@ -362,8 +357,8 @@ func (g *startGraph) circle(i int) []string {
 	return nil
 }
 
-// ranks are the priorities of the VMs, each raised to the highest of those that
-// are queued and wait for it: else that would wait for all in between.
+// ranks returns each VM's priority, raised to that of the queued VMs that wait for it. Otherwise these
+// would also wait for all VMs of the priorities in between.
 func (g *startGraph) ranks() []int {
 	rank := make([]int, len(g.vms))
 	for i := range g.vms {

@@ -9,17 +9,17 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// How many acts are kept of each sort. Many of one sort push none of another out.
+// The number of audit entries kept in each category. A flood in one category evicts nothing from another.
 const (
 	MaxPowerActs   = 256  // about a host's power
-	MaxLesserActs  = 64   // of the lights of hosts, and as many about the limit
+	MaxLesserActs  = 64   // for identification lights, and separately for resets of the power-off limit
 	MaxOtherActs   = 1024 // all others that were carried out
 	MaxRefusedActs = 256
 )
 
 // Audited actions that are not power commands.
 const (
-	// ActCapReset lets the power-downs so far count no more.
+	// ActCapReset resets the count of the power-off limit.
 	ActCapReset haven.FenceAction = "cap-reset"
 	// ActConfirm is an operator's confirmation that a host is off.
 	ActConfirm haven.FenceAction = "confirm"
@@ -34,32 +34,31 @@ type Outcome string
 
 // The outcomes.
 const (
-	OutcomeBegun   Outcome = "begun" // and its result is not recorded yet
+	OutcomeBegun   Outcome = "begun" // the result is not recorded yet
 	OutcomeDone    Outcome = "done"
 	OutcomeRefused Outcome = "refused" // by a rule of the cluster: nothing was done
 	OutcomeFailed  Outcome = "failed"
 )
 
-// Act is an audit entry: what an operator did, or tried. Its time and its name together are like no
-// other's.
+// Act is an audit entry: an action that an operator took or attempted. At and By together identify it.
 type Act struct {
-	// Action is set for what is about the power of a host, or about the limit.
+	// Action is set if the entry concerns a host's power or the power-off limit.
 	Action haven.FenceAction `json:"action,omitempty"`
 	Host   haven.HostID      `json:"host,omitempty"`
 	By     string            `json:"by"`
 	Reason string            `json:"reason,omitempty"`
 	Force  bool              `json:"force,omitempty"`
 	At     time.Time         `json:"at"`
-	// What was asked for: method and path.
+	// What is the HTTP method and path of the request.
 	What string `json:"what,omitempty"`
-	// Role is what the operator was allowed, Via the method of authentication, From the
-	// remote address, if any, and Agent the host that received the request.
+	// Role is the operator's role, Via the method of authentication, From the remote address, if any, and
+	// Agent the host that received the request.
 	Role    string       `json:"role,omitempty"`
 	Via     string       `json:"via,omitempty"`
 	From    string       `json:"from,omitempty"`
 	Agent   haven.HostID `json:"agent,omitempty"`
 	Outcome Outcome      `json:"outcome,omitempty"`
-	Detail  string       `json:"detail,omitempty"` // why it was refused, or what came of it
+	Detail  string       `json:"detail,omitempty"` // the result, or the reason for a refusal
 	// Migration is set if a policy migrated a VM to Host.
 	Migration PolicyMigration `json:"migration,omitzero" level:"5"`
 }
@@ -74,15 +73,15 @@ type PolicyMigration struct {
 	From   haven.HostID `json:"from"`
 }
 
-// RecordAct records an operator's act, before it is carried out or together with the
-// commands that do it. What becomes of these is its outcome, unless it has one. The
-// history of power-downs that the limit counts ends with ActCapReset.
+// RecordAct adds an audit entry, either before the action or in the same log entry as the commands
+// that perform it. If Outcome is empty, the results of those commands set it. ActCapReset also clears
+// the history that the power-off limit counts.
 type RecordAct struct{ Act }
 
 // EndAct records the result of an audited action that had begun.
 type EndAct struct {
 	By      string    `json:"by"`
-	At      time.Time `json:"at"` // of the act
+	At      time.Time `json:"at"` // identifies the audit entry, together with By
 	Outcome Outcome   `json:"outcome"`
 	Detail  string    `json:"detail,omitempty"`
 }
@@ -141,8 +140,8 @@ func (s *State) findAudit(a Act) *Act {
 	return &s.Acts[i]
 }
 
-// addAudit adds an entry to the audit log, once. A command that knows more of the action than the
-// record of who asked for it adds that.
+// addAudit adds an entry to the audit log. If the entry exists but has no Action, it fills in Action,
+// Host and Force.
 func (s *State) addAudit(a Act) {
 	known := s.findAudit(a)
 	switch {
@@ -169,9 +168,8 @@ func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail st
 	s.addAudit(a)
 }
 
-// settle gives the audit entries of one log entry their outcome: what became of the commands
-// beside them.
-func (s *State) settle(cmds []Command, errs []error) {
+// setAuditOutcomes sets the outcome of the audit entries in one log entry from the results of its commands.
+func (s *State) setAuditOutcomes(cmds []Command, errs []error) {
 	outcome, detail := OutcomeDone, ""
 	for _, err := range errs {
 		if err != nil && outcome == OutcomeDone {

@@ -1,8 +1,10 @@
-// Package ledger is the replicated state of a cluster: hosts, VMs with owner
-// and epoch, incidents, orders and the history of fences. Its transition is a
-// pure function; whoever replicates commands in the same order gets the same
-// state. The guards of the transition are the last line of promise P1: a start
-// that the rules do not allow cannot be committed, whoever proposes it.
+// Package ledger is the replicated state of a cluster: hosts, VMs with their owners and epochs,
+// incidents, start orders and the fencing history. Applying a command is deterministic, so all agents
+// that apply the same log have the same state.
+//
+// Each command checks its own preconditions. This is the last defence against running a VM twice (P1):
+// an unsafe start is rejected no matter who proposes it. Labels such as P1 refer to
+// docs/dev/safety-rules.md.
 package ledger
 
 import (
@@ -12,11 +14,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Apply changes the state by one command. It returns an error that wraps
-// ErrRejected when the command does not fit; then the state is as before.
-// Applying a command again changes nothing and is no error.
+// Apply applies one command. If the command is not valid in this state, Apply changes nothing and
+// returns an error that wraps ErrRejected. Repeating a command has no effect and is not an error.
 func (s *State) Apply(c Command, at Position) error {
-	if n := cameWith(c); n > s.Level {
+	if n := commandLevel(c); n > s.Level {
 		return fmt.Errorf("%s: %w", c.kind(), reworded(oldLevel, "this needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", n, s.Level))
 	}
 	if err := c.apply(s, at); err != nil {
@@ -36,16 +37,16 @@ func (c Found) apply(s *State, _ Position) error {
 		return reject("this is the ledger of cluster %q, not of %q", s.Cluster, c.Cluster)
 	}
 	s.Cluster, s.Generation = c.Cluster, c.Generation
-	s.Invitations = nil // A restored copy may be older than their use.
-	// Nor may it migrate VMs, reboot hosts or power them off.
+	s.Invitations = nil // They may have been used since the backup was taken.
+	// Work that was in progress in the backup must not migrate VMs, reboot hosts or power them off.
 	s.stopRebalance("the ledger was restored", c.At)
 	s.interruptRoll(RollCancelled, "the ledger was restored", c.At)
 	s.endShutdown(c.At)
 	for _, h := range s.Hosts {
 		h.Released = ""
-		// A restored copy may be older than a disarm.
+		// The watchdog may have been disarmed since the backup was taken.
 		h.Watchdog, h.WatchdogAsked = haven.Watchdog{}, 0
-		s.doubt(h)
+		s.invalidateProofs(h)
 	}
 	first := FirstEpoch(c.Generation)
 	s.Forgotten = max(s.Forgotten, first)
@@ -55,19 +56,18 @@ func (c Found) apply(s *State, _ Position) error {
 	return nil
 }
 
-// doubt drops a proof of an earlier generation. A ledger that was restored from
-// an old copy does not know of the boots that came after it: such a host must
-// report, or be confirmed off again (P1).
-func (s *State) doubt(h *Host) {
+// invalidateProofs drops a host's proofs from an earlier generation. A restored ledger does not know
+// about later boots, so the host must report or be confirmed off again (P1).
+func (s *State) invalidateProofs(h *Host) {
 	h.Off = nil
-	h.doubtCut()
-	h.Takeover().doubt()
+	h.invalidateCut()
+	h.Takeover().abandonGuests()
 	if h.Proof == nil {
 		return
 	}
 	h.Proof = nil
 	if in := s.Incidents[h.Incident]; in != nil && in.Proof != nil {
-		h.Incident = "" // it goes on for its VMs; another one may be opened
+		h.Incident = "" // The incident stays open for its VMs, but the host may get a new one.
 	}
 }
 
@@ -112,7 +112,7 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 		h.PastStates = keepLast(append(h.PastStates, h.State), MaxPastBoots)
 	}
 	fresh := h.Boot != c.Boot
-	h.unwatch(c)
+	h.resetWatchdog(c)
 	h.forgetImpostor(c.Boot)
 	h.Role, h.Address, h.Boot, h.State, h.Incarnation = c.Role, c.Address, c.Boot, c.State, c.Incarnation
 	h.Generation, h.RegisteredAt, h.Released, h.Off = s.Generation, c.At, "", nil
@@ -122,13 +122,13 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	}
 	s.giveSlot(h)
 	if fresh {
-		s.joined(c.Host)
+		s.retryWaitingVMs(c.Host)
 	}
 	s.keepStopped(c.Host, c.Boot)
 	return nil
 }
 
-// keepStopped has the VMs that their users stopped on a host stay with it.
+// keepStopped assigns the stopped VMs of a host to its given boot.
 func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
 	for _, vm := range s.VMs {
 		if vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped {
@@ -137,8 +137,7 @@ func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
 	}
 }
 
-// endBoot does what follows from a newer boot of a host: the old one is over,
-// and with it every VM that ran in it.
+// endBoot handles the registration of a newer boot, which proves that the old boot and all its VMs have ended.
 func (s *State) endBoot(h *Host, c RegisterHost) {
 	h.PastBoots = keepLast(append(h.PastBoots, h.Boot), MaxPastBoots)
 	h.StaleCopies = nil
@@ -152,13 +151,13 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	}
 	freed := s.freeOwned(h.ID, h.Boot, Freed{By: FreedByReboot, Host: h.ID, Boot: h.Boot, At: c.At, Detail: proof.Detail}, h.Incident)
 	in := s.Incidents[h.Incident]
-	h.Incident = "" // it is about the old boot; the new one may get into trouble too
+	h.Incident = "" // The incident concerns the old boot. The new boot may need its own.
 	if in == nil || proved {
 		return
 	}
 	in.Proof = &proof
 	if len(in.Attempts) > 0 {
-		h.fenced(in, proof) // that it was not read off makes it no better
+		h.markFenced(in, proof) // The host counts as fenced even though no device reported it off.
 	}
 	in.addVMs(freed)
 	s.setHold(in, haven.Hold{}, Entry{At: c.At, By: h.ID})
@@ -170,7 +169,7 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incident haven.IncidentID) []haven.VMID {
 	s.recordStopped(host, boot, why.At, incident)
 	var ids []haven.VMID
-	for id, vm := range s.VMs { // In any order: what is done to one says nothing of another.
+	for id, vm := range s.VMs { // The order does not matter: the VMs are independent.
 		if vm.Owner != host || vm.OwnerBoot != boot || vm.Phase == PhaseFreed {
 			continue
 		}
@@ -247,9 +246,8 @@ func (c LearnPower) apply(s *State, _ Position) error {
 	return nil
 }
 
-// present checks that a host speaks in the boot that the ledger knows, and that
-// this boot is not confirmed off or off.
-func (s *State) present(host haven.HostID, boot haven.BootID) error {
+// checkCurrentBoot returns a rejection unless boot is the host's registered boot and is not confirmed off.
+func (s *State) checkCurrentBoot(host haven.HostID, boot haven.BootID) error {
 	h := s.Hosts[host]
 	switch {
 	case h == nil:

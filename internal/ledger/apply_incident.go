@@ -47,10 +47,9 @@ var stepOrder = []haven.Step{
 	haven.StepPlacing, haven.StepRestarting, haven.StepClosed,
 }
 
-// stepMayFollow says whether an incident may go from one step to another. It
-// goes forward; a host that is active before anything was done to it goes back
-// from confirmed to suspected; and VMs that lose their new host as well bring
-// restarting back to placing.
+// stepMayFollow reports whether an incident may go from one step to another. Steps only advance, with
+// two exceptions: confirmed returns to suspected if the host shows activity before it is fenced, and
+// restarting returns to placing if VMs lose their new host too.
 func stepMayFollow(from, to haven.Step) bool {
 	if from == haven.StepConfirmed && to == haven.StepSuspected {
 		return true
@@ -61,7 +60,7 @@ func stepMayFollow(from, to haven.Step) bool {
 	return slices.Index(stepOrder, to) >= slices.Index(stepOrder, from)
 }
 
-// needsProof says whether a step comes with or after the proof of death (P2).
+// needsProof reports whether a step requires the host to be confirmed off (P2).
 func needsProof(step haven.Step) bool {
 	return slices.Index(stepOrder, step) >= slices.Index(stepOrder, haven.StepProved)
 }
@@ -74,8 +73,8 @@ func (s *State) open(id haven.IncidentID) (*Incident, error) {
 	return in, nil
 }
 
-// note adds a line to an incident's time line. When the line would be one too
-// many, the middle is dropped: its beginning and its present state matter most.
+// note adds an entry to an incident's timeline. A full timeline loses entries from the middle, because
+// the first and the latest matter most.
 func (s *State) note(in *Incident, e Entry) {
 	if e.What == "" {
 		return
@@ -95,7 +94,7 @@ func (s *State) note(in *Incident, e Entry) {
 	in.Timeline = append(in.Timeline, e)
 }
 
-// same says whether two lines are one, but for the step.
+// same reports whether two timeline entries are duplicates. It ignores their steps and evidence.
 func (e Entry) same(o Entry) bool {
 	return e.At.Equal(o.At) && e.Term == o.Term && e.By == o.By && e.What == o.What
 }
@@ -190,17 +189,16 @@ func (c EndFence) apply(s *State, _ Position) error {
 	a.StillOn = c.StillOn
 	s.settleAttempt(c)
 	if in.Proof == nil {
-		s.finished(in.ID) // Another attempt would be something new.
+		s.endDisarmExemption(in.ID) // After a disarm, no further attempt may begin.
 	}
 	s.note(in, Entry{At: c.At, Term: a.Term, By: a.By, What: s.text(textFenceEnded, c.Detail)})
 	return nil
 }
 
-// sentOnlyLevel is the level from which an attempt that sent nothing does not count
-// against the power-down cap.
+// sentOnlyLevel is the level from which an attempt that sent nothing does not count against the power-off limit.
 const sentOnlyLevel = 3
 
-// countAttempt adds an attempt that begins to the history that the cap counts.
+// countAttempt adds a new attempt to the history that the power-off limit counts.
 func (s *State) countAttempt(next Fence) {
 	if next.Provisional = s.Level >= sentOnlyLevel; !next.Provisional {
 		s.Fences = slices.DeleteFunc(s.Fences, func(f Fence) bool { return f.Incident == next.Incident })
@@ -221,7 +219,7 @@ func (s *State) settleAttempt(c EndFence) {
 		s.Fences = slices.DeleteFunc(s.Fences, func(f Fence) bool { return f.Incident == c.ID && f.N != c.N })
 	}
 	if i >= 0 && len(s.Fences) == 0 {
-		s.Fences = nil // As it is after a snapshot was read.
+		s.Fences = nil // Match the state after a snapshot is read.
 	}
 }
 
@@ -255,14 +253,14 @@ func (c ProveDead) apply(s *State, _ Position) error {
 	h.Proof, in.Proof = &p, &p
 	h.keep(in, p)
 	in.Manual = in.Manual || c.Manual
-	h.fenced(in, p)
+	h.markFenced(in, p)
 	if p.Kind == haven.ProofOperator {
 		s.addAudit(Act{Action: ActConfirm, Host: h.ID, By: p.By, Reason: p.Detail, Force: c.Force, At: p.At})
 	}
 	s.setHold(in, haven.Hold{}, c.Entry)
 	in.Step = haven.StepProved
 	in.addVMs(s.freeOwned(h.ID, p.Boot, Freed{By: FreedByProof, Host: h.ID, Boot: p.Boot, At: p.At, Detail: string(p.Kind)}, in.ID))
-	if p.Kind != haven.ProofDevice { // After that one the host may still run.
+	if p.Kind != haven.ProofDevice { // After a ProofDevice the host may still be running.
 		h.StaleCopies = nil
 	}
 	s.note(in, c.Entry)
@@ -282,7 +280,7 @@ func (c CloseIncident) apply(s *State, _ Position) error {
 	}
 	s.setHold(in, haven.Hold{}, c.Entry)
 	in.Step, in.Outcome, in.ClosedAt = haven.StepClosed, c.Outcome, c.Entry.At
-	s.finished(in.ID)
+	s.endDisarmExemption(in.ID)
 	if h := s.Hosts[in.Host]; h != nil && h.Incident == in.ID {
 		h.Incident = ""
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 func (c ProtectVM) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
@@ -45,7 +45,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	vm.Passenger = vm.Passenger && c.Passenger
 	s.factsRead(vm)
 	s.sourceRead(vm)
-	if s.Claimable(vm) { // its host has handed over its start
+	if s.Claimable(vm) { // its host has handed autostart over to Haven
 		vm.GaveUp, vm.Autostart = nil, c.Autostart
 	}
 	return nil
@@ -59,7 +59,7 @@ func (c ForgetVM) apply(s *State, _ Position) error {
 	if vm.Epoch != c.Epoch || vm.Phase != PhaseOwned {
 		return reject("VM %s is at epoch %d and %s", c.VM, vm.Epoch, vm.Phase)
 	}
-	if err := vm.settled(); err != nil {
+	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
 	s.Forgotten = max(s.Forgotten, vm.Epoch)
@@ -74,15 +74,15 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	vm, err := s.ownedBy(c.VM, c.Epoch, c.Host, c.Boot)
 	if err != nil {
 		if vm, err := s.ownedBy(c.VM, c.Epoch+1, c.Host, c.Boot); err == nil && vm.Desired == c.Desired && vm.Migrating == c.Migrating {
-			return nil // applied before: a start made the epoch the next
+			return nil // a repeated command: the start has already raised the epoch
 		}
 		return err
 	}
-	if err := vm.settled(); err != nil && c.Desired == DesiredStopped {
+	if err := vm.checkNotMigrating(); err != nil && c.Desired == DesiredStopped {
 		return err
 	}
 	if vm.Desired == DesiredStopped && c.Desired == DesiredRunning {
-		vm.Epoch++ // its user started it: a start has a new epoch
+		vm.Epoch++ // its user started it, and every start has a new epoch
 		s.arrived(vm, vm.Facts.Source.StoredSHA)
 		s.firmwareAtManualStart(vm, c.Host)
 	}
@@ -97,9 +97,10 @@ func (c ObserveVM) apply(s *State, _ Position) error {
 	return nil
 }
 
-// ownedBy finds a VM that a host owns in its present boot and at an epoch.
+// ownedBy returns the VM if the host owns it in its current boot and at the given epoch, and a
+// rejection otherwise.
 func (s *State) ownedBy(id haven.VMID, epoch haven.Epoch, host haven.HostID, boot haven.BootID) (*VM, error) {
-	if err := s.present(host, boot); err != nil {
+	if err := s.checkCurrentBoot(host, boot); err != nil {
 		return nil, err
 	}
 	vm := s.VMs[id]
@@ -113,7 +114,7 @@ func (s *State) ownedBy(id haven.VMID, epoch haven.Epoch, host haven.HostID, boo
 }
 
 func (c MoveVM) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	vm := s.VMs[c.VM]
@@ -131,15 +132,15 @@ func (c MoveVM) apply(s *State, _ Position) error {
 	if err != nil {
 		return err
 	}
-	if vm.arrives(c) {
+	if vm.arrivesAtTarget(c) {
 		err = s.sourceLeft(vm, c.Absent)
 	} else if !s.StoppedAndClaimedBy(vm, c.Host) {
-		err = s.covered(absent, Roll{}, c.Host)
+		err = s.checkAbsences(absent, Roll{}, c.Host)
 	}
 	if err != nil {
 		return err
 	}
-	if !vm.arrives(c) && !c.Live || vm.RestoresFirmware() {
+	if !vm.arrivesAtTarget(c) && !c.Live || vm.RestoresFirmware() {
 		s.firmwareAtManualStart(vm, c.Host)
 	}
 	s.auditFailback(vm, OutcomeDone, "")
@@ -172,7 +173,7 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	if vm.Desired != DesiredRunning {
 		return reject("VM %s was stopped by its user", c.VM)
 	}
-	if err := vm.settled(); err != nil {
+	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
 	if vm.StopRequested() {
@@ -182,12 +183,12 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	by := cmp.Or(c.By, FreedByGone)
 	switch by {
 	case FreedByGone:
-		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: s.text(textCrashed, c.Detail)})
+		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: s.text(textCrashed, c.Detail)})
 	case FreedByRemedy:
 		if r, ok := vm.Treated(); !ok || r.Do != TreatStop {
 			return reject("VM %s was not to be stopped", c.VM)
 		}
-		vm.attempted(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Detail: s.text(textRemediated, c.Detail)})
+		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Detail: s.text(textRemediated, c.Detail)})
 		r := &vm.Remedies[len(vm.Remedies)-1]
 		r.EndedAt, r.Detail = c.At, c.Detail
 	case FreedByShutdown:
@@ -232,7 +233,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 		}
 		return reject("order %s exists and differs", o.ID)
 	}
-	if err := s.orderFits(vm, o, at); err != nil {
+	if err := s.checkOrder(vm, o, at); err != nil {
 		return err
 	}
 	if len(c.Dark) > 0 && vm.MigratesByHand() {
@@ -242,7 +243,7 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	if err != nil {
 		return err
 	}
-	if err := s.covered(absent, c.Roll, ""); err != nil {
+	if err := s.checkAbsences(absent, c.Roll, ""); err != nil {
 		return err
 	}
 	if err := s.notAtTarget(vm, c.Absent); err != nil {
@@ -254,23 +255,23 @@ func (c CommitOrder) apply(s *State, at Position) error {
 	s.auditFailback(vm, OutcomeFailed, "its host failed during the migration")
 	s.endRebalanceMove(vm, "", "its host failed during the migration", c.At)
 	vm.endMove(MoveLost, s.text(textNeverArrived), c.At)
-	vm.Move = nil // who wanted it elsewhere sees where it is now
+	vm.Move = nil // the restart supersedes a request to move the VM
 	if vm.Left != nil && vm.Left.Host == o.Target {
 		vm.Left = nil
 	}
 	s.markStale(vm, vm.Owner, o.Target)
 	vm.Phase, vm.Owner, vm.OwnerBoot, vm.Epoch = PhaseOrdered, o.Target, o.TargetBoot, o.Epoch
-	if vm.Migrating = false; !betweenTries(vm.Hold) {
+	if vm.Migrating = false; !isRetryHold(vm.Hold) {
 		vm.Hold = haven.Hold{}
 	}
 	vm.Order = &OrderRecord{Order: o, CommittedAt: c.At, Absent: c.Absent, Roll: c.Roll, Dark: darkNames(c.Dark)}
 	return nil
 }
 
-// orderFits checks all of an order but the confirmation of the other hosts.
-func (s *State) orderFits(vm *VM, o haven.Order, at Position) error {
+// checkOrder validates an order, except for the other hosts' confirmations that they do not have the VM.
+func (s *State) checkOrder(vm *VM, o haven.Order, at Position) error {
 	h := s.Hosts[o.Target]
-	if err := s.takesVMs(o.Target, o.TargetBoot); err != nil {
+	if err := s.checkTarget(o.Target, o.TargetBoot); err != nil {
 		return err
 	}
 	awaited := s.AwaitedHosts()
@@ -303,7 +304,7 @@ func (s *State) orderFits(vm *VM, o haven.Order, at Position) error {
 	return nil
 }
 
-// OrderID names the one order that can exist for a start.
+// OrderID returns the ID of the only order that can exist for a VM at an epoch.
 func OrderID(vm haven.VMID, epoch haven.Epoch) haven.OrderID {
 	return haven.OrderID(fmt.Sprintf("%s.%d", vm, epoch))
 }
@@ -328,9 +329,9 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 	if vm.Phase != PhaseOrdered || o.Target != c.Host || o.TargetBoot != r.Boot {
 		return reject("order %s is for %s in boot %s and %s", r.Order, o.Target, o.TargetBoot, vm.Phase)
 	}
-	// A refusal or failure frees the VM for another start. It counts only from
-	// the agent state that took the order: one that lost its directory does not
-	// know what its predecessor began.
+	// A refusal or failure frees the VM for another start, so it counts only from the agent state that
+	// received the order. An agent that has lost its data directory cannot know whether the start had
+	// begun.
 	if (r.Status == haven.OrderRefused || r.Status == haven.OrderFailed) && o.TargetState != r.State {
 		return reject("agent state %s never had order %s", r.State, r.Order)
 	}
@@ -345,7 +346,7 @@ func (c ReportOrder) apply(s *State, _ Position) error {
 		vm.Phase, vm.Freed, vm.Hold, vm.Incident, vm.Queued = PhaseOwned, nil, haven.Hold{}, "", time.Time{}
 	case haven.OrderRefused, haven.OrderFailed:
 		a, hold := Attempt{Epoch: vm.Epoch, Host: c.Host, Status: r.Status, At: c.At, Detail: r.Detail, Locked: r.Locked}, vm.Hold
-		vm.attempted(a)
+		vm.addAttempt(a)
 		by := FreedByRefusal
 		if r.Status == haven.OrderFailed {
 			by = FreedByFailure

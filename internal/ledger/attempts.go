@@ -7,17 +7,16 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// LockPatience is for how long a start may meet a lock on the VM's disks, again and
-// again, before that counts as a failure. The lock of a dead host goes away by itself
-// within a lease of the storage; three minutes are twice that of NFS.
+// LockPatience is how long starts may keep finding a VM's disks locked before that counts as a
+// failure. A dead host's locks expire with the storage's lease; three minutes is twice the usual NFS
+// lease.
 const LockPatience = 3 * time.Minute
 
-// AttemptsWindow is how long an end or a failed start counts against a VM that ran
-// since.
+// AttemptsWindow is how long a crash or a failed start counts against a VM that has run since.
 const AttemptsWindow = time.Hour
 
-// Attempt is a start that did not succeed, or a run that ended by itself. Refusals
-// in a row by one host are one attempt with a count, and so are locks in a row.
+// Attempt records a start that did not succeed, or a run that ended unexpectedly. Consecutive refusals
+// by one host are merged into one attempt with a count, as are consecutive failures on locked disks.
 type Attempt struct {
 	Epoch  haven.Epoch       `json:"epoch"`
 	Host   haven.HostID      `json:"host"`
@@ -25,35 +24,35 @@ type Attempt struct {
 	At     time.Time         `json:"at"`
 	Detail string            `json:"detail,omitempty"`
 	Locked bool              `json:"locked,omitempty"`
-	// Ended says that the VM did run, and ended by itself.
+	// Ended is set if the VM ran and then stopped unexpectedly.
 	Ended bool `json:"ended,omitempty"`
-	// More is how many like it came right before, and Since when the first did.
+	// More counts the earlier attempts merged into this one. Since is the time of the first.
 	More  int       `json:"more,omitempty"`
 	Since time.Time `json:"since,omitzero"`
 }
 
-// Counts says whether the attempt uses up one of those that a VM has. A refusal does
-// not, as nothing was begun, and a lock on the disks not before LockPatience is over.
+// Counts reports whether the attempt counts against the VM's limit. A refusal does not, because
+// nothing was started. Locked disks count only after LockPatience.
 func (a Attempt) Counts() bool {
 	return a.Status == haven.OrderFailed && (!a.Locked || a.At.Sub(a.Since) >= LockPatience)
 }
 
-// GaveUp says when and why a VM was given up.
+// GaveUp records when and why Haven stopped trying to start a VM.
 type GaveUp struct {
 	At  time.Time `json:"at"`
 	Why string    `json:"why"`
-	// Restored says that the VM may run where Haven does not see it: it is known from a copy
-	// of the ledger only, and its users may have taken it from Haven since, or it was
-	// migrated by hand to a host outside the cluster. So nobody starts it (P1) until an
-	// operator says so, or a host that runs it hands over its start.
+	// Restored is set if the VM may be running where Haven cannot see it. Either it is known only from a
+	// backup of the ledger and may have been unprotected since, or it was migrated by hand out of the
+	// cluster. It is not started (P1) until an operator asks, or a host that runs it hands its autostart
+	// over to Haven.
 	Restored bool `json:"restored,omitempty"`
-	// Host is where the copy has the VM. It must have joined since, and so have been told
-	// not to start the VM by itself.
+	// Host is the VM's owner in the backup. That host must have registered since the restore, so that it
+	// knows not to autostart the VM.
 	Host haven.HostID `json:"host,omitempty"`
 }
 
-// GiveUpVM records that the attempts to start a VM are used up. Nobody starts it
-// until an operator says so, or a host joins.
+// GiveUpVM records that a VM has used up its start attempts. It is not tried again until an operator
+// asks or a host joins.
 type GiveUpVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -63,8 +62,7 @@ type GiveUpVM struct {
 	Restored bool `json:"restored,omitempty"`
 }
 
-// RetryVM is an operator's request that a VM which waits for a start is to be started
-// now, as if nothing had failed.
+// RetryVM is an operator's request to start a waiting VM now, regardless of earlier failures.
 type RetryVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -79,8 +77,8 @@ type RetryVM struct {
 	DefinitionFrom haven.HostID `json:"definition_from,omitempty" level:"4"`
 }
 
-// StartVM is an operator's request that a VM which its user stopped is to run again. Below
-// LifecycleLevel, the host where it was must be gone.
+// StartVM is an operator's request to start a VM that its user stopped. Below LifecycleLevel, its last
+// host must be gone.
 type StartVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -92,16 +90,16 @@ func (GiveUpVM) kind() string { return "give-up-vm" }
 func (RetryVM) kind() string  { return "retry-vm" }
 func (StartVM) kind() string  { return "start-vm" }
 
-// attempted adds an attempt. What repeats itself is put together, so that a host
-// that refuses for days does not push out what counts.
-func (vm *VM) attempted(a Attempt) {
+// addAttempt records an attempt. It merges repetitions, so that a host that refuses for days does not
+// evict the attempts that count.
+func (vm *VM) addAttempt(a Attempt) {
 	a.Since = a.At
 	all := slices.Clone(vm.Attempts)
-	row := len(all) // where those begin that are in a row with it
+	row := len(all) // start of the trailing series of refusals and lock failures
 	for row > 0 && !all[row-1].At.Before(vm.Queued) && (all[row-1].Locked || !all[row-1].Counts()) {
 		row--
 		if old := all[row]; a.Locked && old.Locked && old.Since.Before(a.Since) {
-			a.Since = old.Since // whichever host it was
+			a.Since = old.Since // the wait for locks is measured across hosts
 		}
 	}
 	for i := len(all) - 1; i >= row && !a.Ended && !a.Counts(); i-- {
@@ -132,14 +130,14 @@ func (s *State) holdAfterAttempt(vm *VM, was haven.Hold, a Attempt) {
 	vm.Hold = hold
 }
 
-// betweenTries says whether a hold is of a VM that is tried again and again: it lasts
-// until the VM runs, also while it is under an order.
-func betweenTries(h haven.Hold) bool {
+// isRetryHold reports whether a hold marks a VM whose start is being retried. Such a hold lasts until
+// the VM runs, even while an order is pending.
+func isRetryHold(h haven.Hold) bool {
 	return h.Reason == haven.HoldStartFailed || h.Reason == haven.HoldLocked
 }
 
 func (c GiveUpVM) apply(s *State, _ Position) error {
-	vm, err := s.waiting(c.VM, c.Epoch)
+	vm, err := s.waitingVM(c.VM, c.Epoch)
 	if err != nil {
 		return err
 	}
@@ -153,14 +151,14 @@ func (c GiveUpVM) apply(s *State, _ Position) error {
 }
 
 func (c RetryVM) apply(s *State, _ Position) error {
-	vm, err := s.waiting(c.VM, c.Epoch)
+	vm, err := s.waitingVM(c.VM, c.Epoch)
 	if err != nil {
 		return err
 	}
 	if c.By == "" {
 		return reject("no operator is named")
 	}
-	vm.forgive()
+	vm.resetAttempts()
 	vm.FirmwareLossAccepted = vm.FirmwareLossAccepted || c.AcceptFirmwareLoss
 	vm.ChangedDisksAccepted = vm.ChangedDisksAccepted || c.AcceptChangedDisks
 	if vm.Facts.Source.DiskSum != 0 {
@@ -188,17 +186,17 @@ func (c StartVM) apply(s *State, _ Position) error {
 	case s.Boots(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
 		return reworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
-	if err := vm.settled(); err != nil {
+	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
 	vm.Desired = DesiredRunning
 	vm.free(Freed{By: FreedByOperator, Host: vm.Owner, Boot: vm.OwnerBoot, At: c.At, Detail: c.By})
-	vm.forgive()
+	vm.resetAttempts()
 	return nil
 }
 
-// waiting finds a VM that waits for a start at an epoch.
-func (s *State) waiting(id haven.VMID, epoch haven.Epoch) (*VM, error) {
+// waitingVM returns the VM if it waits for a start at the given epoch, and a rejection otherwise.
+func (s *State) waitingVM(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 	vm := s.VMs[id]
 	switch {
 	case vm == nil:
@@ -209,17 +207,17 @@ func (s *State) waiting(id haven.VMID, epoch haven.Epoch) (*VM, error) {
 	return vm, nil
 }
 
-// forgive lets a VM be started as if nothing had failed. Where it failed is still
-// known, so that other hosts come first.
-func (vm *VM) forgive() {
+// resetAttempts stops earlier failures from counting against a VM. Their records stay, so that other
+// hosts are tried first.
+func (vm *VM) resetAttempts() {
 	vm.Forgiven, vm.GaveUp = vm.Epoch, nil
-	vm.Revision.Superseded = "" // The next target looks again.
-	if betweenTries(vm.Hold) || vm.Hold.Reason == haven.HoldNeedsOperator || vm.Hold.Reason == haven.HoldOutdated {
+	vm.Revision.Superseded = "" // The next target checks the disks again.
+	if isRetryHold(vm.Hold) || vm.Hold.Reason == haven.HoldNeedsOperator || vm.Hold.Reason == haven.HoldOutdated {
 		vm.Hold = haven.Hold{}
 	}
 }
 
-// Unclaimed says whether a VM may run where Haven does not see it; see GaveUp.Restored.
+// Unclaimed reports whether a VM may be running where Haven cannot see it; see GaveUp.Restored.
 func (vm *VM) Unclaimed() bool { return vm.GaveUp != nil && vm.GaveUp.Restored }
 
 // MayBeOutside says whether a VM waits for an operator because it may run outside the
@@ -238,9 +236,9 @@ func (s *State) Claimable(vm *VM) bool {
 	return h == nil || h.Generation == s.Generation
 }
 
-// joined has all VMs that wait for a start tried again, because a host may take VMs
-// that could not before. What failed there until then says nothing of how it is now.
-func (s *State) joined(host haven.HostID) {
+// retryWaitingVMs gives the waiting VMs new attempts because a host has become available. It also
+// forgets their earlier failures on that host.
+func (s *State) retryWaitingVMs(host haven.HostID) {
 	if h := s.Hosts[host]; h == nil || h.Role == haven.RoleWitness {
 		return
 	}
@@ -249,10 +247,9 @@ func (s *State) joined(host haven.HostID) {
 			continue
 		}
 		vm.Attempts = slices.DeleteFunc(slices.Clone(vm.Attempts), func(a Attempt) bool { return a.Host == host })
-		// Of one that was migrating when its host died nobody knows yet that it did not
-		// leave the cluster; see GaveUp.Restored.
+		// A VM that was migrating when its host died may have left the cluster; see GaveUp.Restored.
 		if !vm.Unclaimed() && (!vm.Migrating || vm.GaveUp != nil) {
-			vm.forgive()
+			vm.resetAttempts()
 		}
 	}
 }

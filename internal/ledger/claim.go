@@ -108,7 +108,7 @@ func (s *State) StoppedAndClaimedBy(vm *VM, host haven.HostID) bool {
 
 func (c ClaimStart) apply(s *State, at Position) error {
 	claim := c.Claim
-	if err := s.present(claim.Host, claim.Boot); err != nil {
+	if err := s.checkCurrentBoot(claim.Host, claim.Boot); err != nil {
 		return err
 	}
 	if other := s.Holder(claim.VM, claim.Host); other != "" {
@@ -136,7 +136,7 @@ func (c EndClaim) apply(s *State, _ Position) error {
 }
 
 func (c ReportGuard) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Guard.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Guard.Boot); err != nil {
 		return err
 	}
 	s.Hosts[c.Host].Guard = c.Guard

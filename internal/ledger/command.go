@@ -6,8 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Command is one change of the ledger. All times in commands are stamps for
-// people made by the master; no transition compares them with a clock.
+// Command is one change to the ledger. The master supplies all timestamps; applying a command never
+// reads a clock.
 type Command interface {
 	kind() string
 	apply(s *State, at Position) error
@@ -19,8 +19,8 @@ type Position struct {
 	Term  uint64 // Raft term of the log entry
 }
 
-// Found names the cluster and raises the generation. Only a bootstrap or a
-// restore by a named operator proposes it.
+// Found founds a cluster: it sets the name and raises the generation. It is proposed only at
+// bootstrap, or when an operator restores the ledger.
 type Found struct {
 	Cluster    string    `json:"cluster"`
 	Generation uint64    `json:"generation"`
@@ -28,8 +28,7 @@ type Found struct {
 	At         time.Time `json:"at"`
 }
 
-// RegisterHost records the boot and agent state with which a host takes part.
-// A boot other than the recorded one ends the recorded one.
+// RegisterHost records a host's current boot and agent state. A new boot ends the one recorded before.
 type RegisterHost struct {
 	Host        haven.HostID      `json:"host"`
 	Role        haven.Role        `json:"role"`
@@ -37,17 +36,16 @@ type RegisterHost struct {
 	Boot        haven.BootID      `json:"boot"`
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
-	// UUID is the system's own, or empty when it is not known.
+	// UUID is the machine's system UUID, or empty if that is unknown.
 	UUID string `json:"uuid,omitempty"`
-	// Version is the agent's, for people, and Level the newest level of the ledger that
-	// it understands; 0 is the first.
+	// Version is the agent's version, for display. Level is the newest ledger level that the agent
+	// supports; 0 means the first.
 	Version string    `json:"version,omitempty"`
 	Level   int       `json:"level,omitempty"`
 	At      time.Time `json:"at"`
 }
 
-// ReleaseHost says, by an operator's name, that a host need not be waited for
-// after the generation was raised.
+// ReleaseHost records an operator's decision not to wait for a host after the ledger was restored.
 type ReleaseHost struct {
 	Host haven.HostID `json:"host"`
 	By   string       `json:"by"`
@@ -59,8 +57,7 @@ type LearnPower struct {
 	Host     haven.HostID `json:"host"`
 	GUID     string       `json:"guid,omitempty"`
 	Distrust string       `json:"distrust,omitempty"`
-	// By is the operator who clears the distrust, and Clears the how-many-eth
-	// time that is for this host.
+	// By is the operator who clears the distrust, and Clears the new value of [PowerTrust.Cleared].
 	By     string    `json:"by,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at,omitzero"`
@@ -72,14 +69,14 @@ type LearnPower struct {
 // SetArmed switches recovery on or off.
 type SetArmed struct {
 	Armed  bool      `json:"armed"`
-	Now    bool      `json:"now,omitempty"` // when disarming: nothing is finished first
+	Now    bool      `json:"now,omitempty"` // when disarming: do not finish the recoveries in progress
 	By     string    `json:"by"`
 	Reason string    `json:"reason,omitempty"`
 	At     time.Time `json:"at"`
 }
 
-// ProtectVM puts a VM under protection, or records its changed definition. The
-// owner must have said, in its present boot, that it runs it.
+// ProtectVM protects a VM, or records its changed definition. The owner must have reported the VM in
+// its current boot.
 type ProtectVM struct {
 	VM         haven.VMID   `json:"vm"`
 	Name       string       `json:"name"`
@@ -90,23 +87,22 @@ type ProtectVM struct {
 	Definition Definition   `json:"definition"`
 	// Facts are derived from the definition.
 	Facts haven.VMFacts `json:"facts,omitzero"`
-	// Autostart says that libvirt was to start it, before Haven took
-	// that over.
+	// Autostart is set if the VM had autostart in libvirt before Haven took that over.
 	Autostart bool `json:"autostart,omitempty"`
-	// Passenger is [VM.Passenger]. It never ends the protection of a VM that has it.
+	// Passenger tracks the VM without protecting it; see [VM.Passenger]. A protected VM stays protected.
 	Passenger bool `json:"passenger,omitempty" level:"2"`
 	// Stopped says that a VM which the ledger does not have yet is shut off.
 	Stopped bool `json:"stopped,omitempty" level:"5"`
 }
 
-// ForgetVM ends the protection of a VM that its user undefined at its owner.
+// ForgetVM removes a VM from the ledger after its user has undefined it on its owner.
 type ForgetVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
 }
 
-// ObserveVM records what the owner says: that a user stopped the VM, that it
-// runs after all, or that it is in migration.
+// ObserveVM records the owner's report that a user has stopped the VM, that it runs again, or that it
+// is migrating.
 type ObserveVM struct {
 	VM        haven.VMID   `json:"vm"`
 	Epoch     haven.Epoch  `json:"epoch"`
@@ -118,15 +114,15 @@ type ObserveVM struct {
 	Saved bool `json:"saved,omitempty" level:"4"`
 }
 
-// MoveVM records that a VM runs on another host than its owner, which says that
-// it is gone there: a live migration, or a start by hand.
+// MoveVM records that a VM has left its owner and runs on another host, after a live migration or a
+// start by hand.
 type MoveVM struct {
 	VM    haven.VMID   `json:"vm"`
-	Epoch haven.Epoch  `json:"epoch"` // the present one; the move makes the next
+	Epoch haven.Epoch  `json:"epoch"` // the current epoch, which the move increments
 	Host  haven.HostID `json:"host"`
 	Boot  haven.BootID `json:"boot"`
-	// Absent is the confirmation of every other host that may have the VM. For a VM that
-	// arrives where its migration was to bring it, that of the source is enough.
+	// Absent holds the confirmations of all other hosts that they do not have the VM. If the VM arrives at
+	// the target of its recorded migration, only the source must confirm.
 	Absent []Absence `json:"absent"`
 	At     time.Time `json:"at,omitzero"`
 	// Dark lists the hosts that were not waited for.
@@ -138,9 +134,8 @@ type MoveVM struct {
 	OtherDisks bool `json:"other_disks,omitempty" level:"5"`
 }
 
-// FreeVM records that the owner's agent says that a VM is gone though its user
-// wants it to run. By says how it came to be: by itself, which is
-// FreedByGone or empty, or by a configured response.
+// FreeVM records the owner's report that a VM which should run has stopped. By is the cause:
+// FreedByGone or empty if it stopped unexpectedly, otherwise the reason why Haven stopped it.
 type FreeVM struct {
 	VM     haven.VMID   `json:"vm"`
 	Epoch  haven.Epoch  `json:"epoch"`
@@ -153,7 +148,7 @@ type FreeVM struct {
 	FailedStart bool `json:"failed_start,omitempty" level:"5"`
 }
 
-// HoldVM records why a VM is not started, or that nothing holds it any more.
+// HoldVM records why a VM is not being started. An empty Hold clears that.
 type HoldVM struct {
 	VM    haven.VMID  `json:"vm"`
 	Epoch haven.Epoch `json:"epoch"`
@@ -164,7 +159,7 @@ type HoldVM struct {
 type CommitOrder struct {
 	Order  haven.Order `json:"order"`
 	Absent []Absence   `json:"absent"`
-	// Roll stands for the confirmation of all hosts that Absent does not name; see [State.Fold].
+	// Roll is a checksum of the confirmations that Absent does not list; see [State.Fold].
 	Roll Roll      `json:"roll,omitzero" level:"2"`
 	At   time.Time `json:"at"`
 	// Dark lists the hosts that were not waited for.
@@ -173,34 +168,34 @@ type CommitOrder struct {
 	Displaced bool `json:"displaced,omitempty" level:"3"`
 }
 
-// ReportOrder records what became of an order.
+// ReportOrder records the status of an order.
 type ReportOrder struct {
 	Report haven.OrderReport `json:"report"`
-	Host   haven.HostID      `json:"host"` // that speaks
+	Host   haven.HostID      `json:"host"` // the reporting host
 	At     time.Time         `json:"at"`
 }
 
-// OpenIncident begins the record of a host's trouble.
+// OpenIncident opens an incident for a host.
 type OpenIncident struct {
 	ID      haven.IncidentID `json:"id"`
 	Host    haven.HostID     `json:"host"`
 	Boot    haven.BootID     `json:"boot"`
 	Verdict haven.Verdict    `json:"verdict"`
-	// SuspectedAt is when the first path fell silent, by the master's clock.
+	// SuspectedAt is when the first of the host's heartbeat paths failed, by the master's clock.
 	SuspectedAt time.Time `json:"suspected_at,omitzero"`
 	Entry       Entry     `json:"entry"`
 }
 
-// NoteIncident adds to an incident: a step forward, a verdict, a hold, or just
-// a line. The step never goes back, save from confirmed to suspected.
+// NoteIncident updates an incident's step, verdict or hold, or adds to its timeline. See stepMayFollow
+// for the permitted steps.
 type NoteIncident struct {
 	ID      haven.IncidentID `json:"id"`
-	Step    haven.Step       `json:"step"` // empty: stays
+	Step    haven.Step       `json:"step"` // empty: unchanged
 	Verdict haven.Verdict    `json:"verdict,omitempty"`
-	Hold    *haven.Hold      `json:"hold,omitempty"` // nil: stays; empty: nothing holds it
-	// Response is what is begun on the host itself; empty: stays.
+	Hold    *haven.Hold      `json:"hold,omitempty"` // nil: unchanged; empty: clears the hold
+	// Response, if set, replaces Incident.Response.
 	Response string `json:"response,omitempty"`
-	Entry    Entry  `json:"entry"` // What empty: no line
+	Entry    Entry  `json:"entry"` // ignored if its What is empty
 	// Released, if set, is added to Incident.Released.
 	Released ReleasedClient `json:"released,omitzero" level:"5"`
 	// Sending, if set, is the number of the fence attempt whose power-off is about to be sent.
@@ -227,22 +222,21 @@ type EndFence struct {
 	Proved bool             `json:"proved"`
 	Detail string           `json:"detail"`
 	At     time.Time        `json:"at"`
-	// NothingSent means that no power command can have left, so the attempt does not
-	// count against the cap.
+	// NothingSent means that no power command can have been sent, so the attempt does not count against
+	// the power-off limit.
 	NothingSent bool `json:"nothing_sent,omitempty" level:"3"`
 	// StillOn is as in FenceAttempt.
 	StillOn bool `json:"still_on,omitempty" level:"6"`
 }
 
-// ProveDead records a proof: the host's boot is over and its VMs are free.
+// ProveDead records the proof that a host's boot has ended, and frees its VMs.
 type ProveDead struct {
 	ID    haven.IncidentID `json:"id"`
 	Proof haven.Proof      `json:"proof"`
 	Entry Entry            `json:"entry"`
 	// Manual says that the host waits for an operator's release.
 	Manual bool `json:"manual,omitempty"`
-	// Force says that an operator gave the proof although something showed activity, or
-	// may have: nobody looked.
+	// Force is set if an operator confirmed the host off despite signs of activity, or without a check for them.
 	Force bool `json:"force,omitempty"`
 }
 

@@ -14,23 +14,23 @@ import (
 type Cut struct {
 	N        int              `json:"n"` // counts the cuts of the host, from 1
 	Incident haven.IncidentID `json:"incident,omitempty"`
-	Boot     haven.BootID     `json:"boot"` // that was to be cut off
+	Boot     haven.BootID     `json:"boot"` // the boot that was to be cut off
 	At       time.Time        `json:"at"`
 	Devices  []CutDevice      `json:"devices"`
 	// Readmitting is set once access may be restored. From then on the cut proves nothing.
 	Readmitting bool `json:"readmitting,omitempty"`
-	// Problem is why the host could not be let back in so far.
+	// Problem is why the host's access has not been restored yet.
 	Problem string `json:"problem,omitempty"`
 	// MayHideCopies is set if this boot may have been cut off in a part of the history that a
 	// restore dropped. The host may then have stale copies that are not on record.
 	MayHideCopies bool `json:"may_hide_copies,omitempty"`
 }
 
-// CutDevice is one device of a cut. One that is not verified may have cut the host off all the same.
+// CutDevice is a storage fence device used in a cut. It may have cut the host off even if that was not verified.
 type CutDevice struct {
 	Name     string `json:"name"`
 	Verified bool   `json:"verified,omitempty"`
-	// Needed is set once it was verified: stale copies may depend on it from then on.
+	// Needed is set once the device was verified. From then on it may be all that keeps stale copies from writing.
 	Needed bool `json:"needed,omitempty"`
 	// Problem is why the latest attempt verified nothing.
 	Problem string `json:"problem,omitempty"`
@@ -139,7 +139,7 @@ func (c BeginCut) apply(s *State, at Position) error {
 	if err != nil {
 		return err
 	}
-	if err := s.present(in.Host, in.Boot); err != nil {
+	if err := s.checkCurrentBoot(in.Host, in.Boot); err != nil {
 		return err
 	}
 	h := s.Hosts[in.Host]
@@ -235,15 +235,15 @@ func (c EndCut) apply(s *State, _ Position) error {
 	s.noteHost(h, c.Entry)
 	h.Cut = nil
 	if !h.Over() {
-		s.joined(h.ID)
+		s.retryWaitingVMs(h.ID)
 	}
 	return nil
 }
 
-// doubtCut drops what a cut of an earlier generation proved. It may have been lifted after the
-// copy of the ledger was made, and VMs may have returned to the host (P1). The trust in a device
+// invalidateCut stops a cut from an earlier generation from serving as a proof. It may have been
+// lifted after the backup was taken, and VMs may have returned to the host (P1). The trust in a device
 // may have been withdrawn too.
-func (h *Host) doubtCut() {
+func (h *Host) invalidateCut() {
 	h.StaleCopies, h.Power.Storage = nil, nil
 	if h.Cut != nil {
 		h.Cut.Boot = ""

@@ -56,12 +56,12 @@ func (s *State) MayPassAgentless(vm *VM, target haven.HostID, h *Host) bool {
 // not know. Any host may have received it.
 func (vm *VM) MigratesByHand() bool { return vm.Migrating && vm.Moving() == nil }
 
-// excuseDark checks the dark hosts of a command that gives a VM to target. It returns absent with
-// an entry for each of them, for [State.covered].
+// excuseDark checks that a command which gives a VM to target may skip these unresponsive hosts. It
+// returns absent with an entry for each of them, for [State.checkAbsences].
 func (s *State) excuseDark(vm *VM, target haven.HostID, absent []Absence, dark []DarkHost) ([]Absence, error) {
 	all := slices.Clip(absent)
 	for _, d := range dark {
-		if err := s.present(d.Host, d.Boot); err != nil {
+		if err := s.checkCurrentBoot(d.Host, d.Boot); err != nil {
 			return nil, err
 		}
 		if d.Host == target {

@@ -22,12 +22,12 @@ type Decision struct {
 	By       haven.HostID     `json:"by"`
 	Host     haven.HostID     `json:"host"`
 	Boot     haven.BootID     `json:"boot,omitempty"`
-	From     haven.Verdict    `json:"from,omitempty"` // empty: nothing was recorded before
+	From     haven.Verdict    `json:"from,omitempty"` // empty if no earlier verdict was recorded
 	To       haven.Verdict    `json:"to"`
 	Why      string           `json:"why,omitempty"`
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
-	// LeftOut counts the changes since the decision before that were not recorded,
-	// because the host changed its face too often.
+	// LeftOut counts the changes since the previous decision that were not recorded because the verdict
+	// was flapping.
 	LeftOut int `json:"left_out,omitempty"`
 }
 

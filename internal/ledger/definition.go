@@ -10,15 +10,15 @@ import (
 	"sync"
 )
 
-// Definition is a VM's raw domain XML, compressed. It is never parsed and
-// written again: what an operator put there is what is started.
+// Definition is a VM's raw domain XML, compressed. It is never re-serialized, so the VM starts with
+// exactly what the operator wrote.
 type Definition struct {
 	SHA string `json:"sha"` // hex SHA-256 of the XML
 	GZ  []byte `json:"gz"`
 }
 
-// Packer compresses many definitions with few compressors, of which each takes most of a MiB.
-// The zero value is ready, and safe for concurrent use.
+// Packer compresses definitions. It reuses its compressors, because each takes almost a MiB. The zero
+// value is ready, and safe for concurrent use.
 type Packer struct{ idle sync.Pool }
 
 // Pack compresses a definition.

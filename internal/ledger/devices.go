@@ -7,30 +7,29 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Bounds of what is kept of one host's fence devices.
+// Limits on the records about one host's fence devices.
 const (
 	MaxDeviceDoubts = 16
 	maxDoubtBytes   = 600
 	maxAccepted     = 32
 )
 
-// DeviceDoubt says why a fence device seems to be another host's. While a host has
-// one, no power command is sent to any of its devices.
+// DeviceDoubt records why a fence device seems to control a different host. While a host has such a
+// doubt, none of its devices gets a power command.
 type DeviceDoubt struct {
 	Device string `json:"device"` // its key
 	GUID   string `json:"guid,omitempty"`
 	Why    string `json:"why"` // names both identities
-	// Twin is another host's device that gives the same GUID, if that is why.
+	// Twin is another host's device that reports the same GUID, if that caused the doubt.
 	Twin string `json:"twin,omitempty"`
 }
 
-// DoubtDevices records which of a host's devices seem to be another host's, all of
-// them: none means that there is no doubt any more.
+// DoubtDevices replaces all doubts about a host's fence devices. An empty list clears them.
 type DoubtDevices struct {
 	Host   haven.HostID  `json:"host"`
 	Doubts []DeviceDoubt `json:"doubts,omitempty"`
-	// Cleared is how often an operator had cleared this host's devices when it was
-	// decided: what was found before is not news.
+	// Cleared is the value of [PowerTrust.Cleared] when the doubts were found, so that a late command
+	// cannot undo an operator's trust.
 	Cleared uint64 `json:"cleared,omitempty"`
 }
 
@@ -61,10 +60,9 @@ func (c DoubtDevices) apply(s *State, _ Position) error {
 	return nil
 }
 
-// Blocked says why no power command may be sent to a host's devices: one of them
-// seems to be another host's, or is distrusted. Its reading would be no proof then,
-// and the command may meet a host that is well: mostly two addresses were
-// exchanged. It is empty when nothing speaks against a command.
+// Blocked returns why no power command may be sent to a host's devices, or "". A device that is
+// distrusted or seems to control another host proves nothing, and might power off a healthy host. The
+// usual cause is two swapped addresses.
 func (p PowerTrust) Blocked() string {
 	var whys []string
 	if p.Distrust != "" {
@@ -79,7 +77,7 @@ func (p PowerTrust) Blocked() string {
 	return strings.Join(whys, "; ")
 }
 
-// Doubted says why what a host's devices say is no proof, or is empty.
+// Doubted returns why the power state that a host's devices report is not a proof, or "".
 func (p PowerTrust) Doubted() string {
 	if p.Distrust != "" {
 		return p.Distrust
@@ -87,8 +85,8 @@ func (p PowerTrust) Doubted() string {
 	return p.Blocked()
 }
 
-// accept makes the trust that an operator's confirmation leaves: what was doubted is the
-// host's own.
+// accept returns the state after an operator has trusted the devices: the doubted GUIDs are accepted
+// as the host's own.
 func (p PowerTrust) accept(guid string) PowerTrust {
 	accepted := slices.Clone(p.Accepted)
 	for _, d := range p.Doubts {

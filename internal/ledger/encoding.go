@@ -17,9 +17,8 @@ type envelope struct {
 // level. They are applied in order; one that is rejected does not stop the others.
 func Encode(cmds ...Command) ([]byte, error) { return EncodeAt(Newest, cmds...) }
 
-// EncodeAt is Encode for a ledger with a level in force: agents that understand no
-// more read it. It returns ErrLevel for a command that came later, and leaves out
-// fields that did.
+// EncodeAt is like Encode, but writes what agents at the given level can read. It returns ErrLevel for
+// a newer command, and omits newer fields.
 func EncodeAt(level int, cmds ...Command) ([]byte, error) {
 	env := make([]envelope, len(cmds))
 	for i, c := range cmds {
@@ -36,7 +35,7 @@ func EncodeAt(level int, cmds ...Command) ([]byte, error) {
 // that an old agent stops rather than diverges.
 func Decode(data []byte) ([]Command, error) {
 	var env []envelope
-	if err := strictly(bytes.NewReader(data), &env); err != nil {
+	if err := decodeStrict(bytes.NewReader(data), &env); err != nil {
 		return nil, fmt.Errorf("decode log entry: %w", err)
 	}
 	if env == nil {
@@ -224,15 +223,14 @@ func body[C Command](e envelope) (Command, error) {
 	if len(e.Body) == 0 || string(e.Body) == "null" {
 		return nil, fmt.Errorf("%s: no body", e.Kind)
 	}
-	if err := strictly(bytes.NewReader(e.Body), &c); err != nil {
+	if err := decodeStrict(bytes.NewReader(e.Body), &c); err != nil {
 		return nil, fmt.Errorf("%s: %w", e.Kind, err)
 	}
 	return c, nil
 }
 
-// strictly reads one JSON value, all fields of which must be known, up to the
-// end of the input.
-func strictly(r io.Reader, into any) error {
+// decodeStrict decodes exactly one JSON value. It rejects unknown fields and trailing data.
+func decodeStrict(r io.Reader, into any) error {
 	d := json.NewDecoder(r)
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {

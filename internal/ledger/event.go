@@ -13,7 +13,7 @@ import (
 // Event describes the effect of a command to operators. Events are not part of the state.
 type Event struct {
 	Kind     string
-	At       time.Time // the master's; zero when the command has no stamp
+	At       time.Time // by the master's clock; zero if the command has no timestamp
 	Host     haven.HostID
 	VM       haven.VMID
 	Incident haven.IncidentID

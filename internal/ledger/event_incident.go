@@ -57,7 +57,7 @@ func (c EndFence) events(s *State) []Event {
 }
 
 func (c RecordAct) events(s *State) []Event {
-	if s.findAudit(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The commands beside it have the events.
+	if s.findAudit(c.Act) != nil || c.Action == "" && c.Outcome == "" { // The other commands of the log entry produce the events.
 		return nil
 	}
 	return s.auditEvent(c.Act)

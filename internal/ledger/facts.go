@@ -6,10 +6,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxFactsBytes bounds what is kept beside a definition: the total length of its strings.
+// MaxFactsBytes limits the total length of the strings in a VM's facts.
 const MaxFactsBytes = 64 << 10
 
-// CheckFacts says why the ledger would not keep the facts of a definition.
+// CheckFacts returns an error if the ledger would reject the facts derived from a definition.
 func CheckFacts(f haven.VMFacts) error {
 	n := len(f.PolicyError) + len(f.Needs.MachineType) + len(f.Needs.CPUModel)
 	for _, list := range [][]string{f.Needs.Networks, f.Needs.Disks} {

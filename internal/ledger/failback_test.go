@@ -25,8 +25,8 @@ func TestFailbackPolicyWaitsForItsLevel(t *testing.T) {
 		if err := c.CheckLevel(s); err != nil {
 			t.Error(err)
 		}
-		if err := s.Apply(c, Position{}); err != nil || s.wished(vm1).Failback != c.Set.Failback {
-			t.Errorf("after %+v: %v, policy %+v", c, err, s.wished(vm1))
+		if err := s.Apply(c, Position{}); err != nil || s.policyOverrides(vm1).Failback != c.Set.Failback {
+			t.Errorf("after %+v: %v, policy %+v", c, err, s.policyOverrides(vm1))
 		}
 	}
 }

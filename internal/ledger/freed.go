@@ -6,7 +6,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FreedBy says what allows a new start.
+// FreedBy is the reason why a VM lost its owner and may be started again.
 type FreedBy string
 
 // The ways in which a VM loses its owner.
@@ -16,8 +16,7 @@ const (
 	FreedByGone   FreedBy = "owner-says-gone"
 	FreedByBeat   FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
 	FreedByStop   FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
-	// FreedByRemedy is for a VM that did not go on, and was stopped to be started again. It
-	// counts as a failure of its host.
+	// FreedByRemedy is for a stuck VM that was stopped in order to restart it. It counts as a failure on that host.
 	FreedByRemedy FreedBy = "stopped-in-trouble"
 	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
 	FreedByShutdown FreedBy = "shut-down-for-planned-work"

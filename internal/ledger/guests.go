@@ -48,7 +48,7 @@ func (SetGuests) kind() string { return "set-guests" }
 func (SetGuests) since() int   { return GuestsLevel }
 
 func (c SetGuests) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	size := 0

@@ -12,30 +12,31 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ErrLevel is returned for a command that the ledger's level does not have yet, and
-// for a ledger of a level that this program does not understand.
+// ErrLevel is returned for a command that is newer than the ledger's level, and for a ledger that is
+// newer than this version supports.
 var ErrLevel = errors.New("not the level of the ledger")
 
-// firstLevel is that of a new ledger, and of an agent that reports none.
+// firstLevel is the level of a new ledger, and of an agent that reports none.
 const firstLevel = 1
 
-// levelTag names the level with which a field came, such as `level:"2"`. Fields
-// without it came with their command.
+// levelTag is the struct tag for the level that introduced a field, such as `level:"2"`. A field
+// without it is as old as its command.
 const levelTag = "level"
 
-// cameLater is a command that came after the first level.
-type cameLater interface{ since() int }
+// versionedCommand is a command that was introduced after the first level.
+type versionedCommand interface{ since() int }
 
-// cameWith returns the level that a command came with.
-func cameWith(c Command) int {
-	if l, ok := c.(cameLater); ok {
+// commandLevel returns the level that introduced a command.
+func commandLevel(c Command) int {
+	if l, ok := c.(versionedCommand); ok {
 		return l.since()
 	}
 	return firstLevel
 }
 
-// RaiseLevel puts a newer level in force: from here on, agents write and apply what
-// came with it. Every registered host must understand it, and it never falls again.
+// RaiseLevel raises the ledger's level, which is the version of its format. From then on, agents use
+// the commands and fields of that level. Every registered host must support it, and it is never
+// lowered.
 type RaiseLevel struct {
 	Level int       `json:"level"`
 	At    time.Time `json:"at"`
@@ -61,9 +62,8 @@ func (c RaiseLevel) apply(s *State, _ Position) error {
 	return nil
 }
 
-// CommonLevel is the newest level that every registered host understands, this
-// program included. A host counts until it is taken out of the ledger, dead or not:
-// it may come back with the program that it had.
+// CommonLevel returns the newest level that this version and all registered hosts support. A dead host
+// counts until it is removed, because it may return with its old version.
 func (s *State) CommonLevel() int {
 	common := Newest
 	for _, h := range s.Hosts {
@@ -72,15 +72,14 @@ func (s *State) CommonLevel() int {
 	return max(common, s.Level)
 }
 
-// tooNew says that this program must not touch a ledger.
+// tooNew returns the error for a ledger whose level this version does not support.
 func tooNew(level int) error {
 	return fmt.Errorf("%w: it is at %d, and this program understands it up to %d: install the version that the other hosts have", ErrLevel, level, Newest)
 }
 
-// encodeAt writes a command as a program would that knows nothing above a level. It
-// leaves newer fields out; a newer command it refuses.
+// encodeAt encodes a command for a level. It omits newer fields and rejects a newer command.
 func encodeAt(level int, c Command) ([]byte, error) {
-	if n := cameWith(c); n > level {
+	if n := commandLevel(c); n > level {
 		return nil, fmt.Errorf("%w: %s needs level %d, but the cluster is at level %d until every host is upgraded", ErrLevel, c.kind(), n, level)
 	}
 	body, err := json.Marshal(c)
@@ -88,32 +87,32 @@ func encodeAt(level int, c Command) ([]byte, error) {
 		return nil, err
 	}
 	newer := false
-	eachAbove(level, reflect.ValueOf(c), func(reflect.Value) { newer = true })
+	eachNewerField(level, reflect.ValueOf(c), func(reflect.Value) { newer = true })
 	if !newer {
 		return body, nil
 	}
-	own := reflect.New(reflect.TypeOf(c)) // the caller's shares memory with others
+	own := reflect.New(reflect.TypeOf(c)) // work on a deep copy, because c shares memory with the caller
 	if err := json.Unmarshal(body, own.Interface()); err != nil {
 		return nil, err
 	}
-	eachAbove(level, own.Elem(), reflect.Value.SetZero)
+	eachNewerField(level, own.Elem(), reflect.Value.SetZero)
 	return json.Marshal(own.Interface())
 }
 
-// eachAbove finds the fields that are set and came after a level. It does not look
-// into maps: no command has one.
-func eachAbove(level int, v reflect.Value, found func(reflect.Value)) {
+// eachNewerField calls found for each non-zero field that was introduced after level. It skips maps,
+// which no command has.
+func eachNewerField(level int, v reflect.Value, found func(reflect.Value)) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
-			eachAbove(level, v.Elem(), found)
+			eachNewerField(level, v.Elem(), found)
 		}
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
 			return
 		}
 		for i := range v.Len() {
-			eachAbove(level, v.Index(i), found)
+			eachNewerField(level, v.Index(i), found)
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
@@ -121,7 +120,7 @@ func eachAbove(level int, v reflect.Value, found func(reflect.Value)) {
 			switch {
 			case !field.IsExported():
 			case fieldLevel(field) <= level:
-				eachAbove(level, v.Field(i), found)
+				eachNewerField(level, v.Field(i), found)
 			case !v.Field(i).IsZero():
 				found(v.Field(i))
 			}
@@ -130,7 +129,7 @@ func eachAbove(level int, v reflect.Value, found func(reflect.Value)) {
 	}
 }
 
-// fieldLevel returns the level that a field came with.
+// fieldLevel returns the level that introduced a field.
 func fieldLevel(f reflect.StructField) int {
 	tag, ok := f.Tag.Lookup(levelTag)
 	if !ok {
@@ -138,7 +137,7 @@ func fieldLevel(f reflect.StructField) int {
 	}
 	n, err := strconv.Atoi(tag)
 	if err != nil {
-		return math.MaxInt // it is never written; TestSchema checks that
+		return math.MaxInt // never write a field with a malformed tag; TestSchema catches it
 	}
 	return n
 }

@@ -117,7 +117,7 @@ func (SetLockTests) kind() string { return "set-lock-tests" }
 func (SetLockTests) since() int   { return LockTestsLevel }
 
 func (c SetLockTests) apply(s *State, at Position) error {
-	if err := s.present(c.Host, c.Tests.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Tests.Boot); err != nil {
 		return err
 	}
 	if size := c.Tests.size(); size > maxLockTestsBytes {

@@ -12,15 +12,15 @@ type MoveCause string
 
 // The causes of live migrations.
 const (
-	MoveOperator    MoveCause = "operator"    // somebody asked for this VM
+	MoveOperator    MoveCause = "operator"    // an operator asked to move this VM
 	MoveMaintenance MoveCause = "maintenance" // its host is in maintenance
 	MoveShutdown    MoveCause = "shutdown"    // its host shuts down
-	MoveBack        MoveCause = "failback"    // the host that it left is there again
+	MoveBack        MoveCause = "failback"    // the host that it left for planned work is back
 	// MoveFailback returns a VM that a failure displaced. It is used from FailbackLevel on.
 	MoveFailback MoveCause = "failback-after-failure"
 )
 
-// Errand is the cause of a migration. Attempts with one cause are counted together.
+// Errand is the request behind a migration. Attempts for the same request are counted together.
 type Errand struct {
 	Cause  MoveCause `json:"cause"`
 	Since  time.Time `json:"since"` // when it was asked for
@@ -28,33 +28,33 @@ type Errand struct {
 	Reason string    `json:"reason,omitempty"`
 }
 
-// Same reports whether two causes are the same.
+// Same reports whether two values describe the same request.
 func (e Errand) Same(o Errand) bool { return e.Cause == o.Cause && e.Since.Equal(o.Since) }
 
-// MoveResult is what became of a migration.
+// MoveResult is the outcome of a migration.
 type MoveResult string
 
-// The results of migrations. The empty one is of those that are under way.
+// The outcomes. The result is empty while the migration is in progress.
 const (
 	MoveDone      MoveResult = "moved"
 	MoveFailed    MoveResult = "failed"    // the VM is where it was
 	MoveCancelled MoveResult = "cancelled" // likewise
-	MoveLost      MoveResult = "lost"      // an end died, and the VM with it
-	MoveWaits     MoveResult = "waits"     // nothing was begun: no host takes it now, or ever
+	MoveLost      MoveResult = "lost"      // the source or the target died, and the VM with it
+	MoveWaits     MoveResult = "waits"     // not started, because no host can take the VM
 )
 
-// Migration is a live migration that Haven decided. It is in the ledger before it
-// begins (P7). While it is under way, only the reports of both its ends show who has
-// the VM: nobody else's, and no heartbeat.
+// Migration is a live migration that Haven initiated. It is recorded before it begins (P7). While it
+// is in progress, only direct reports from the source and the target can establish where the VM is;
+// heartbeats and other hosts cannot.
 type Migration struct {
-	N        int          `json:"n"` // counts those of the VM, from 1
+	N        int          `json:"n"` // numbers the VM's migrations, from 1
 	From     haven.HostID `json:"from"`
 	FromBoot haven.BootID `json:"from_boot"`
 	To       haven.HostID `json:"to,omitempty"`
 	ToBoot   haven.BootID `json:"to_boot,omitempty"`
 	Term     haven.Term   `json:"term,omitzero"`
 	Errand   Errand       `json:"errand"`
-	// Returns says that the VM goes back when its host is free again.
+	// Returns is set if the VM is to migrate back once the source is available again.
 	Returns bool `json:"returns,omitempty"`
 	// Tries counts the migrations with this cause.
 	Tries   int        `json:"tries,omitempty"`
@@ -62,13 +62,13 @@ type Migration struct {
 	EndedAt time.Time  `json:"ended_at,omitzero"`
 	Result  MoveResult `json:"result,omitempty"`
 	Detail  string     `json:"detail,omitempty"`
-	// Waits is the kind of reason, in one word, when Result is MoveWaits.
+	// Waits is a keyword for the reason, if Result is MoveWaits.
 	Waits string `json:"waits,omitempty" level:"3"`
 }
 
-// MoveWish is an operator's request to have a VM on another host.
+// MoveWish is an operator's request to migrate a VM.
 type MoveWish struct {
-	To     haven.HostID `json:"to,omitempty"` // empty: any that suits it
+	To     haven.HostID `json:"to,omitempty"` // empty: any suitable host
 	By     string       `json:"by"`
 	Reason string       `json:"reason,omitempty"`
 	At     time.Time    `json:"at"`
@@ -88,7 +88,7 @@ func (vm *VM) Moving() *Migration {
 	return nil
 }
 
-// OnTheMove says whether a VM may be at either end of a migration, whoever began it.
+// OnTheMove reports whether a VM is migrating, whether Haven or a user started that.
 func (vm *VM) OnTheMove() bool { return vm.Migrating || vm.Moving() != nil }
 
 // BeginMigration records a live migration before it begins.
@@ -98,8 +98,8 @@ type BeginMigration struct {
 	Migration Migration   `json:"migration"`
 }
 
-// EndMigration records that a migration is over and the VM did not arrive: the
-// target says so, unless that boot of it is over.
+// EndMigration records that a migration ended without the VM arriving. The target must confirm that,
+// unless its boot has ended.
 type EndMigration struct {
 	VM     haven.VMID `json:"vm"`
 	N      int        `json:"n"`
@@ -109,7 +109,7 @@ type EndMigration struct {
 	At     time.Time  `json:"at"`
 }
 
-// DeferMigration records why a VM that is to move does not.
+// DeferMigration records why a requested migration cannot begin.
 type DeferMigration struct {
 	VM     haven.VMID  `json:"vm"`
 	Epoch  haven.Epoch `json:"epoch"`
@@ -120,7 +120,7 @@ type DeferMigration struct {
 	Waits string `json:"waits,omitempty" level:"3"`
 }
 
-// AskMove records an operator's request to have a VM elsewhere, or takes it back.
+// AskMove records or cancels an operator's request to migrate a VM.
 type AskMove struct {
 	VM     haven.VMID `json:"vm"`
 	Cancel bool       `json:"cancel,omitempty"`
@@ -141,7 +141,7 @@ func (c BeginMigration) apply(s *State, at Position) error {
 	if err != nil {
 		return err
 	}
-	if err := s.takesVMs(m.To, m.ToBoot); err != nil {
+	if err := s.checkTarget(m.To, m.ToBoot); err != nil {
 		return err
 	}
 	last := Migration{}
@@ -171,13 +171,13 @@ func (c BeginMigration) apply(s *State, at Position) error {
 	}
 	m.EndedAt, m.Result, m.Detail = time.Time{}, "", ""
 	vm.Migration = &m
-	s.markStale(vm, m.To, m.From) // one that fails may leave its definition at the target
+	s.markStale(vm, m.To, m.From) // a failed migration may leave the definition on the target
 	return nil
 }
 
-// takesVMs says why a host may be given no VMs, as far as the ledger knows.
-func (s *State) takesVMs(host haven.HostID, boot haven.BootID) error {
-	if err := s.present(host, boot); err != nil {
+// checkTarget returns a rejection if the ledger has a reason not to place VMs on a host.
+func (s *State) checkTarget(host haven.HostID, boot haven.BootID) error {
+	if err := s.checkCurrentBoot(host, boot); err != nil {
 		return err
 	}
 	h := s.Hosts[host]
@@ -220,11 +220,11 @@ func (c EndMigration) apply(s *State, _ Position) error {
 	return nil
 }
 
-// notAtTarget checks that the target of a migration that is under way said itself
-// that it does not have the VM. What a heartbeat says may be older than the VM's arrival.
+// notAtTarget checks that the target of an open migration has confirmed in its inventory that it does
+// not have the VM. A heartbeat is not enough, because it may predate the VM's arrival.
 func (s *State) notAtTarget(vm *VM, absent []Absence) error {
 	m := vm.Moving()
-	if m == nil || s.present(m.To, m.ToBoot) != nil {
+	if m == nil || s.checkCurrentBoot(m.To, m.ToBoot) != nil {
 		return nil
 	}
 	if !slices.ContainsFunc(absent, func(a Absence) bool { return a.Host == m.To && a.Boot == m.ToBoot && a.Via == "inventory" }) {
@@ -242,26 +242,26 @@ func (vm *VM) endMove(result MoveResult, detail string, at time.Time) {
 	}
 }
 
-// settled refuses to trust the owner's report of what became of it while the VM
-// may be at the other end of a migration.
-func (vm *VM) settled() error {
+// checkNotMigrating returns a rejection while a migration is open. The VM may then be on the target,
+// so the owner's report alone cannot be trusted.
+func (vm *VM) checkNotMigrating() error {
 	if m := vm.Moving(); m != nil {
 		return reject("VM %s is on its way from %s to %s", vm.ID, m.From, m.To)
 	}
 	return nil
 }
 
-// arrives says whether a VM is found where its migration was to bring it. Then the
-// confirmation of the source is enough: nobody else had it before.
-func (vm *VM) arrives(c MoveVM) bool {
+// arrivesAtTarget reports whether c moves a VM to the target of its open migration. Only the source
+// must then confirm that the VM is gone, because no other host had it.
+func (vm *VM) arrivesAtTarget(c MoveVM) bool {
 	m := vm.Moving()
 	return m != nil && m.To == c.Host && m.ToBoot == c.Boot
 }
 
-// sourceLeft checks that the source of a migration does not have the VM any more.
+// sourceLeft checks that the source of a migration no longer has the VM.
 func (s *State) sourceLeft(vm *VM, absent []Absence) error {
 	m := vm.Moving()
-	if s.present(m.From, m.FromBoot) != nil {
+	if s.checkCurrentBoot(m.From, m.FromBoot) != nil {
 		return nil
 	}
 	if !slices.ContainsFunc(absent, func(a Absence) bool { return a.Host == m.From && a.Boot == m.FromBoot && a.Via == "inventory" }) {
@@ -270,7 +270,7 @@ func (s *State) sourceLeft(vm *VM, absent []Absence) error {
 	return nil
 }
 
-// movedTo notes where a VM runs from now on, and to where it goes back.
+// movedTo ends the migration of a VM that now runs on host, and records where it is to return to.
 func (vm *VM) movedTo(host haven.HostID, at time.Time) {
 	m := vm.Moving()
 	vm.Displaced = nil
@@ -291,7 +291,7 @@ func (c DeferMigration) apply(s *State, _ Position) error {
 	if vm == nil || vm.Epoch != c.Epoch || vm.Phase != PhaseOwned {
 		return reject("VM %s is not owned at epoch %d", c.VM, c.Epoch)
 	}
-	if err := vm.settled(); err != nil {
+	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
 	m := Migration{From: vm.Owner, FromBoot: vm.OwnerBoot, Errand: c.Errand, BegunAt: c.At, EndedAt: c.At, Result: MoveWaits, Detail: c.Detail, Waits: c.Waits}
@@ -330,10 +330,12 @@ func (c AskMove) apply(s *State, _ Position) error {
 	return nil
 }
 
-// carriedOut says whether a VM's last migration was for this request.
+// carriedOut reports whether a VM's last migration was for this request.
 func (c AskMove) carriedOut(vm *VM) bool {
 	return vm.Migration != nil && vm.Migration.Errand.Same(Errand{Cause: MoveOperator, Since: c.Wish.At})
 }
 
-// Boots says whether a host is in this boot, as far as the ledger knows.
-func (s *State) Boots(host haven.HostID, boot haven.BootID) bool { return s.present(host, boot) == nil }
+// Boots reports whether boot is the host's registered boot and is not confirmed off.
+func (s *State) Boots(host haven.HostID, boot haven.BootID) bool {
+	return s.checkCurrentBoot(host, boot) == nil
+}

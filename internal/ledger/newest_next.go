@@ -2,6 +2,6 @@
 
 package ledger
 
-// Newest is one more than this program has. Programs built with this tag rehearse
-// the next upgrade: test/upgrade runs them among those of today.
+// Newest is one higher than in a normal build. The upgrade tests run such a build beside normal ones,
+// to rehearse the next upgrade.
 const Newest = 7

@@ -7,54 +7,52 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Disarm says who switched recovery off, when and why.
+// Disarm records who switched recovery off, when and why.
 type Disarm struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
-	// Now says that nothing was to be finished first.
+	// Now is set if the recoveries in progress were stopped too.
 	Now bool `json:"now,omitempty"`
-	// Finishing are the incidents that were under way when recovery was disarmed:
-	// a power-off was decided, or the host confirmed off. They go on to their end,
-	// and nothing new begins beside them.
+	// Finishing lists the incidents in which a power-off had begun, or the host was confirmed off, when
+	// recovery was disarmed. These are completed; no others proceed.
 	Finishing []haven.IncidentID `json:"finishing,omitempty"`
 }
 
-// MaintenanceVMs says what becomes of the VMs of a host in maintenance.
+// MaintenanceVMs selects what happens to the VMs of a host in maintenance.
 type MaintenanceVMs string
 
-// What becomes of them. The empty one leaves them where they are.
+// The choices. MaintenanceLeave leaves the VMs alone.
 const (
 	MaintenanceLeave    MaintenanceVMs = ""
-	MaintenanceMigrate  MaintenanceVMs = "migrate"  // they are moved to other hosts, live
-	MaintenanceShutdown MaintenanceVMs = "shutdown" // their guests shut down; they stay with the host
+	MaintenanceMigrate  MaintenanceVMs = "migrate"  // live-migrate them to other hosts
+	MaintenanceShutdown MaintenanceVMs = "shutdown" // shut them down and keep them on the host
 )
 
-// Maintenance says who put a host into maintenance, when and why.
+// Maintenance records who put a host into maintenance, when and why.
 type Maintenance struct {
 	By     string    `json:"by"`
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason,omitempty"`
-	// Keeps is the boot that was confirmed off during the maintenance, not by an
-	// operator's confirmation and not after a power-off by Haven: somebody powered the
-	// host off on purpose. The VMs of that boot are not started elsewhere until an
-	// operator says so, or until the host reboots.
+	// Keeps is a boot that was powered off on purpose during the maintenance: it was confirmed off without
+	// a power-off by Haven or an operator's confirmation. Its VMs are not started elsewhere until an
+	// operator allows it or the host reboots.
 	Keeps haven.BootID `json:"keeps,omitempty"`
-	// VMs is what becomes of the host's VMs.
+	// VMs selects what happens to the host's VMs.
 	VMs MaintenanceVMs `json:"vms,omitempty"`
-	// LetGo says that an operator gave away the VMs that were shut down to stay.
+	// LetGo is set once an operator has allowed the VMs that were shut down to start elsewhere.
 	LetGo bool `json:"let_go,omitempty"`
-	// Passengers says that VMs holds for those that are not protected, too. Who asked for
-	// the maintenance at level 1 did not ask for that (P4).
+	// Passengers is set if VMs applies to unprotected VMs too. It is not set for a maintenance requested
+	// at level 1, where the operator did not ask for that (P4).
 	Passengers bool `json:"passengers,omitempty" level:"2"`
 	// For is the ID of the roll that set it, or "shutdown"; empty if an operator did.
 	For string `json:"for,omitempty" level:"4"`
 }
 
-// Covers says whether what the maintenance does with VMs is done with this one.
+// Covers reports whether the maintenance applies to a VM. The receiver may be nil.
 func (m *Maintenance) Covers(vm *VM) bool { return m != nil && (m.Passengers || !vm.Passenger) }
 
-// Kept says whether a freed VM waits for the end of its last host's maintenance.
+// Kept reports whether a freed VM waits for the end of its last host's maintenance.
 func (s *State) Kept(vm *VM) bool {
 	if vm.Phase != PhaseFreed || vm.Freed == nil {
 		return false
@@ -80,7 +78,7 @@ func (h *Host) WouldKeep(kind haven.ProofKind) bool {
 	return s.Kept(&VM{Phase: PhaseFreed, Freed: &Freed{Host: h.ID, Boot: h.Boot, By: FreedByProof}})
 }
 
-// keep notes a proof during a maintenance.
+// keep updates Maintenance.Keeps when a host in maintenance is confirmed off.
 func (h *Host) keep(in *Incident, p haven.Proof) {
 	if h.Maintenance == nil {
 		return
@@ -102,15 +100,13 @@ func (h *Host) letGo() {
 	}
 }
 
-// SetMaintenance puts a host into maintenance, or ends that. A host in
-// maintenance is given no VMs and no power command.
+// SetMaintenance begins or ends a host's maintenance. A host in maintenance gets no VMs and no power commands.
 type SetMaintenance struct {
 	Host haven.HostID `json:"host"`
 	On   bool         `json:"on"`
-	// LetGo says that the maintenance goes on, and that the VMs of a host that was
-	// powered off in it may be started elsewhere.
+	// LetGo keeps the maintenance, but lets the VMs of a host that was powered off during it start elsewhere.
 	LetGo bool `json:"let_go,omitempty"`
-	// VMs is what becomes of the host's VMs. To ask again renews what did not succeed.
+	// VMs selects what happens to the host's VMs. Repeating the request retries those that failed.
 	VMs    MaintenanceVMs `json:"vms,omitempty"`
 	By     string         `json:"by"`
 	Reason string         `json:"reason,omitempty"`
@@ -126,7 +122,7 @@ func (c SetArmed) apply(s *State, _ Position) error {
 	case s.Disarm == nil:
 		s.Disarm = &Disarm{By: c.By, At: c.At, Reason: c.Reason, Now: c.Now}
 		if !c.Now {
-			s.Disarm.Finishing = s.underWay()
+			s.Disarm.Finishing = s.incidentsToFinish()
 		}
 	case c.Now:
 		d := *s.Disarm
@@ -136,10 +132,9 @@ func (c SetArmed) apply(s *State, _ Position) error {
 	return nil
 }
 
-// underWay lists the incidents that an operator's disarm does not stop: those in
-// which a power-off is at work, or the host is confirmed off and its VMs are on
-// their way.
-func (s *State) underWay() (ids []haven.IncidentID) {
+// incidentsToFinish returns the incidents that a disarm does not stop: those with a power-off in
+// progress, or whose host is confirmed off.
+func (s *State) incidentsToFinish() (ids []haven.IncidentID) {
 	for _, in := range s.OpenIncidents() {
 		if _, pending := in.Pending(); pending || in.Proof != nil {
 			ids = append(ids, in.ID)
@@ -148,15 +143,13 @@ func (s *State) underWay() (ids []haven.IncidentID) {
 	return ids
 }
 
-// Stopped says whether an operator's disarm stops an incident, or what belongs
-// to none.
+// Stopped reports whether a disarm blocks work on an incident. An empty id means work outside any incident.
 func (s *State) Stopped(id haven.IncidentID) bool {
 	return s.Disarm != nil && (id == "" || !slices.Contains(s.Disarm.Finishing, id))
 }
 
-// finished takes an incident out of those that are finished before a disarm
-// takes effect.
-func (s *State) finished(id haven.IncidentID) {
+// endDisarmExemption removes an incident from Disarm.Finishing.
+func (s *State) endDisarmExemption(id haven.IncidentID) {
 	if s.Disarm == nil || !slices.Contains(s.Disarm.Finishing, id) {
 		return
 	}
@@ -165,8 +158,8 @@ func (s *State) finished(id haven.IncidentID) {
 	s.Disarm = &d
 }
 
-// DisarmPending says what is being finished before a disarm takes effect:
-// incidents, and orders that are out.
+// DisarmPending returns the incidents, and the VMs with pending orders, that must finish before a
+// disarm takes full effect.
 func (s *State) DisarmPending() (incidents []haven.IncidentID, orders []haven.VMID) {
 	if s.Disarm == nil || s.Disarm.Now {
 		return nil, nil
@@ -206,7 +199,7 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 	case !c.On:
 		if h.Maintenance != nil {
 			h.Maintenance = nil
-			s.joined(c.Host)
+			s.retryWaitingVMs(c.Host)
 		}
 	case h.Maintenance == nil:
 		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Passengers: passengers}
@@ -216,14 +209,13 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 	return nil
 }
 
-// replaces says whether a maintenance that is asked for takes the place of one that lasts: it is not
-// an old one that comes again, and there is something to do or to undo.
+// replaces reports whether the request replaces the current maintenance. It must be newer, and either
+// change or retry what happens to the VMs.
 func (c SetMaintenance) replaces(m *Maintenance) bool {
 	return c.At.After(m.At) && (c.VMs != m.VMs || c.VMs != MaintenanceLeave)
 }
 
-// setHold changes what holds an incident. The end of a hold is a line of its own:
-// it never ends silently.
+// setHold replaces an incident's hold, and records the end of the previous one in the timeline.
 func (s *State) setHold(in *Incident, hold haven.Hold, e Entry) {
 	if was := in.Hold; was.Reason != "" && was.Reason != hold.Reason {
 		var lasted time.Duration

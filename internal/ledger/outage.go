@@ -14,7 +14,8 @@ const (
 	MaxOutages = 10
 )
 
-// Outage is a period in which a protected VM was to run and did not. No decision depends on it.
+// Outage is a period in which a protected VM was down although it should have been running. No
+// decision depends on it.
 type Outage struct {
 	From     time.Time        `json:"from"`
 	Until    time.Time        `json:"until,omitzero"` // zero while it lasts

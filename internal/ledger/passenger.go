@@ -2,20 +2,21 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// passengerLevel is the level with which [VM.Passenger] came.
+// passengerLevel is the level that introduced [VM.Passenger]. A passenger is an unprotected VM that
+// the ledger tracks while planned work migrates it or shuts it down.
 const passengerLevel = 2
 
-// TakesPassengers says whether the level in force has passengers. Below it the mark would be
-// left out of a command, and the VM be protected.
+// TakesPassengers reports whether the ledger's level can track unprotected VMs. At a lower level the
+// flag would be omitted from the command, and the VM would become protected.
 func (s *State) TakesPassengers() bool { return s.Level >= passengerLevel }
 
-// NeverOrdered says whether no order will end the migration of a VM that has lost its owner, so
-// that the target's confirmation may. Versions without passengers refuse that.
+// NeverOrdered reports whether a freed VM is unprotected, and so will never get a start order. The
+// target's confirmation may then end its migration. Versions below passengerLevel reject that.
 func (s *State) NeverOrdered(vm *VM) bool {
 	return vm.Phase == PhaseFreed && s.TakesPassengers() && (vm.Passenger || s.OptedOut(vm.ID))
 }
 
-// CountProtected counts the VMs of the ledger that are no passengers.
+// CountProtected returns the number of protected VMs.
 func (s *State) CountProtected() (n int) {
 	for _, vm := range s.VMs {
 		if !vm.Passenger {
@@ -25,11 +26,12 @@ func (s *State) CountProtected() (n int) {
 	return n
 }
 
-// Runs says whether a VM has an owner, and its user has not stopped it.
+// Runs reports whether a VM has an owner and its user has not stopped it.
 func (vm *VM) Runs() bool { return vm.Phase == PhaseOwned && vm.Desired == DesiredRunning }
 
-// Underway says whether a VM's record is needed to find out at which end of a migration it is.
-// Nobody asks that of a passenger that was migrated by hand while its host died.
+// Underway reports whether a VM's record is still needed to find out whether the source or the target
+// of a migration has it. It is not needed for an unprotected VM whose host died during a migration by
+// hand.
 func (vm *VM) Underway() bool {
 	if vm.Passenger && vm.Phase == PhaseFreed {
 		return vm.Moving() != nil
@@ -37,8 +39,9 @@ func (vm *VM) Underway() bool {
 	return vm.OnTheMove() && !vm.MayBeOutside()
 }
 
-// ofPassenger leaves of a policy where the VM may run: nothing starts, stops or remediates it (P4).
-func ofPassenger(p haven.Policy) haven.Policy {
+// unprotectedPolicy keeps the placement rules of a policy, and turns off everything that would start,
+// stop or remediate the VM (P4).
+func unprotectedPolicy(p haven.Policy) haven.Policy {
 	p.Priority, p.Isolation = haven.PriorityOff, haven.IsolationLeave
 	p.IOError, p.Heartbeat = haven.IOErrorReport, haven.HeartbeatOff
 	return p

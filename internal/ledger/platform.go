@@ -24,7 +24,7 @@ type Platform struct {
 	Marked string `json:"marked,omitempty"`
 	// Call is the latest call about the host itself.
 	Call PlatformCall `json:"call,omitzero"`
-	// Takeover is that of its latest failure.
+	// Takeover is the recovery after the host's latest failure.
 	Takeover *Takeover `json:"takeover,omitempty"`
 	// Restarts are the latest restarts of guests on it, oldest first.
 	Restarts []GuestRestart `json:"restarts,omitempty"`
@@ -66,7 +66,7 @@ type ManagedGuest struct {
 	Failures int          `json:"failures,omitempty"`
 }
 
-// GuestResult is what became of a guest.
+// GuestResult is the outcome of a guest's recovery.
 type GuestResult string
 
 // The results. Only GuestLeft and GuestFailed may be followed by another, once the host is back.
@@ -107,7 +107,7 @@ type PlatformCall struct {
 	Detail string    `json:"detail,omitempty"`
 }
 
-// CallState is what is known of a call.
+// CallState is the last known state of a call.
 type CallState string
 
 // The states of a call.
@@ -151,9 +151,9 @@ func (t *Takeover) Pending() bool {
 	return t != nil && slices.ContainsFunc(t.Guests, func(g ManagedGuest) bool { return g.Result == GuestPending })
 }
 
-// doubt gives up the guests of an earlier generation that have no call in effect. Their owners may
+// abandonGuests gives up, after a restore, the guests that have no call in effect. Their owners may
 // have stopped them since. If the host is confirmed off again, they are listed again.
-func (t *Takeover) doubt() {
+func (t *Takeover) abandonGuests() {
 	for i := 0; t != nil && i < len(t.Guests); i++ {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() || g.Result == GuestPending && !g.Call.InEffect() {
 			g.Result, g.Detail = GuestAbandoned, "the ledger was restored"

@@ -107,7 +107,7 @@ func (c BeginPlatformCall) Forbids(s *State) error {
 	if s.Disarm != nil {
 		return reject("recovery is disarmed by %s", s.Disarm.By)
 	}
-	return s.present(c.Host, c.Boot)
+	return s.checkCurrentBoot(c.Host, c.Boot)
 }
 
 // mayRecover refuses a second recovery call while the first may be in effect. Only an accepted

@@ -14,8 +14,7 @@ const PowerEventsLevel = 6
 // OffTakesEffect is how long a slow BMC may take to carry out a power-off.
 const OffTakesEffect = 30 * time.Second
 
-// PowerOn is the second half of a power cycle: the host that was powered off is
-// switched on again. It proves nothing, and its failure frees nobody.
+// PowerOn is the second half of a power cycle. Its result is not a proof, and has no effect on VMs.
 type PowerOn struct {
 	Term    haven.Term   `json:"term"`
 	By      haven.HostID `json:"by"`
@@ -25,14 +24,13 @@ type PowerOn struct {
 	Detail  string       `json:"detail,omitempty"`
 }
 
-// BeginOn records that a host that Haven powered off is switched on, before the
-// command is sent.
+// BeginOn records the power-on of a host that Haven powered off, before the command is sent.
 type BeginOn struct {
 	ID haven.IncidentID `json:"id"`
 	On PowerOn          `json:"on"`
 }
 
-// EndOn records what became of it.
+// EndOn records the result of a power-on.
 type EndOn struct {
 	ID     haven.IncidentID `json:"id"`
 	Failed bool             `json:"failed,omitempty"`
@@ -43,7 +41,7 @@ type EndOn struct {
 func (BeginOn) kind() string { return "begin-on" }
 func (EndOn) kind() string   { return "end-on" }
 
-// SwitchingOn says whether a power-on was decided and is not over.
+// SwitchingOn reports whether a power-on is in progress.
 func (i *Incident) SwitchingOn() bool { return i.On != nil && i.On.EndedAt.IsZero() }
 
 // Sent reports whether the attempt has sent a power-off, or may have.
@@ -117,7 +115,7 @@ func (c BeginOn) apply(s *State, at Position) error {
 	case s.Level >= PowerEventsLevel && !s.SwitchedOff(in):
 		return reject("Haven did not power off host %s in incident %s", in.Host, c.ID)
 	case s.Level < PowerEventsLevel && (in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff):
-		return reject("no device proved host %s off", in.Host) // cut off its storage, it may run on (P1)
+		return reject("no device proved host %s off", in.Host) // a host that is only cut off from its storage may still be running (P1)
 	case s.Level < PowerEventsLevel && len(in.Attempts) == 0:
 		return reject("host %s was not powered off by an attempt of incident %s", in.Host, c.ID)
 	case pending:

@@ -6,17 +6,15 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Fenced says that a host was fenced and is given no VMs, even when it is back,
-// until an operator releases it.
+// Fenced marks a fenced host that gets no VMs, even after it is back, until an operator releases it.
 type Fenced struct {
 	Incident haven.IncidentID `json:"incident"`
 	Proof    haven.ProofKind  `json:"proof"`
 	At       time.Time        `json:"at"`
 }
 
-// ReleaseFenced says by name that a host that was fenced may be given VMs again.
-// It names the incident, so that a late copy does not release the host from
-// another one.
+// ReleaseFenced records an operator's decision that a fenced host may get VMs again. It names the
+// incident, so that a delayed duplicate cannot release the host after a later one.
 type ReleaseFenced struct {
 	Host     haven.HostID     `json:"host"`
 	Incident haven.IncidentID `json:"incident"`
@@ -43,14 +41,13 @@ func (c ReleaseFenced) apply(s *State, _ Position) error {
 		return reworded(oldNoRelease, "%[1]s is not waiting for a release", c.Host, c.Incident)
 	}
 	h.Fenced = nil
-	s.joined(c.Host)
+	s.retryWaitingVMs(c.Host)
 	s.addAudit(act)
 	return nil
 }
 
-// fenced notes that a host was fenced in an incident, where the configuration of
-// the master that fenced it wants an operator to look before it is used again.
-func (h *Host) fenced(in *Incident, p haven.Proof) {
+// markFenced sets Host.Fenced if the master that fenced the host was configured to require a manual release.
+func (h *Host) markFenced(in *Incident, p haven.Proof) {
 	if in.Manual {
 		h.Fenced = &Fenced{Incident: in.ID, Proof: p.Kind, At: p.At}
 	}

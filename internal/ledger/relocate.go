@@ -48,7 +48,7 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 	case vm.Revision.Blocks():
 		return reject("the definition of VM %s is outdated", vm.ID)
 	}
-	if err := s.takesVMs(c.To, c.ToBoot); err != nil {
+	if err := s.checkTarget(c.To, c.ToBoot); err != nil {
 		return err
 	}
 	record := &Migration{

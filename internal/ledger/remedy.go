@@ -6,13 +6,13 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxRemedies bounds the remedies that are kept of one VM: the latest.
+// MaxRemedies is the number of recent remediations that are kept for each VM.
 const MaxRemedies = 16
 
-// Treatment is what is done to a VM that is on its owner and does not go on.
+// Treatment is the action taken on a VM that is stuck on its host.
 type Treatment string
 
-// The treatments.
+// The remediation actions.
 const (
 	TreatResume Treatment = "resume" // its storage is back
 	TreatReset  Treatment = "reset"  // its guest hung
@@ -21,11 +21,11 @@ const (
 
 // Remedy is one remediation of a VM. It is in the ledger before it begins (P7).
 type Remedy struct {
-	N     int          `json:"n"` // counts those of the VM, from 1
+	N     int          `json:"n"` // numbers the VM's remediations, from 1
 	Epoch haven.Epoch  `json:"epoch"`
 	Host  haven.HostID `json:"host"`
 	Do    Treatment    `json:"do"`
-	// For is the hold of the VM that it is to end.
+	// For is the reason of the hold that the remediation is meant to resolve.
 	For     string     `json:"for"`
 	Term    haven.Term `json:"term"`
 	BegunAt time.Time  `json:"begun_at"`
@@ -41,7 +41,7 @@ type BeginRemedy struct {
 	Remedy Remedy       `json:"remedy"`
 }
 
-// EndRemedy records what became of a remediation.
+// EndRemedy records the result of a remediation.
 type EndRemedy struct {
 	VM     haven.VMID `json:"vm"`
 	N      int        `json:"n"`
@@ -53,7 +53,7 @@ type EndRemedy struct {
 func (BeginRemedy) kind() string { return "begin-remedy" }
 func (EndRemedy) kind() string   { return "end-remedy" }
 
-// LastRemedy returns the latest remedy of the VM, or the zero one.
+// LastRemedy returns the VM's latest remediation, or the zero value.
 func (vm *VM) LastRemedy() Remedy {
 	if n := len(vm.Remedies); n > 0 {
 		return vm.Remedies[n-1]
@@ -61,8 +61,8 @@ func (vm *VM) LastRemedy() Remedy {
 	return Remedy{}
 }
 
-// Treated returns the remedy that is under way. One of an earlier epoch is over,
-// whatever became of it.
+// Treated returns the latest remediation, and whether it is in progress. A remediation from an earlier
+// epoch counts as ended even without a result.
 func (vm *VM) Treated() (Remedy, bool) {
 	r := vm.LastRemedy()
 	return r, r.N > 0 && r.EndedAt.IsZero() && r.Epoch == vm.Epoch && vm.Phase == PhaseOwned

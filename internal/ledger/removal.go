@@ -97,7 +97,7 @@ func (s *State) CheckEmpty(h *Host, stopped bool) error {
 	if h.Incident != "" {
 		return reworded(oldIncidentOpen, "incident %s is still open; wait until the VMs of %s have restarted", h.Incident, h.ID)
 	}
-	left, err := s.leftAt(h.ID)
+	left, err := s.stoppedVMsLeftOn(h.ID)
 	if err == nil && len(left) > 0 && !stopped {
 		return reworded(oldStoppedVMs, "these stopped VMs on %s would be lost with their definitions: %s", h.ID, s.namesOf(left))
 	}

@@ -12,8 +12,8 @@ import (
 // MaxRemoved bounds the record of hosts that were removed.
 const MaxRemoved = 256
 
-// Removed is the last boot of a host that an operator removed. That boot never takes
-// part again, as it was proved over.
+// Removed records the last boot of a host that an operator removed. That boot has ended, and may never
+// register again.
 type Removed struct {
 	Host haven.HostID `json:"host"`
 	Boot haven.BootID `json:"boot,omitempty"`
@@ -21,14 +21,12 @@ type Removed struct {
 	At   time.Time    `json:"at"`
 }
 
-// RemoveHost has the ledger forget a host that is gone for good. Nobody waits for its
-// confirmation any more.
+// RemoveHost removes a host from the ledger permanently. VM starts no longer wait for its confirmation.
 type RemoveHost struct {
 	Host haven.HostID `json:"host"`
-	// Boot is the one that the ledger knows: a host that came back is not removed.
+	// Boot must be the registered boot, so that a host that has come back meanwhile is not removed.
 	Boot haven.BootID `json:"boot,omitempty"`
-	// Stopped says that the VMs which their users had stopped on the host are forgotten
-	// with it, definitions and all.
+	// Stopped allows the host's stopped VMs to be removed too, with their definitions.
 	Stopped bool `json:"stopped,omitempty"`
 	// Listed says that the host leaves the settings in the same log entry, so that it cannot
 	// register again. It may then be alive, if it is drained, and its slot becomes free.
@@ -56,13 +54,13 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		return reworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
 	case alive && h.Watchdog.Armed():
 		return reject("the watchdog of host %s is still armed", c.Host)
-	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // of one that never took part, the operator's name is enough
+	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // a host that never registered needs no proof
 		return reworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
 	}
 	if err := s.CheckEmpty(h, c.Stopped); err != nil {
 		return err
 	}
-	stopped, _ := s.leftAt(c.Host)
+	stopped, _ := s.stoppedVMsLeftOn(c.Host)
 	for _, id := range stopped {
 		s.Forgotten = max(s.Forgotten, s.VMs[id].Epoch)
 		delete(s.VMs, id)
@@ -82,9 +80,9 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 	return nil
 }
 
-// leftAt lists the VMs that were stopped on a host by their users. It refuses while
-// another VM of the host has no new one.
-func (s *State) leftAt(host haven.HostID) (stopped []haven.VMID, err error) {
+// stoppedVMsLeftOn returns the stopped VMs on a host. It returns a rejection while the host owns any
+// other VM, or takes part in a migration.
+func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err error) {
 	var waiting []haven.VMID
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
@@ -103,7 +101,7 @@ func (s *State) leftAt(host haven.HostID) (stopped []haven.VMID, err error) {
 	return stopped, nil
 }
 
-// namesOf names a few VMs.
+// namesOf lists the names of the first few VMs, for a message.
 func (s *State) namesOf(ids []haven.VMID) string {
 	const most = 5
 	var names []string
@@ -117,11 +115,10 @@ func (s *State) namesOf(ids []haven.VMID) string {
 	return text
 }
 
-// removed says whether a host was removed after this boot of it.
+// removed reports whether this is the last boot of a removed host.
 func (s *State) removed(host haven.HostID, boot haven.BootID) bool {
 	return slices.ContainsFunc(s.Removed, func(r Removed) bool { return r.Host == host && r.Boot == boot })
 }
 
-// released says whether, after a restore, an operator released a host that has
-// not reported since.
+// released reports whether, after a restore, an operator released a host that has not reported since.
 func (s *State) released(h *Host) bool { return h.Released != "" && h.Generation != s.Generation }

@@ -9,39 +9,38 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// EpochsOfGeneration is how far the epochs of one generation lie from those of the
-// next. No VM is started so often.
+// EpochsOfGeneration is the size of each generation's range of epochs. No VM is started that often.
 const EpochsOfGeneration = 1_000_000_000
 
-// FirstEpoch is the one with which a generation begins. The epochs of an earlier one
-// are all below it, also those that a restored copy never heard of: so no order of one
-// generation has the name of an order of another (P1).
+// FirstEpoch returns the lowest epoch of a generation. It exceeds all epochs of earlier generations,
+// even those that a restored backup does not contain, so order IDs are never reused (P1).
 func FirstEpoch(generation uint64) haven.Epoch {
 	return haven.Epoch((max(generation, 1) - 1) * EpochsOfGeneration)
 }
 
-// Renewal says how a copy of the ledger, which may be old, becomes the next generation.
+// Renewal holds the parameters for restoring a backup as the ledger's next generation.
 type Renewal struct {
 	By string // the operator
 	At time.Time
-	// Seen is the highest generation that anybody is known to have seen.
+	// Seen is the highest generation that any host is known to have seen.
 	Seen uint64
-	// Index is that of the newest entry of the log that goes on, however long the copy's was.
-	// Nothing in the ledger may go back behind it.
+	// Index is the newest index of the log that continues after the restore, regardless of the backup's
+	// index. The ledger's position must not fall below it.
 	Index uint64
-	// Present is the ledger that the copy takes the place of; nil when there is none. It
-	// is changed, and not to be used any more.
+	// Present is the ledger that the backup replaces, or nil. Renew modifies it, so the caller must not
+	// use it afterwards.
 	Present *State
 	// Configured are the hosts of the configuration, with their roles.
 	Configured map[haven.HostID]haven.Role
 }
 
-// Renew makes a snapshot into one of the next generation. What was true when it was
-// taken may be true no more: hosts booted, joined and died, and VMs moved. So nothing is
-// started in the new generation before every host that there may be has reported, is
-// confirmed off in it, or was released by name; no order, proof, fence or incident of
-// before goes on; what the present ledger knows of hosts and VMs is kept; and a VM that
-// only the copy knows is not started without an operator's request.
+// Renew turns a snapshot into the next generation of the ledger. Since it was taken, hosts may have
+// booted, joined or died, and VMs may have moved.
+//
+// Therefore no VM starts in the new generation until every possible host has reported, is confirmed
+// off again, or was released by an operator. Earlier orders, proofs, fence attempts and incidents end.
+// The current ledger's records of hosts and VMs are kept, and a VM that only the snapshot has is
+// started only at an operator's request.
 func Renew(snapshot []byte, r Renewal) ([]byte, *State, error) {
 	s, at, err := ReadSnapshot(snapshot)
 	if err != nil {
@@ -71,22 +70,22 @@ func (s *State) Renew(r Renewal) error {
 		if p.Cluster != "" && p.Cluster != s.Cluster {
 			return fmt.Errorf("renew ledger: it is of cluster %q, this is %q", s.Cluster, p.Cluster)
 		}
-		if err := s.learnLevel(p); err != nil {
+		if err := s.mergeLevel(p); err != nil {
 			return err
 		}
 		generation = max(generation, p.Generation)
 		p.endIncidents(r)
 		newer := s.newerHosts(p)
-		s.learnVMs(p, newer, r.At)
-		s.learnHosts(p, newer, r.At)
-		s.learnSafetyLimits(p)
+		s.mergeVMs(p, newer, r.At)
+		s.mergeHosts(p, newer, r.At)
+		s.mergeSafetyLimits(p)
 		s.Claims = p.Claims
-		s.learnSigner(p)
-		s.learnSettings(p, generation+1)
+		s.mergeSigner(p)
+		s.mergeSettings(p, generation+1)
 	}
 	s.keepBackupFirmware(firmware)
 	for id, role := range r.Configured {
-		// One that joined after the copy was made may run VMs of which it knows nothing.
+		// A host that joined after the backup may run VMs that the backup does not know.
 		if s.Hosts[id] == nil && len(s.Hosts) < MaxHosts {
 			s.Hosts[id] = &Host{ID: id, Role: role}
 		}
@@ -94,10 +93,9 @@ func (s *State) Renew(r Renewal) error {
 	return s.Apply(Found{Cluster: s.Cluster, Generation: generation + 1, By: r.By, At: r.At}, Position{})
 }
 
-// learnLevel keeps the level from falling: what the present ledger knows of the hosts may
-// be in its format. A copy of a higher level than hosts of today understand is refused,
-// for their agents would end.
-func (s *State) learnLevel(p *State) error {
+// mergeLevel keeps the level from falling, because the records taken from the current ledger p may
+// need it. It rejects a backup that is too new for a registered host, whose agent would exit.
+func (s *State) mergeLevel(p *State) error {
 	for _, id := range p.HostIDs() {
 		if h := p.Hosts[id]; h.Boot != "" && h.Level < s.Level {
 			return fmt.Errorf("renew ledger: it is at level %d, and host %s understands it up to level %d: upgrade that first", s.Level, id, h.Level)
@@ -107,8 +105,8 @@ func (s *State) learnLevel(p *State) error {
 	return nil
 }
 
-// endIncidents closes what was under way. A power-off that was decided then is not sent
-// now: if the host is in trouble still, that is a new incident.
+// endIncidents closes the open incidents, so that a power-off that was pending then is not sent now.
+// If the host is still failing, it gets a new incident.
 func (s *State) endIncidents(r Renewal) {
 	for _, in := range s.OpenIncidents() {
 		for i := range in.Attempts {
@@ -121,14 +119,14 @@ func (s *State) endIncidents(r Renewal) {
 		}
 		in.Hold, in.Step, in.ClosedAt, in.Outcome = haven.Hold{}, haven.StepClosed, r.At, "the ledger was restored by "+r.By
 		s.note(in, Entry{At: r.At, What: s.text(textClosed, in.Outcome)})
-		s.finished(in.ID)
+		s.endDisarmExemption(in.ID)
 	}
 	s.trimIncidents()
 	for _, h := range s.Hosts {
 		h.Incident = ""
 	}
-	// A migration of then is neither landed nor taken back now: its VM may have run
-	// elsewhere for long (P1). The hosts' inventories say where it is.
+	// An old migration is neither completed nor rolled back, because its VM may have run elsewhere since
+	// (P1). The hosts' inventories will show where it is.
 	for _, vm := range s.VMs {
 		vm.Incident = ""
 		vm.endMove(MoveLost, "the ledger was restored", r.At)
@@ -136,7 +134,7 @@ func (s *State) endIncidents(r Renewal) {
 	}
 }
 
-// newerHosts are those of which the present ledger knows at least as much as this copy.
+// newerHosts returns the hosts whose record in the current ledger p is at least as recent as the backup's.
 func (s *State) newerHosts(p *State) map[haven.HostID]bool {
 	newer := map[haven.HostID]bool{}
 	for id, now := range p.Hosts {
@@ -146,11 +144,10 @@ func (s *State) newerHosts(p *State) map[haven.HostID]bool {
 	return newer
 }
 
-// learnVMs takes over what the present ledger knows of VMs: where they are, what they are
-// and whether they are to run. One that it does not protect was taken from Haven after the
-// copy was made, or lost; the copy cannot tell. It may be back in the hands of a libvirt
-// that starts it when its host boots, so that Haven must not (P1).
-func (s *State) learnVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
+// mergeVMs copies the VM records of the current ledger p into the backup. A VM that only the backup
+// has was either unprotected since or lost. libvirt may autostart it again, so Haven must not start it
+// (P1).
+func (s *State) mergeVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 	for id, vm := range s.VMs {
 		if p.VMs[id] == nil {
 			vm.GaveUp = &GaveUp{At: at, Why: s.text(textOnlyInBackup), Restored: true, Host: vm.Owner}
@@ -161,35 +158,35 @@ func (s *State) learnVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 			s.VMs[id] = now
 		}
 	}
-	s.learnProtection(p)
+	s.mergeProtection(p)
 }
 
-// learnProtection takes over whom operators want to be protected. The rest of what they
-// said is as in the copy.
-func (s *State) learnProtection(p *State) {
+// mergeProtection takes the overrides of protection from the current ledger p. Overrides of policies
+// stay as in the backup.
+func (s *State) mergeProtection(p *State) {
 	for id, w := range s.Wishes {
 		if now := p.Wishes[id]; p.VMs[id] != nil && (now == nil || now.Protect == nil) {
-			w.Protect = nil // its protection is by the configuration, whatever was said before
+			w.Protect = nil // the configuration decides now, despite the backup's override
 		}
 	}
-	for id, w := range p.Wishes { // whom Haven protects is as it is now; the policies are the copy's
+	for id, w := range p.Wishes {
 		if w.Protect == nil || s.Wishes[id] == nil && len(s.Wishes) >= MaxWishes {
 			continue
 		}
-		said := Wish{By: w.By, At: w.At, Protect: w.Protect}
+		override := Wish{By: w.By, At: w.At, Protect: w.Protect}
 		if old := s.Wishes[id]; old != nil {
-			said.Policy = old.Policy
+			override.Policy = old.Policy
 		}
 		if s.Wishes == nil {
 			s.Wishes = map[haven.VMID]*Wish{}
 		}
-		s.Wishes[id] = &said
+		s.Wishes[id] = &override
 	}
 }
 
-// learnHosts takes over what the present ledger knows of hosts: those that joined since,
-// and the boots that came since. A VM of a boot that is over is free.
-func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) {
+// mergeHosts copies new hosts and newer boots from the current ledger p, and frees the VMs of boots
+// that have ended.
+func (s *State) mergeHosts(p *State, newer map[haven.HostID]bool, at time.Time) {
 	s.LastSlot, s.FreeSlots = max(s.LastSlot, p.LastSlot), p.FreeSlots
 	taken := map[uint16]bool{}
 	for _, id := range p.HostIDs() {
@@ -210,7 +207,7 @@ func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) 
 		if p.Hosts[id] == h || h.Slot == 0 {
 			continue
 		}
-		if taken[h.Slot] { // by a host of a ledger that was begun again
+		if taken[h.Slot] { // a ledger that was started from scratch gave the slot to another host
 			s.LastSlot++
 			h.Slot = s.LastSlot
 		}
@@ -219,8 +216,8 @@ func (s *State) learnHosts(p *State, newer map[haven.HostID]bool, at time.Time) 
 	s.Removed = keepLast(append(slices.Clone(s.Removed), p.Removed...), MaxRemoved)
 }
 
-// knowsNewer says whether the boot of a host in this ledger came after the one in a copy.
-// When that is not known the copy's stays: the host's next report, or a proof, decides.
+// knowsNewer reports whether a host's boot in this ledger is newer than its boot in the backup. In
+// doubt the backup's boot stays, until the host reports or is confirmed off.
 func (s *State) knowsNewer(now, was *Host) bool {
 	switch {
 	case was.Boot == "" || slices.Contains(now.PastBoots, was.Boot):
@@ -237,24 +234,26 @@ func union(old, newer []haven.BootID) []haven.BootID {
 	return keepLast(append(all, newer...), MaxPastBoots)
 }
 
-// learnSafetyLimits takes over what holds Haven back now, and what was done since the copy.
-func (s *State) learnSafetyLimits(p *State) {
+// mergeSafetyLimits copies from the current ledger p the disarm, the credentials, and the history
+// since the backup.
+func (s *State) mergeSafetyLimits(p *State) {
 	if p.Disarm != nil {
 		d := *p.Disarm
 		d.Finishing = nil
 		s.Disarm = &d
 	}
-	s.Fences = since(s.Fences, p.Fences, func(f Fence) time.Time { return f.At }, MaxFences)
-	s.Acts = trimActs(since(s.Acts, p.Acts, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
-	s.Decisions = since(s.Decisions, p.Decisions, func(d Decision) time.Time { return d.At }, MaxDecisions)
+	s.Fences = appendNewer(s.Fences, p.Fences, func(f Fence) time.Time { return f.At }, MaxFences)
+	s.Acts = trimActs(appendNewer(s.Acts, p.Acts, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
+	s.Decisions = appendNewer(s.Decisions, p.Decisions, func(d Decision) time.Time { return d.At }, MaxDecisions)
 	s.Forgotten = max(s.Forgotten, p.Forgotten)
-	// Who may come in is as it is now: a token that was revoked since does not come back.
+	// Keep the current credentials, so that a revoked token does not become valid again.
 	s.Tokens, s.Revoked = p.Tokens, keepLast(append(slices.Clone(s.Revoked), p.Revoked...), maxRevoked)
 	s.Revocations = s.Revocations.Merge(p.Revocations)
 }
 
-// since adds to an old list what a newer one has after its end.
-func since[T any](old, newer []T, at func(T) time.Time, most int) []T {
+// appendNewer returns old plus the items of newer that are later than old's last item, trimmed to the
+// given number.
+func appendNewer[T any](old, newer []T, at func(T) time.Time, most int) []T {
 	all := slices.Clone(old)
 	for _, v := range newer {
 		if len(old) == 0 || at(v).After(at(old[len(old)-1])) {

@@ -98,7 +98,7 @@ func (c NoteDisks) apply(s *State, _ Position) error {
 }
 
 func (c ReviseVM) apply(s *State, _ Position) error {
-	vm, err := s.waiting(c.VM, c.Epoch)
+	vm, err := s.waitingVM(c.VM, c.Epoch)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (c ReviseVM) apply(s *State, _ Position) error {
 	}
 	r.Outdated, r.From = r.Outdated && c.From == "" && !c.Later && c.Facts.Source.DiskSum != r.Seen.Sum, ""
 	if c.Definition.SHA != vm.Definition.SHA && !vm.Unclaimed() && !vm.Migrating {
-		vm.forgive() // What failed was another definition.
+		vm.resetAttempts() // The failures were with the old definition.
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
 	return nil

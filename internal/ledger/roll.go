@@ -10,46 +10,46 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Roll is the confirmation of many hosts that their inventories do not have a VM, in the room of one.
-// By name, the confirmations of a thousand hosts take 80 KiB, in the log and in the state, for each
-// VM that was ever started.
+// Roll is a fixed-size summary of many hosts' confirmations that they do not have a VM, as in a roll
+// call. It is unrelated to 'haven roll'. Listing a thousand hosts would take 80 KiB, in the log and in
+// the state, for each VM that was ever started.
 type Roll struct {
 	Hosts int `json:"hosts"`
-	// Sum is the exclusive or of the SHA-256 of each host's name and boot, so that their order
-	// does not matter. It guards against a confirmation that is missing or of another boot, not
-	// against a master that lies: that could list what it likes as well.
+	// Sum is the XOR of the SHA-256 of each host's name and boot, so their order does not matter. It
+	// detects a confirmation that is missing or from another boot. It is no defence against a dishonest
+	// master, which could forge a list too.
 	Sum string `json:"sum"`
 }
 
 const (
 	rollLevel = 2
-	// maxListed is up to how many hosts an order names each, for people to read.
+	// maxListed is the number of hosts up to which an order lists them by name, for readability.
 	maxListed = 16
 )
 
-func rollOf(words []Absence) Roll {
-	if len(words) == 0 {
+func rollOf(absences []Absence) Roll {
+	if len(absences) == 0 {
 		return Roll{}
 	}
 	var sum [sha256.Size]byte
 	var text []byte
-	for _, w := range words {
+	for _, w := range absences {
 		text = append(append(append(text[:0], w.Host...), 0), w.Boot...)
 		one := sha256.Sum256(text)
 		subtle.XORBytes(sum[:], sum[:], one[:])
 	}
-	return Roll{Hosts: len(words), Sum: hex.EncodeToString(sum[:])}
+	return Roll{Hosts: len(absences), Sum: hex.EncodeToString(sum[:])}
 }
 
-// Fold makes the confirmations for an order of a VM short, where they are many and the level in force
-// allows it. What is out of the ordinary stays listed: a confirmation by a heartbeat, and that of the host
-// to which the VM was migrating. The confirmations must be those of [State.MayHave] that are not dark, each once.
-func (s *State) Fold(vm *VM, words []Absence) (listed []Absence, roll Roll) {
-	if s.Level < rollLevel || len(words) <= maxListed {
-		return words, Roll{}
+// Fold summarizes the confirmations for an order in a Roll, if there are many and the ledger's level
+// allows it. Those that do not come from an inventory stay listed, as does that of the VM's migration
+// target. There must be exactly one for each host of [State.MayHave] that is not a [DarkHost].
+func (s *State) Fold(vm *VM, absences []Absence) (listed []Absence, roll Roll) {
+	if s.Level < rollLevel || len(absences) <= maxListed {
+		return absences, Roll{}
 	}
-	plain, move := make([]Absence, 0, len(words)), vm.Moving()
-	for _, w := range words {
+	plain, move := make([]Absence, 0, len(absences)), vm.Moving()
+	for _, w := range absences {
 		if w.Via == "inventory" && (move == nil || move.To != w.Host) {
 			plain = append(plain, w)
 		} else {
@@ -59,16 +59,16 @@ func (s *State) Fold(vm *VM, words []Absence) (listed []Absence, roll Roll) {
 	return listed, rollOf(plain)
 }
 
-// covered checks that every host that may have a VM said that it does not, in its present
-// boot, by name or in the roll (P1); except is a host whose confirmation is not needed.
-func (s *State) covered(listed []Absence, roll Roll, except haven.HostID) error {
-	said := make(map[Absence]bool, len(listed))
+// checkAbsences checks that every host that may have a VM, other than except, has confirmed in its
+// current boot that it does not (P1). A confirmation is either listed or included in roll.
+func (s *State) checkAbsences(listed []Absence, roll Roll, except haven.HostID) error {
+	confirmed := make(map[Absence]bool, len(listed))
 	for _, w := range listed {
-		said[Absence{Host: w.Host, Boot: w.Boot}] = true
+		confirmed[Absence{Host: w.Host, Boot: w.Boot}] = true
 	}
 	rest := make([]Absence, 0, len(s.Hosts))
 	for id, h := range s.Hosts {
-		if w := (Absence{Host: id, Boot: h.Boot}); s.mayHave(h) && id != except && !said[w] {
+		if w := (Absence{Host: id, Boot: h.Boot}); s.mayHave(h) && id != except && !confirmed[w] {
 			rest = append(rest, w)
 		}
 	}

@@ -233,7 +233,7 @@ func (s *State) endPlannedMaintenance(h *Host, at time.Time) {
 			}
 		}
 		h.Maintenance = nil
-		s.joined(h.ID)
+		s.retryWaitingVMs(h.ID)
 	}
 }
 

@@ -78,7 +78,7 @@ func schemaAt(t *testing.T, level int) string {
 	var b strings.Builder
 	var kinds []string
 	for _, c := range everyCommand() {
-		if cameWith(c) <= level {
+		if commandLevel(c) <= level {
 			kinds = append(kinds, fmt.Sprintf("%s %s\n", c.kind(), s.add(reflect.TypeOf(c))))
 		}
 	}

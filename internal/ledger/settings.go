@@ -154,10 +154,10 @@ func trimHistory(all []Revision) []Revision {
 	return all
 }
 
-// learnSettings keeps the present settings across a restore. The hosts run them, and the backup's
+// mergeSettings keeps the current settings across a restore. The hosts run them, and the backup's
 // secrets may be sealed under a key that no longer exists. They get the new generation, so that they
 // also prevail on hosts that have followed a second master.
-func (s *State) learnSettings(p *State, generation uint64) {
+func (s *State) mergeSettings(p *State, generation uint64) {
 	if p.Settings != nil {
 		kept := *p.Settings
 		kept.Generation = max(kept.Generation, generation)

@@ -79,7 +79,7 @@ func (c ChangeSettings) edit() (e SettingsEdit, err error) {
 	}
 	r, err := gzip.NewReader(bytes.NewReader(c.Packed))
 	if err == nil {
-		err = strictly(io.LimitReader(r, 4*MaxSettingsBytes), &e)
+		err = decodeStrict(io.LimitReader(r, 4*MaxSettingsBytes), &e)
 	}
 	if err != nil {
 		return e, reject("the compressed settings are damaged") // The library's text may differ between agents.

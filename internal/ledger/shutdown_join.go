@@ -24,7 +24,7 @@ func (c JoinShutdown) apply(s *State, _ Position) error {
 	if !s.Shutdown.GoingDown() || !s.Shutdown.At.Equal(c.Begun) {
 		return reject("that cluster shutdown is not in progress")
 	}
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	next := *s.Shutdown

@@ -6,23 +6,21 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ProveOff records that a host which had said that it shuts down is off. That is no
-// trouble: its VMs stay with it, and wait for its next boot. But nobody has to wait for
-// its confirmation about the VMs of others.
+// ProveOff records that a host is off after it announced its shutdown. This is not a failure: its VMs
+// wait for its next boot. Starts of other VMs no longer need its confirmation.
 type ProveOff struct {
 	Proof haven.Proof `json:"proof"`
-	// Unregistered says that it is about a boot that never registered, of a host whose
-	// registered one is over. An operator's confirmation will do for that.
+	// Unregistered is set if the proof is for a boot that never registered, on a host whose registered
+	// boot has ended. An operator's confirmation is enough in that case.
 	Unregistered bool `json:"unregistered,omitempty" level:"2"`
 }
 
-// OffBootsLevel is the level from which on the ledger keeps [Host.OffBoots].
+// OffBootsLevel is the level from which the ledger keeps [Host.OffBoots].
 const OffBootsLevel = 2
 
 func (ProveOff) kind() string { return "prove-off" }
 
-// Over says whether nothing of the boot that the ledger knows can run a VM any more: it
-// is confirmed off, or it shut down and is confirmed off.
+// Over reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
 func (h *Host) Over() bool { return h.ProvedDead() || h.Off != nil && h.Off.Boot == h.Boot }
 
 func (c ProveOff) apply(s *State, _ Position) error {
@@ -45,7 +43,7 @@ func (c ProveOff) apply(s *State, _ Position) error {
 	return nil
 }
 
-// Unregistered says whether a boot is none that the ledger knows to have registered.
+// Unregistered reports whether boot is neither the host's registered boot nor one of its past boots.
 func (h *Host) Unregistered(boot haven.BootID) bool {
 	return boot != "" && boot != h.Boot && !slices.Contains(h.PastBoots, boot)
 }

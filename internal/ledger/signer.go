@@ -38,9 +38,9 @@ func (c SetSigner) events(s *State) []Event {
 	return operatorEvent(c.At, "", "", "", "%s installed a signer for host certificates", c.By)
 }
 
-// learnSigner keeps the present signer across a restore. The backup's may have been replaced, or be
+// mergeSigner keeps the present signer across a restore. The backup's may have been replaced, or be
 // sealed under a key that no longer exists.
-func (s *State) learnSigner(p *State) {
+func (s *State) mergeSigner(p *State) {
 	if p.Signer != nil {
 		s.Signer = p.Signer
 	}

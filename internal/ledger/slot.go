@@ -6,9 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// giveSlot numbers a host that may write heartbeats: 1 for the first that registered, and so on.
-// Raw devices have a numbered place for each host. A number is given again only after its host has
-// left the settings, so it never means two members.
+// giveSlot assigns a hypervisor the number of its heartbeat slot on raw devices, starting at 1. A
+// number is reused only after its host has left the settings, so two members never share one.
 func (s *State) giveSlot(h *Host) {
 	if h.Slot != 0 || h.Role == haven.RoleWitness {
 		return
@@ -19,7 +18,7 @@ func (s *State) giveSlot(h *Host) {
 	}
 }
 
-// checkSlots refuses a state in which one number means two hosts, or will.
+// checkSlots returns an error if two hosts share a slot, or a slot in use could be assigned again.
 func (s *State) checkSlots() error {
 	owner := map[uint16]haven.HostID{}
 	for id, h := range s.Hosts {

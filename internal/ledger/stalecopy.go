@@ -83,7 +83,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 		return err
 	}
 	p := c.Proof
-	if err := s.present(p.Host, p.Boot); err != nil {
+	if err := s.checkCurrentBoot(p.Host, p.Boot); err != nil {
 		return err
 	}
 	h := s.Hosts[p.Host]
@@ -123,7 +123,7 @@ func (c FreeFenced) apply(s *State, _ Position) error {
 	p.Evidence = p.Evidence[:min(len(p.Evidence), MaxEvidence)]
 	in.Partial = &p
 	in.Manual = in.Manual || c.Manual
-	h.fenced(in, p)
+	h.markFenced(in, p)
 	s.note(in, c.Entry)
 	return nil
 }
@@ -136,7 +136,7 @@ func (i *Incident) addVMs(ids []haven.VMID) {
 }
 
 func (c ClearStaleCopies) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	h := s.Hosts[c.Host]
@@ -149,7 +149,7 @@ func (c ClearStaleCopies) apply(s *State, _ Position) error {
 	}
 	s.noteHost(h, c.Entry)
 	if !h.Excluded() {
-		s.joined(h.ID)
+		s.retryWaitingVMs(h.ID)
 	}
 	return nil
 }

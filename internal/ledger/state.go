@@ -9,20 +9,20 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// Limits of the ledger. Everything that grows with time is trimmed; everything
-// that grows with the cluster is refused beyond these.
+// Limits of the ledger. Histories are trimmed to their limits; hosts, VMs and definitions beyond
+// theirs are rejected.
 const (
 	MaxHosts           = 1024
 	MaxVMs             = 65536
 	MaxDefinitionBytes = 1 << 20 // of one uncompressed definition
-	// MaxPackedBytes is of a compressed one: with its base64 and its envelope it
-	// must fit into one log entry of 512 KiB.
+	// MaxPackedBytes limits a compressed definition. In base64 and with its envelope, it must fit into one
+	// log entry of 512 KiB.
 	MaxPackedBytes     = 300 << 10
 	MaxClosedIncidents = 200
 	MaxTimeline        = 128 // entries of one incident; the middle is dropped
 	MaxFences          = 512 // incidents in which a host was powered down
 	MaxFenceAttempts   = 64  // of one incident; the first ones are dropped
-	MaxAttempts        = 128 // of one VM: the most restarts in place that a policy allows, and those after
+	MaxAttempts        = 128 // of one VM: enough for the most local restarts that a policy allows, plus starts elsewhere
 	MaxPastBoots       = 32  // of one host, and agent states of one boot
 	MaxEvidence        = 48  // of one entry
 )
@@ -32,40 +32,40 @@ const (
 type State struct {
 	Cluster    string `json:"cluster"`
 	Generation uint64 `json:"generation"`
-	// Level is the one in force. What came with a newer one is neither written nor
+	// Level is the version of the ledger's format. Newer commands and fields are neither written nor
 	// applied; see RaiseLevel.
 	Level int `json:"level"`
 	// Disarm is set while an operator has switched recovery off.
 	Disarm *Disarm                `json:"disarm,omitempty"`
 	Hosts  map[haven.HostID]*Host `json:"hosts"`
 	VMs    map[haven.VMID]*VM     `json:"vms"`
-	// Wishes are what operators said of single VMs.
+	// Wishes holds the operators' overrides for individual VMs.
 	Wishes    map[haven.VMID]*Wish           `json:"wishes,omitempty"`
 	Incidents map[haven.IncidentID]*Incident `json:"incidents"`
-	// Fences is the history of power-downs, one for each incident, the one that
-	// was tried last at the end. The cap counts it.
+	// Fences is the history that the power-off limit counts: one power-off for each incident, ordered by
+	// its last attempt.
 	Fences []Fence `json:"fences,omitempty"`
-	// Acts are the latest of what operators did, the latest at the end.
+	// Acts is the audit log, oldest first.
 	Acts []Act `json:"acts,omitempty"`
-	// Forgotten is the highest epoch of all VMs that are not protected any more.
-	// A VM that comes back goes on above it: agents remember the old epochs.
+	// Forgotten is the highest epoch of any VM that has left the ledger. A VM that is protected again
+	// continues above it, because agents remember the old epochs.
 	Forgotten haven.Epoch `json:"forgotten,omitempty"`
 	// LastSlot is the highest slot that was given to a host.
 	LastSlot uint16 `json:"last_slot,omitempty"`
-	// FreeSlots may be given again, the first first.
+	// FreeSlots are the slots of removed hosts, in the order of reuse.
 	FreeSlots []FreeSlot `json:"free_slots,omitempty" level:"3"`
-	// Removed are the hosts that operators removed last, the latest at the end.
+	// Removed lists the recently removed hosts, oldest first.
 	Removed []Removed `json:"removed,omitempty"`
-	// Decisions are the latest changes of verdicts, the latest at the end.
+	// Decisions lists the recent changes of verdicts, oldest first.
 	Decisions []Decision `json:"decisions,omitempty"`
-	// ClusterOutages and SentAlarms are the latest ones, the latest at the end.
+	// ClusterOutages and SentAlarms hold the recent records, oldest first.
 	ClusterOutages []ClusterOutage `json:"cluster_outages,omitempty" level:"4"`
 	SentAlarms     []SentAlarm     `json:"sent_alarms,omitempty" level:"4"`
 	// Tokens are the bearer tokens by name, and Revoked the hashes of those that were
 	// revoked last.
 	Tokens  map[string]*Token `json:"tokens,omitempty"`
 	Revoked []string          `json:"revoked,omitempty"`
-	// Revocations end certificates.
+	// Revocations lists the revoked certificates.
 	Revocations pki.Revocations `json:"revocations,omitempty" level:"5"`
 	// Invitations are those of hosts that may join, or have joined lately.
 	Invitations map[haven.HostID]Invited `json:"invitations,omitempty" level:"3"`
@@ -81,7 +81,7 @@ type State struct {
 	Rebalance *Rebalance `json:"rebalance,omitempty" level:"4"`
 }
 
-// Host is what the ledger knows of one host.
+// Host is the ledger's record of one host.
 type Host struct {
 	ID          haven.HostID      `json:"id"`
 	Role        haven.Role        `json:"role"`
@@ -89,21 +89,20 @@ type Host struct {
 	Boot        haven.BootID      `json:"boot"`
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
-	// Generation is the one in which the host registered last.
+	// Generation is the ledger's generation when the host last registered.
 	Generation   uint64    `json:"generation"`
 	RegisteredAt time.Time `json:"registered_at"`
 	// Incident is the open incident about the present boot, if any. Older ones
 	// may be open still, for VMs that wait.
 	Incident haven.IncidentID `json:"incident,omitempty"`
-	// Proof says that a boot of this host is over. It counts while Proof.Boot
-	// is Boot: a new boot ends it, and so does a new generation.
+	// Proof shows that a boot of this host has ended. It is valid while Proof.Boot equals Boot, and only
+	// within its generation.
 	Proof *haven.Proof `json:"proof,omitempty"`
-	// Off says that a boot which had said that it shuts down is confirmed off. It counts
-	// while Off.Boot is Boot, and until the host registers again: whoever speaks is on.
+	// Off shows that the host is off after it announced its shutdown. It is valid while Off.Boot equals
+	// Boot, and until the host registers again.
 	Off *haven.Proof `json:"off,omitempty"`
-	// PastBoots are the latest boots that are over, oldest first. None of them
-	// may register again: a late copy of an old registration must not end the
-	// present boot.
+	// PastBoots lists the recent boots that have ended, oldest first. They may not register again, so that
+	// a delayed old registration cannot end the current boot.
 	PastBoots []haven.BootID `json:"past_boots,omitempty"`
 	// RebootedAt is when the present boot replaced the last of them.
 	RebootedAt time.Time `json:"rebooted_at,omitzero" level:"4"`
@@ -112,30 +111,28 @@ type Host struct {
 	OffBoots []haven.BootID `json:"off_boots,omitempty" level:"2"`
 	// Impostors are the latest boots of other machines that used this host's name.
 	Impostors []Impostor `json:"impostors,omitempty" level:"4"`
-	// PastStates are agent states that were given up in the present boot. One
-	// that comes back, from a backup for example, does not know what was begun
-	// since, and could refuse an order that it carried out.
+	// PastStates lists the agent states (data directories) that were replaced during the current boot. One
+	// that returns, for example from a backup, lacks later orders, and could report an order as refused
+	// that was carried out.
 	PastStates []haven.StateID `json:"past_states,omitempty"`
-	// Released is the name of the operator who, after a change of generation,
-	// said that this host need not be waited for.
+	// Released names the operator who decided, after a restore, not to wait for this host.
 	Released string `json:"released,omitempty"`
 	// Power is what was learnt about the host's BMC.
 	Power PowerTrust `json:"power,omitzero"`
-	// Slot is the host's place on stores with numbered places, from 1 to
-	// MaxHosts; 0 for a witness, which writes no heartbeats.
+	// Slot is the host's heartbeat slot on stores that number them, from 1 to MaxHosts. It is 0 for a
+	// witness, which writes no heartbeats.
 	Slot uint16 `json:"slot,omitempty"`
 	// Maintenance is set while an operator has the host in maintenance.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Removal is set while the host is being removed.
 	Removal *Removal `json:"removal,omitempty" level:"3"`
-	// Watchdog is what the host promises about its watchdog in this boot, and
-	// WatchdogAsked the number of the report of this incarnation that asked for it.
+	// Watchdog is what the host has declared about its watchdog in this boot. WatchdogAsked is the number
+	// of the report that declared it, within the agent's current run.
 	Watchdog      haven.Watchdog `json:"watchdog,omitzero"`
 	WatchdogAsked uint64         `json:"watchdog_asked,omitempty"`
 	// Fenced is set while a host that was fenced waits for an operator's release.
 	Fenced *Fenced `json:"fenced,omitempty"`
-	// UUID is the system's own, as its agent reads it from the firmware; empty when
-	// it cannot.
+	// UUID is the system UUID from the firmware, or empty if the agent cannot read it.
 	UUID string `json:"uuid,omitempty"`
 	// Version is that of the agent that registered last, and Level the newest level of
 	// the ledger that it understands.
@@ -162,7 +159,7 @@ type Host struct {
 	Guard Guard `json:"guard,omitzero" level:"4"`
 }
 
-// ProvedDead says whether the boot that the ledger knows of is proved over.
+// ProvedDead reports whether there is a Proof for the host's registered boot.
 func (h *Host) ProvedDead() bool { return h.Proof != nil && h.Proof.Boot == h.Boot }
 
 // PowerTrust is what the ledger remembers about a host's BMC across masters.
@@ -175,22 +172,21 @@ type PowerTrust struct {
 	// WrongTarget is set if the distrusted device showed another GUID. It identifies the device's address
 	// in the settings of that time; see [RestoreTrust].
 	WrongTarget string `json:"wrong_target,omitempty" level:"4"`
-	// Cleared counts how often an operator cleared a distrust. Every agent that
-	// holds one of its own drops it when the count grows.
+	// Cleared counts how often an operator has cleared a distrust. When it grows, every agent drops its
+	// local distrust too.
 	Cleared uint64 `json:"cleared,omitempty"`
 	// Requested is an operator's trust that has not taken effect yet.
 	Requested TrustRequest `json:"requested,omitzero" level:"6"`
 	// Doubts are devices that seem to be another host's. While there is one, the
 	// host is not fenced.
 	Doubts []DeviceDoubt `json:"doubts,omitempty"`
-	// Accepted are GUIDs that an operator took for this host's, whatever they are
-	// compared with.
+	// Accepted lists the GUIDs that an operator has confirmed as this host's, despite any mismatch.
 	Accepted []string `json:"accepted,omitempty"`
 	// Storage holds the fingerprint of each trusted device of fencing.storage, by name; see [TrustStorage].
 	Storage map[string]string `json:"storage,omitempty" level:"3"`
 }
 
-// Desired is what a VM's user wants of it.
+// Desired is the state in which a VM's user wants it.
 type Desired string
 
 // The desired states.
@@ -205,11 +201,11 @@ type Phase string
 // The phases of a VM.
 const (
 	PhaseOwned   Phase = "owned"   // the owner runs it, or its user stopped it there
-	PhaseFreed   Phase = "freed"   // nobody may run it; it wants a start
+	PhaseFreed   Phase = "freed"   // no host may run it; it waits for a start
 	PhaseOrdered Phase = "ordered" // the owner was ordered to start it
 )
 
-// VM is what the ledger knows of one protected VM.
+// VM is the ledger's record of one VM.
 type VM struct {
 	ID         haven.VMID `json:"id"`
 	Name       string     `json:"name"`
@@ -220,11 +216,11 @@ type VM struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Revision shows whether the definition is still the newest.
 	Revision VMRevision `json:"revision,omitzero" level:"4"`
-	// Passenger says that the VM is not protected: it is here for as long as planned work
-	// moves it or shuts it down, and nobody starts it.
+	// Passenger marks an unprotected VM. The ledger tracks it only while planned work migrates it or shuts
+	// it down, and Haven never starts it.
 	Passenger bool `json:"passenger,omitempty" level:"2"`
-	// Autostart says that its users want it started with its host. It is given back
-	// to libvirt when the protection ends.
+	// Autostart is set if the VM is to start with its host. The flag is restored in libvirt when the
+	// protection ends.
 	Autostart bool    `json:"autostart,omitempty"`
 	Desired   Desired `json:"desired"`
 	Phase     Phase   `json:"phase"`
@@ -234,17 +230,17 @@ type VM struct {
 	OwnerBoot haven.BootID `json:"owner_boot"`
 	// Epoch grows with each change of owner and each start.
 	Epoch haven.Epoch `json:"epoch"`
-	// Freed says why nobody may run the VM, in PhaseFreed.
+	// Freed records why the VM lost its owner, in PhaseFreed.
 	Freed *Freed `json:"freed,omitempty"`
-	// Order is the latest order, in PhaseOrdered the one that is out.
+	// Order is the latest order. In PhaseOrdered it is still pending.
 	Order    *OrderRecord `json:"order,omitempty"`
 	Attempts []Attempt    `json:"attempts,omitempty"`
 	Hold     haven.Hold   `json:"hold,omitzero"`
-	// Migrating is set while the VM was last seen in migration. Such a VM is
-	// started by nobody until both ends are known.
+	// Migrating is set if the VM was migrating when it was last seen. It is then not started until the
+	// state of both the source and the target is known.
 	Migrating bool `json:"migrating,omitempty"`
-	// Migration is the latest that Haven decided, Move what an operator wants, and
-	// Left the host to which the VM returns after planned work.
+	// Migration is the latest migration that Haven initiated, Move an operator's pending request, and Left
+	// the host to which the VM returns after planned work.
 	Migration *Migration `json:"migration,omitempty"`
 	Move      *MoveWish  `json:"move,omitempty"`
 	Left      *Departure `json:"left,omitempty"`
@@ -254,15 +250,12 @@ type VM struct {
 	LostNetwork *Departure `json:"lost_network,omitempty" level:"4"`
 	// Incident is the one whose proof freed the VM, until it runs again.
 	Incident haven.IncidentID `json:"incident,omitempty"`
-	// Remedies are what was done to the VM while it was on its owner and did not go on,
-	// the latest at the end.
+	// Remedies lists the recent remediations of the VM, oldest first.
 	Remedies []Remedy `json:"remedies,omitempty"`
-	// Queued is since when the VM is to be started: when it lost the owner that ran
-	// it. It stays through refusals, failures and the death of targets, so that
-	// whoever is master counts the same waits, and is zero while the VM runs.
+	// Queued is when the VM began to wait for a start, and zero while it runs. Refused or failed starts
+	// and the death of a target do not reset it, so every master computes the same waiting times.
 	Queued time.Time `json:"queued,omitzero"`
-	// Forgiven is the epoch up to which attempts do not count any more, and GaveUp is
-	// set when those that count were used up.
+	// Forgiven is the epoch up to which attempts no longer count. GaveUp is set once the attempts are used up.
 	Forgiven haven.Epoch `json:"forgiven,omitempty"`
 	GaveUp   *GaveUp     `json:"gave_up,omitempty"`
 	// LastHost is where the VM ran last. Unlike Owner, it does not follow starts that fail.
@@ -288,11 +281,11 @@ type VM struct {
 	RelocatedIn haven.Epoch `json:"relocated_in,omitempty" level:"5"`
 	// History is the copy of its snapshot and checkpoint metadata.
 	History HistoryCopy `json:"history,omitzero" level:"4"`
-	// Outages are the latest periods in which it was down, the latest at the end.
+	// Outages lists the recent periods in which the VM was down, oldest first.
 	Outages []Outage `json:"outages,omitempty" level:"3"`
 }
 
-// OrderRecord is an order with what became of it.
+// OrderRecord is an order and its status.
 type OrderRecord struct {
 	haven.Order
 	CommittedAt time.Time         `json:"committed_at"`
@@ -300,9 +293,9 @@ type OrderRecord struct {
 	ReportedAt  time.Time         `json:"reported_at,omitzero"`
 	Detail      string            `json:"detail,omitempty"`
 	Adapted     bool              `json:"adapted,omitempty" level:"3"` // as in haven.OrderReport
-	// Absent lists who said, before the commit, that it does not have the VM.
+	// Absent lists the hosts that confirmed, before the commit, that they do not have the VM.
 	Absent []Absence `json:"absent,omitempty"`
-	// Roll stands for those of them that are not listed.
+	// Roll summarizes the confirmations that are not listed.
 	Roll Roll `json:"roll,omitzero" level:"2"`
 	// Dark names the first few hosts that were not waited for.
 	Dark []haven.HostID `json:"dark,omitempty" level:"3"`
@@ -315,7 +308,7 @@ type Absence struct {
 	Via  string       `json:"via"` // "inventory", "files", "beat", "farewell" or "fenced"
 }
 
-// Incident is the durable record of one host's trouble.
+// Incident is the durable record of one host's failure and the recovery from it.
 type Incident struct {
 	ID       haven.IncidentID `json:"id"`
 	Host     haven.HostID     `json:"host"`
@@ -350,9 +343,8 @@ type Incident struct {
 	Stopped []StoppedVM `json:"stopped,omitempty" level:"4"`
 	// Released are the NFS clients whose locks the built-in release has ended.
 	Released []ReleasedClient `json:"released,omitempty" level:"5"`
-	// Response is what was begun on the host itself because the configuration
-	// says so; empty while nothing was. A VM that ends there afterwards was not
-	// stopped by its user.
+	// Response is the configured action that was begun on the host itself, if any. A VM that stops there
+	// afterwards does not count as stopped by its user.
 	Response string  `json:"response,omitempty"`
 	Timeline []Entry `json:"timeline"`
 	// Dropped counts the lines that were dropped from the middle of the time line.
@@ -366,7 +358,7 @@ type ReleasedClient struct {
 	Owner  string `json:"owner"`
 }
 
-// Open says whether the incident is not closed yet.
+// Open reports whether the incident is not closed yet.
 func (i *Incident) Open() bool { return i.Step != haven.StepClosed }
 
 // Pending returns the fence attempt that has begun and not ended, if any.
@@ -395,7 +387,7 @@ func (i *Incident) attempt(n int) *FenceAttempt {
 	return nil
 }
 
-// FenceAttempt is one decided power command, recorded before it is sent.
+// FenceAttempt is one attempt to power a host off. It is recorded before the command is sent.
 type FenceAttempt struct {
 	N       int               `json:"n"` // from 1
 	Action  haven.FenceAction `json:"action"`
@@ -414,8 +406,7 @@ type FenceAttempt struct {
 	StillOn bool `json:"still_on,omitempty" level:"6"`
 }
 
-// Fence is the latest power-down of one incident, in the history that the cap
-// counts.
+// Fence is the latest power-off of one incident, in the history that the power-off limit counts.
 type Fence struct {
 	Incident haven.IncidentID `json:"incident"`
 	Host     haven.HostID     `json:"host"`
@@ -464,19 +455,19 @@ func (s *State) OpenIncidents() []*Incident {
 	return open
 }
 
-// MayHave returns the hosts whose confirmation is needed before a VM is started: every
-// registered hypervisor whose boot is not confirmed off or off, and which was not released
-// by name after a restore (P1). An order may leave out a [DarkHost].
-func (s *State) MayHave() []haven.HostID { return s.hostsThat(s.mayHave) }
+// MayHave returns the hosts that must confirm that they do not have a VM before it is started (P1):
+// every hypervisor that is neither confirmed off nor released by an operator after a restore. An order
+// may leave out a [DarkHost].
+func (s *State) MayHave() []haven.HostID { return s.filterHosts(s.mayHave) }
 
 func (s *State) mayHave(h *Host) bool {
 	return h.Role != haven.RoleWitness && !h.Over() && !s.released(h)
 }
 
-// hostsThat lists the hosts of which something is so, sorted.
-func (s *State) hostsThat(are func(*Host) bool) (ids []haven.HostID) {
+// filterHosts returns the sorted IDs of the hosts that match a predicate.
+func (s *State) filterHosts(match func(*Host) bool) (ids []haven.HostID) {
 	for id, h := range s.Hosts {
-		if are(h) {
+		if match(h) {
 			ids = append(ids, id)
 		}
 	}
@@ -484,9 +475,8 @@ func (s *State) hostsThat(are func(*Host) bool) (ids []haven.HostID) {
 	return ids
 }
 
-// AwaitedHosts returns the hosts that have not been heard of since the
-// generation was raised, nor are confirmed off or off, nor released by name. While
-// there is one, nothing is started.
+// AwaitedHosts returns the hosts that have not registered since the generation was raised, and are
+// neither confirmed off nor released by an operator. No VM is started while there are any.
 func (s *State) AwaitedHosts() []haven.HostID {
-	return s.hostsThat(func(h *Host) bool { return h.Generation != s.Generation && !h.Over() && h.Released == "" })
+	return s.filterHosts(func(h *Host) bool { return h.Generation != s.Generation && !h.Over() && h.Released == "" })
 }

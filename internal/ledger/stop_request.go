@@ -76,7 +76,7 @@ func (c StopVM) apply(s *State, _ Position) error {
 	s.markStale(vm, vm.Owner, vm.LastHost)
 	vm.Phase, vm.Desired, vm.Owner, vm.OwnerBoot = PhaseOwned, DesiredStopped, vm.LastHost, s.Hosts[vm.LastHost].Boot
 	vm.Freed, vm.Hold, vm.Queued = nil, haven.Hold{}, time.Time{}
-	vm.forgive()
+	vm.resetAttempts()
 	return nil
 }
 

@@ -13,24 +13,23 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// snapshotVersion is raised when the form of a snapshot changes.
+// snapshotVersion is the version of the snapshot format.
 const snapshotVersion = 1
 
 // maxSnapshotBytes bounds an uncompressed snapshot: MaxVMs definitions of a
 // usual size, with room to spare.
 const maxSnapshotBytes = 4 << 30
 
-// Store holds one agent's copy of the ledger. It is what the replicated log
-// drives; everybody else looks at it through View.
+// Store holds one agent's copy of the ledger. The replicated log writes to it, and all other code
+// reads it through View.
 type Store struct {
 	mu      sync.RWMutex
 	state   *State
 	at      Position
 	changed chan struct{}
-	// broken says why this copy is not the others' any more: there was something in the
-	// log that this program does not understand. What comes after it means nothing here.
+	// broken is set once the log has an entry that this version cannot apply. Later entries are refused.
 	broken error
-	marks  []Mark // the latest, the latest at the end
+	marks  []Mark // the recent fingerprints, oldest first
 }
 
 // NewStore returns an empty copy.
@@ -38,8 +37,7 @@ func NewStore() *Store {
 	return &Store{state: New(""), changed: make(chan struct{})}
 }
 
-// View calls f with the state. The state must not be changed, nor kept, nor may
-// f wait for anything.
+// View calls f under a read lock. f must not block, modify the state or keep a reference to it.
 func (st *Store) View(f func(s *State, at Position)) {
 	st.mu.RLock()
 	defer st.mu.RUnlock()
@@ -58,18 +56,15 @@ func (st *Store) bump() {
 	st.changed = make(chan struct{})
 }
 
-// Apply applies the commands of one log entry. The answer is a []error, one
-// for each command, nil where it was applied; or one error when the entry
-// cannot be read or raises the level too far, which means that this agent is too
-// old for the cluster. From then on nothing is applied any more, and no snapshot
-// taken.
+// Apply applies the commands of one log entry, and returns a []error with the result of each. It
+// returns a single error if the entry cannot be decoded or raises the level beyond Newest, which means
+// that this agent is too old. The store then refuses all further entries and snapshots.
 func (st *Store) Apply(index, term uint64, data []byte) any {
 	return st.ApplyTelling(index, term, data, func(Event) {})
 }
 
-// ApplyTelling does the same and passes the commands' events to tell. Tell must
-// not look at the store.
-func (st *Store) ApplyTelling(index, term uint64, data []byte, tell func(Event)) any {
+// ApplyTelling is like Apply, and passes the commands' events to emit, which must not use the store.
+func (st *Store) ApplyTelling(index, term uint64, data []byte, emit func(Event)) any {
 	cmds, err := Decode(data)
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -90,10 +85,10 @@ func (st *Store) ApplyTelling(index, term uint64, data []byte, tell func(Event))
 			continue
 		}
 		for _, e := range events {
-			tell(e)
+			emit(e)
 		}
 	}
-	st.state.settle(cmds, errs)
+	st.state.setAuditOutcomes(cmds, errs)
 	st.bump()
 	if st.state.Level > Newest {
 		st.broken = tooNew(st.state.Level)
@@ -133,15 +128,15 @@ func writeSnapshot(s *State, at Position) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Restore replaces the state by a snapshot. On error it is as before. It returns
-// ErrLevel for a ledger that this program is too old for.
+// Restore replaces the state with a snapshot. On error the state is unchanged. It returns ErrLevel if
+// the snapshot is too new for this version.
 func (st *Store) Restore(data []byte) error {
 	s, at, err := readSnapshot(data)
 	level := levelOf(data, s)
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.broken == nil && level > Newest {
-		st.broken = tooNew(level) // an older snapshot would not do instead
+		st.broken = tooNew(level) // also rules out falling back to an older snapshot
 	}
 	if st.broken != nil {
 		return st.broken
@@ -164,8 +159,8 @@ func ReadSnapshot(data []byte) (*State, Position, error) {
 	return s, at, err
 }
 
-// levelOf returns the level of a snapshot. One that cannot be read is looked at once
-// more: it may be of a newer level, and have what is not known here.
+// levelOf returns the level of a snapshot. If read is nil, it decodes the level alone: the full
+// decoding may have failed on the fields of a newer level.
 func levelOf(data []byte, read *State) int {
 	if read != nil {
 		return read.Level
@@ -188,8 +183,8 @@ func readSnapshot(data []byte) (*State, Position, error) {
 		return nil, Position{}, err
 	}
 	snap := snapshot{State: New("")}
-	// Up to the end, because only there the checksum is compared.
-	if err := strictly(io.LimitReader(r, maxSnapshotBytes), &snap); err != nil {
+	// Read to the end, where gzip verifies its checksum.
+	if err := decodeStrict(io.LimitReader(r, maxSnapshotBytes), &snap); err != nil {
 		return nil, Position{}, err
 	}
 	if snap.Version != snapshotVersion || snap.State == nil {
@@ -218,7 +213,7 @@ func (s *State) check() error {
 		return err
 	}
 	for id, vm := range s.VMs {
-		if vm == nil || vm.ID != id || !vm.whole() {
+		if vm == nil || vm.ID != id || !vm.consistent() {
 			return fmt.Errorf("VM %q is damaged", id)
 		}
 	}
@@ -240,8 +235,8 @@ func (s *State) check() error {
 	return nil
 }
 
-// whole says whether a VM has all that its phase needs.
-func (vm *VM) whole() bool {
+// consistent reports whether a VM has all the fields that its phase requires.
+func (vm *VM) consistent() bool {
 	if vm.Epoch == 0 || (vm.Desired != DesiredRunning && vm.Desired != DesiredStopped) {
 		return false
 	}
@@ -263,7 +258,7 @@ func (st *Store) Generation() uint64 {
 	return st.state.Generation
 }
 
-// Broken says why this program cannot follow the ledger; nil while it can.
+// Broken returns why this version can no longer apply the log, or nil.
 func (st *Store) Broken() error {
 	st.mu.RLock()
 	defer st.mu.RUnlock()
@@ -287,8 +282,8 @@ func (st *Store) Clone() (*State, error) {
 	return s, err
 }
 
-// Knows says whether the host is registered with this boot and agent state. One that
-// was confirmed off, and speaks all the same, has to register again.
+// Knows reports whether the host is registered with this boot and agent state. A host that reports
+// although it was confirmed off must register again.
 func (s *State) Knows(host haven.HostID, boot haven.BootID, state haven.StateID) bool {
 	h := s.Hosts[host]
 	return h != nil && h.Boot == boot && h.State == state && !h.Over()

@@ -9,32 +9,30 @@ import (
 
 // Limits of bearer tokens.
 const (
-	// MaxTokens bounds how many there are at once; an expired one counts until it
-	// is revoked.
+	// MaxTokens limits the number of tokens. An expired token counts until it is revoked.
 	MaxTokens = 256
-	// maxRevoked bounds the hashes of revoked tokens that are remembered, so that a
-	// late copy of a grant brings none of them back.
+	// maxRevoked limits the hashes of revoked tokens that are kept, so that a delayed duplicate of a grant
+	// cannot bring a token back.
 	maxRevoked = 64
 )
 
-// Token is a bearer token: who comes with its secret may do what its role allows.
+// Token is a bearer token. A caller that presents its secret gets its role.
 type Token struct {
 	Name string `json:"name"`
 	Role string `json:"role"` // viewer, operator or admin
-	// Hash is the SHA-256 of the secret, in hexadecimal digits. The secret itself is
-	// drawn at random from so many that nobody finds it from its hash.
+	// Hash is the SHA-256 of the secret, in hex. The secret is random and too long to be found by brute force.
 	Hash string    `json:"hash"`
 	By   string    `json:"by"` // who made it
 	At   time.Time `json:"at"`
-	// Until is when it expires, by the clock of the agent that is asked.
+	// Until is the expiry time, by the clock of the agent that receives the request.
 	Until  time.Time `json:"until"`
 	Origin Origin    `json:"origin,omitzero" level:"5"`
 }
 
-// GrantToken makes a token.
+// GrantToken creates a token.
 type GrantToken struct{ Token }
 
-// RevokeToken ends a token. The hash says which one of that name is meant.
+// RevokeToken revokes a token. Hash distinguishes it from later tokens of the same name.
 type RevokeToken struct {
 	Name string    `json:"name"`
 	Hash string    `json:"hash"`
@@ -90,7 +88,7 @@ func (c RevokeToken) apply(s *State, _ Position) error {
 		s.Revoked = keepLast(append(s.Revoked, c.Hash), maxRevoked)
 	}
 	if len(s.Tokens) == 0 {
-		s.Tokens = nil // as a snapshot reads it
+		s.Tokens = nil // match the state after a snapshot is read
 	}
 	return nil
 }

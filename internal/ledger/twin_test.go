@@ -1009,7 +1009,7 @@ func TestTwin(t *testing.T) {
 func untaken(taken map[string]int) []string {
 	var missing []string
 	for _, c := range everyCommand() {
-		if cameWith(c) == firstLevel && taken[Kind(c)] == 0 { // The random histories stay at that level.
+		if commandLevel(c) == firstLevel && taken[Kind(c)] == 0 { // The random histories stay at that level.
 			missing = append(missing, Kind(c))
 		}
 	}

@@ -7,22 +7,21 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Limits of what a host promises about its watchdog.
+// Limits on a host's watchdog declaration.
 const (
 	MaxWatchdogBound  = time.Hour
 	MaxWatchdogStores = 64
 )
 
-// DeclareWatchdog records what a host promises about its watchdog in its present
-// boot, as one of its reports asked. The host disarms, or goes beyond what it
-// declared before, only when it was told that the ledger has it. So an older
-// report must never undo what a newer one asked for.
+// DeclareWatchdog records the watchdog settings that a host has reported for its current boot. The
+// host disarms its watchdog, or relaxes what it declared before, only once it knows that the ledger
+// has the change. An older report must therefore never overwrite a newer one.
 type DeclareWatchdog struct {
 	Host        haven.HostID      `json:"host"`
 	Boot        haven.BootID      `json:"boot"`
 	State       haven.StateID     `json:"state"`
 	Incarnation haven.Incarnation `json:"incarnation"`
-	// Number is that of the report among those of this incarnation.
+	// Number is the report's sequence number within this run of the agent.
 	Number   uint64         `json:"number"`
 	Watchdog haven.Watchdog `json:"watchdog,omitzero"`
 }
@@ -30,7 +29,7 @@ type DeclareWatchdog struct {
 func (DeclareWatchdog) kind() string { return "declare-watchdog" }
 
 func (c DeclareWatchdog) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	h, w := s.Hosts[c.Host], c.Watchdog
@@ -56,9 +55,9 @@ func (c DeclareWatchdog) apply(s *State, _ Position) error {
 	return nil
 }
 
-// unwatch takes a host's registration into account: a new boot has armed nothing,
-// and another run of the agent counts its reports from the beginning.
-func (h *Host) unwatch(c RegisterHost) {
+// resetWatchdog updates the declaration when a host registers. A new boot has not armed its watchdog,
+// and a restarted agent numbers its reports from the beginning.
+func (h *Host) resetWatchdog(c RegisterHost) {
 	if h.Boot != c.Boot || c.Role == haven.RoleWitness {
 		h.Watchdog = haven.Watchdog{}
 	}

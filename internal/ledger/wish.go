@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxWishes bounds the VMs of which operators said something.
+// MaxWishes limits the number of VMs with overrides.
 const MaxWishes = MaxVMs
 
-// Wish is what operators said of one VM through Haven. It outlives the VM's
-// protection, and may come before it.
+// Wish holds the operators' overrides of one VM's protection and policy. It can exist before the VM is
+// protected, and remains after the protection ends.
 type Wish struct {
 	// Protect says whether the VM is protected; nil leaves it to restart.protect of
 	// the configuration.
@@ -24,32 +24,30 @@ type Wish struct {
 	At time.Time `json:"at"`
 }
 
-// Protection is what an operator wants of a VM's protection.
+// Protection is a requested change to a VM's protection.
 type Protection string
 
-// The values for protection. An empty one leaves it as it is.
+// The values of Protection. An empty value changes nothing.
 const (
 	ProtectYes     Protection = "yes"
 	ProtectNo      Protection = "no"
-	ProtectDefault Protection = "default" // as restart.protect of the configuration says
+	ProtectDefault Protection = "default" // follow restart.protect of the configuration
 )
 
-// SetWish records what an operator says of one VM. What it does not name stays as it
-// is: two operators who change different things do not undo each other.
+// SetWish changes a VM's overrides. Fields that it does not name are kept, so two operators who change
+// different fields do not undo each other.
 type SetWish struct {
 	VM      haven.VMID   `json:"vm"`
 	Protect Protection   `json:"protect,omitempty"`
 	Set     haven.Policy `json:"set,omitzero"`
-	// Clear names fields of the policy, as in JSON, of which operators say nothing any
-	// more.
+	// Clear lists the JSON names of the policy fields whose overrides are removed.
 	Clear []string  `json:"clear,omitempty"`
 	By    string    `json:"by"`
 	At    time.Time `json:"at"`
 }
 
-// UnprotectVM ends the protection of a VM that is not to be protected. A host says
-// that it has the definition as the ledger has it, so that nothing is lost: the
-// owner, or any host when the VM has none.
+// UnprotectVM ends a VM's protection. So that the definition is not lost, Host has confirmed that it
+// has the same one as the ledger. Host is the owner, or any host if the VM has no owner.
 type UnprotectVM struct {
 	VM    haven.VMID   `json:"vm"`
 	Epoch haven.Epoch  `json:"epoch"`
@@ -107,16 +105,16 @@ func (c SetWish) apply(s *State, _ Position) error {
 }
 
 func (c UnprotectVM) apply(s *State, _ Position) error {
-	if err := s.present(c.Host, c.Boot); err != nil {
+	if err := s.checkCurrentBoot(c.Host, c.Boot); err != nil {
 		return err
 	}
 	vm := s.VMs[c.VM]
 	switch {
 	case vm == nil:
 		return nil
-	case vm.Passenger && vm.Runs() && vm.Move != nil: // since the master looked
+	case vm.Passenger && vm.Runs() && vm.Move != nil: // a move was requested after the master decided
 		return reject("%s wants VM %s to move", vm.Move.By, c.VM)
-	case s.OptedIn(c.VM) && !vm.Passenger: // since the master looked: one that has no host would be started by nobody
+	case s.OptedIn(c.VM) && !vm.Passenger: // protection was requested meanwhile; without it, a freed VM would never start
 		return reject("%s wants VM %s to be protected", s.Wishes[c.VM].By, c.VM)
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.Underway():
 		return reject("VM %s is at epoch %d and %s, or on the move", c.VM, vm.Epoch, vm.Phase)
@@ -128,39 +126,38 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	return nil
 }
 
-// OptedIn says whether an operator wants a VM to be protected.
+// OptedIn reports whether an operator has turned a VM's protection on.
 func (s *State) OptedIn(id haven.VMID) bool {
 	w := s.Wishes[id]
 	return w != nil && w.Protect != nil && *w.Protect
 }
 
-// OptedOut says whether an operator wants a VM not to be protected.
+// OptedOut reports whether an operator has turned a VM's protection off.
 func (s *State) OptedOut(id haven.VMID) bool {
 	w := s.Wishes[id]
 	return w != nil && w.Protect != nil && !*w.Protect
 }
 
-// PolicyOf returns what counts for a protected VM: the operators' overrides before
-// those of its definition, and these before the defaults. One that can run on its
-// host only is allowed no other, whatever was said. One that is not to be protected,
-// and is still in the ledger, is not started.
+// PolicyOf returns a VM's effective policy. Operators' overrides take precedence over the definition,
+// and that over the defaults. Regardless of these, a VM that can run only on its host is restricted to
+// it, and a VM that is opted out is not started.
 func (s *State) PolicyOf(vm *VM) haven.Policy {
 	return s.policyOf(vm, len(vm.Obstacles()) > 0)
 }
 
-// PolicyOfMove is what counts for a VM that is moved while it runs: what travels with it
-// does not tie it to its host.
+// PolicyOfMove returns the effective policy for a live migration. State that migrates with the VM does
+// not tie it to its host.
 func (s *State) PolicyOfMove(vm *VM) haven.Policy {
 	return s.policyOf(vm, slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }))
 }
 
 func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
-	p := haven.MergedPolicy(vm.Facts.Policy, s.wished(vm.ID))
+	p := haven.MergedPolicy(vm.Facts.Policy, s.policyOverrides(vm.ID))
 	if tied {
 		p.AllowedHosts, p.PreferredHosts = []haven.HostID{vm.Owner}, nil
 	}
 	if vm.Passenger {
-		return ofPassenger(p)
+		return unprotectedPolicy(p)
 	}
 	if s.OptedOut(vm.ID) {
 		p.Priority = haven.PriorityOff
@@ -173,16 +170,16 @@ func (s *State) Pinned(vm *VM) bool {
 	return slices.Equal(s.policyOf(vm, false).AllowedHosts, []haven.HostID{vm.Owner})
 }
 
-func (s *State) wished(id haven.VMID) haven.Policy {
+func (s *State) policyOverrides(id haven.VMID) haven.Policy {
 	if w := s.Wishes[id]; w != nil {
 		return w.Policy
 	}
 	return haven.Policy{}
 }
 
-// ExplainPolicy is [State.PolicyOf] with where each field comes from (P9).
+// ExplainPolicy returns [State.PolicyOf] together with the source of each field (P9).
 func (s *State) ExplainPolicy(vm *VM) haven.EffectivePolicy {
-	from := haven.MergePolicies(vm.Facts.Policy, s.wished(vm.ID)).From
+	from := haven.MergePolicies(vm.Facts.Policy, s.policyOverrides(vm.ID)).From
 	if len(vm.Obstacles()) > 0 {
 		from["allowed_hosts"], from["preferred_hosts"] = haven.PolicyObstacle, haven.PolicyObstacle
 	}

@@ -15,7 +15,7 @@ type Adaptation struct {
 	EmptyDrives []string
 }
 
-// adaptHost answers what a host can give to a VM that is about to start.
+// adaptHost checks and reserves the host resources that a starting VM needs.
 type adaptHost interface {
 	// hasAddress reports whether QEMU can listen on an address or name.
 	hasAddress(address string) bool

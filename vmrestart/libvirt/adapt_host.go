@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// startHost is this host as one start sees it. It probes what can be probed, and learns
-// the rest from the errors of failed attempts.
+// startHost implements adaptHost for one start on this host. It probes what it can, and learns the
+// rest from the errors of failed attempts.
 type startHost struct {
 	c  *Client
 	l  *lv.Libvirt

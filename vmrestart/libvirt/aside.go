@@ -16,19 +16,16 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// SetAside takes the definition of a VM that moved away off this host, so that
-// nothing can start it here. First the definition and the metadata of its snapshots
-// and checkpoints are written to files in dir, and flushed to disk;
-// then a managed-save image is renamed, into dir or, when that
-// is another file system, beside itself; then the domain is undefined. Storage is
-// not touched, and nothing is deleted but saved images that are older than the latest
-// two of the VM. A VM that is not defined is success,
-// and a call that died half-way may be repeated.
+// SetAside removes the definition of a VM that has moved to another host, so that nothing can start it
+// here. It first saves the definition and the metadata of snapshots and checkpoints in dir, and syncs
+// them. It then moves a managed-save image into dir, or renames it in place if dir is on another file
+// system. Last, it undefines the domain. It touches no disks, and deletes only saved images older than
+// the VM's latest two.
 //
-// ErrAlreadyRunning is returned for an active VM, which stays as it is. ErrKept
-// is returned when undefining would lose something, because it could not be written,
-// or is the state of a TPM that an old libvirt would delete; then the definition
-// stays, with its autostart switched off.
+// It succeeds if the VM is not defined, and may be repeated after an interruption. For an active VM it
+// changes nothing and returns ErrAlreadyRunning. It returns ErrKept if undefining would lose data:
+// something could not be saved, or an old libvirt would delete the TPM state. The definition then
+// stays, with autostart turned off.
 func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error {
 	const op = "set VM aside"
 	sent, err := c.change(ctx, op, func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
@@ -56,14 +53,14 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		if err != nil {
 			return leaveDefined(l, d, err)
 		}
-		// Only now: copies harm nobody, but after a slow disk the VM may be wanted here again.
+		// Saving copies was harmless. But if the disk was slow, the VM may belong here again by now.
 		if ctx.Err() != nil || !send() {
 			return haven.ErrUnavailable
 		}
 		if err := keepSavedImage(c.opts.SaveDir, dir, d.Name, id); err != nil {
 			return leaveDefined(l, d, err)
 		}
-		// Again: one that was started meanwhile would be left transient.
+		// Check again: a VM that was started meanwhile would become transient.
 		if err := refuseActive(l, d, op); err != nil {
 			return err
 		}
@@ -98,7 +95,7 @@ func undefine(l *lv.Libvirt, d lv.Domain, xml []byte, drop lv.DomainUndefineFlag
 	return leaveDefined(l, d, err)
 }
 
-// leaveDefined gives up, and sees to it that libvirt does not start the VM by itself.
+// leaveDefined turns autostart off and returns ErrKept.
 func leaveDefined(l *lv.Libvirt, d lv.Domain, why error) error {
 	return &Error{Op: "set VM aside", Kind: ErrKept, Err: errors.Join(why, autostartOff(l, d))}
 }
@@ -122,10 +119,10 @@ func keepDefinition(dir, name string, id haven.VMID, xml []byte) error {
 	return errors.Join(atomicfile.SyncDir(dir), atomicfile.SyncDir(filepath.Dir(dir))) // dir itself may be new.
 }
 
-// keepFile writes a file, whole or not at all. Its directory is the caller's to flush.
+// keepFile writes a file atomically. The caller must sync its directory.
 func keepFile(path string, xml []byte) error {
 	if old, err := os.ReadFile(path); err == nil && string(old) == string(xml) {
-		return nil // Kept by a call that died half-way.
+		return nil // An interrupted call has already written it.
 	}
 	return atomicfile.WriteWith(path, xml, atomicfile.Options{TempPrefix: ".definition-", Sync: atomicfile.SyncContent})
 }
@@ -144,8 +141,8 @@ func keepSavedImage(saveDir, dir, name string, id haven.VMID) error {
 	return atomicfile.SyncDir(saveDir)
 }
 
-// linkSavedImage gives the managed-save image of a VM a second name, under which it
-// stays when libvirt removes it, and returns the first; empty when there is none.
+// linkSavedImage makes a hard link to a VM's managed-save image, so that it survives when libvirt
+// removes it. It returns the original path, or "" if there is no image.
 func linkSavedImage(saveDir, dir, name string, id haven.VMID) (from string, err error) {
 	if strings.ContainsAny(name, "/\x00") {
 		return "", fmt.Errorf("set managed-save image aside: %q is not a valid file name", name)
@@ -158,12 +155,12 @@ func linkSavedImage(saveDir, dir, name string, id haven.VMID) (from string, err 
 	if err != nil {
 		return "", fmt.Errorf("look for managed-save image: %w", err)
 	}
-	// Named after when it was saved, so that a call that died half-way finds its own.
+	// The name includes the modification time, so a repeated call finds the same link.
 	prefix := fmt.Sprintf("%s-%s-", fileName(name), id)
 	at := image.ModTime().UTC().Format("20060102T150405.000000000")
 	for _, place := range [][2]string{{dir, ".save"}, {saveDir, ".set-aside"}} {
 		to := filepath.Join(place[0], prefix+at+place[1])
-		// A hard link is a rename that fails where a rename would replace.
+		// Unlike a rename, a link never replaces an existing file.
 		err = os.Link(from, to)
 		if errors.Is(err, fs.ErrExist) {
 			if old, oldErr := os.Lstat(to); oldErr == nil && os.SameFile(old, image) {
@@ -198,7 +195,7 @@ func dropSavedImages(dir, prefix, suffix string) error {
 	return nil
 }
 
-// fileName makes a domain's name harmless as a part of a file's name.
+// fileName sanitizes a domain's name for use in a file name.
 func fileName(name string) string {
 	out := []byte(name)
 	for i, b := range out {

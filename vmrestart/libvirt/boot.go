@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// BootFiles are the files by which a host's VMs are started at boot without anybody's
-// order. They are the same for libvirtd and for virtqemud.
+// BootFiles are the files that make libvirt start VMs automatically at boot. They are the same for
+// libvirtd and virtqemud.
 type BootFiles struct {
 	// Autostart is the directory with a link to the definition of each VM that libvirt
 	// starts by itself.
@@ -24,13 +24,13 @@ type BootFiles struct {
 	Guests string
 }
 
-// SystemBootFiles are those of a host.
+// SystemBootFiles returns the standard paths.
 func SystemBootFiles() BootFiles {
 	return BootFiles{Autostart: "/etc/libvirt/qemu/autostart", Guests: "/var/lib/libvirt/libvirt-guests"}
 }
 
-// Autostarted lists the VMs that libvirt will start by itself, each with its links.
-// What cannot be read is in the error; the others are there all the same.
+// Autostarted returns the VMs that libvirt will autostart, with their links. If some links cannot be
+// read, it returns an error together with the remaining VMs.
 func (f BootFiles) Autostarted() (map[haven.VMID][]string, error) {
 	entries, err := os.ReadDir(f.Autostart)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -42,7 +42,7 @@ func (f BootFiles) Autostarted() (map[haven.VMID][]string, error) {
 		path := filepath.Join(f.Autostart, e.Name())
 		xml, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // libvirt ignores a link to nothing
+			continue // libvirt ignores a dangling link
 		}
 		p, parseErr := Parse(xml)
 		if err := errors.Join(err, parseErr); err != nil {
@@ -54,8 +54,7 @@ func (f BootFiles) Autostarted() (map[haven.VMID][]string, error) {
 	return links, errors.Join(errs...)
 }
 
-// HoldBack keeps a VM from being started at the next start of the VM manager, which
-// must not run yet: its links are removed. Definitions are not touched.
+// HoldBack removes autostart links, and leaves the definitions alone. It must be called before libvirt starts.
 func (f BootFiles) HoldBack(links []string) error {
 	var errs []error
 	for _, path := range links {
@@ -66,8 +65,8 @@ func (f BootFiles) HoldBack(links []string) error {
 	return errors.Join(append(errs, atomicfile.SyncDir(f.Autostart))...)
 }
 
-// TakeOffGuests takes VMs off the list of those that libvirt-guests starts again, and
-// returns which of them were on it.
+// TakeOffGuests removes the held VMs from the list that libvirt-guests restarts, and returns those
+// that it removed.
 func (f BootFiles) TakeOffGuests(held func(haven.VMID) bool) ([]haven.VMID, error) {
 	data, err := os.ReadFile(f.Guests)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,7 +78,7 @@ func (f BootFiles) TakeOffGuests(held func(haven.VMID) bool) ([]haven.VMID, erro
 	var taken []haven.VMID
 	var left strings.Builder
 	for line := range strings.Lines(string(data)) {
-		// The address of a VM manager, and the UUIDs of its VMs.
+		// Each line has a libvirt URI, followed by the UUIDs of its VMs.
 		words := slices.DeleteFunc(strings.Fields(line), func(word string) bool {
 			id, err := haven.ParseVMID(word)
 			off := err == nil && held(id)
@@ -101,7 +100,7 @@ func (f BootFiles) TakeOffGuests(held func(haven.VMID) bool) ([]haven.VMID, erro
 	return taken, nil
 }
 
-// replace puts a text in place of a file's, or removes the file when there is none.
+// replace replaces a file's content, or removes the file if text is empty.
 func replace(path, text string) error {
 	if text == "" {
 		return os.Remove(path)

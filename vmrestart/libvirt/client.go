@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/imagelock"
 )
 
-// Options are what a Client needs to know of its host.
+// Options configure a [Client].
 type Options struct {
 	// Socket is libvirtd's stream socket, such as /run/libvirt/libvirt-sock. For that
 	// default, virtqemud's socket is preferred; see Dial.
@@ -31,33 +31,29 @@ type Options struct {
 	// SaveDir is where libvirt keeps managed-save images; empty means
 	// /var/lib/libvirt/qemu/save, where qemu:///system keeps them.
 	SaveDir string
-	// ConfigDir is where libvirt keeps definitions; empty means /etc/libvirt/qemu,
-	// where qemu:///system keeps them. A file that changed there calls for a fresh
-	// look: no event tells of a snapshot that moves a disk to another file.
+	// ConfigDir is where libvirt keeps definitions; empty means /etc/libvirt/qemu, as for qemu:///system.
+	// A definition is read again when its file changes, because libvirt sends no event when a snapshot
+	// switches a disk to another file.
 	ConfigDir string
-	// StateDir is where libvirt keeps what it knows of active domains; empty means
-	// /run/libvirt/qemu, where qemu:///system keeps it. It writes that when a migration
-	// begins and when a device or a disk's image changes, so that a domain needs no
-	// question while its file stays the same.
+	// StateDir is where libvirt keeps the state of active domains; empty means /run/libvirt/qemu, as for
+	// qemu:///system. libvirt rewrites a domain's file when a migration begins or a device or image
+	// changes, so a domain need not be queried while its file is unchanged.
 	StateDir string
 	// LogDir is where libvirt keeps each domain's log; empty means /var/log/libvirt/qemu.
 	LogDir string
 	// Starts is how many control calls may be in libvirtd at once, at most MostStarts;
 	// 0 means 4.
 	Starts int
-	// ConnectLimit bounds one attempt to connect; 0 means 20 s. It is long on
-	// purpose: one patient attempt hears at once when a hung libvirtd is back,
-	// many short ones fill its queue of clients.
+	// ConnectLimit bounds one attempt to connect; 0 means 20 s. It is long on purpose: a pending attempt
+	// succeeds as soon as a hung libvirtd recovers, whereas many short ones fill its backlog.
 	ConnectLimit time.Duration
-	// ReadHold and ControlHold bound how long a call that was given up by its
-	// caller keeps its connection, and with it its place; 0 means 2 and 10
-	// minutes. Each expiry may cost libvirtd one more worker, so they are long;
-	// a start on hung storage was seen to take 9 minutes.
+	// ReadHold and ControlHold bound how long a call keeps its connection even if its caller has given up;
+	// 0 means 2 and 10 minutes. They are long because each expiry lets a new call block one more worker of
+	// libvirtd. A start on hung storage has been seen to take 9 minutes.
 	ReadHold, ControlHold time.Duration
-	// DefinitionAge is how old a definition's checksum in an inventory may be
-	// when no event called for a fresh look and its file cannot be seen, and how old
-	// what Poll repeats; 0 means 10 s. Reading one costs
-	// 0.4 ms of libvirtd's time, which matters when hundreds are polled.
+	// DefinitionAge is how long a definition's checksum is cached if there is no event and its file is not
+	// visible. It is also how long Poll may reuse an inventory; 0 means 10 s. Reading a definition costs
+	// libvirtd 0.4 ms, which matters with hundreds of VMs.
 	DefinitionAge time.Duration
 	// Images tests and takes locks on images. Nil does so in this process, and
 	// if ProcRoot is set, below the root directory of its first process.
@@ -115,14 +111,13 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// MostStarts is how many calls fit into libvirtd's max_workers, which are 20, beside the
-// thirteen for inventory, jobs, probes, slow queries, storage pools and migrations. The two for guest
-// agents are not counted: they delay a call only while all those connections are busy too.
+// MostStarts is what remains of libvirtd's 20 max_workers after the 13 connections for inventory,
+// jobs, probes, slow queries, storage pools and migrations. The two for guest agents are not counted:
+// they delay a call only while all those connections are busy too.
 const MostStarts = 7
 
-// Client asks one libvirtd. Its methods may be called from many goroutines at
-// once; each returns when its context ends, whatever libvirtd does. Connections
-// are opened when they are first needed.
+// Client is a client of one libvirtd. It is safe for concurrent use, and its methods return when their
+// context ends, even if libvirtd hangs. Connections are opened on first use.
 type Client struct {
 	opts   Options
 	base   context.Context
@@ -131,19 +126,19 @@ type Client struct {
 	procs  *scanner
 	size   atomic.Pointer[size]
 	polled atomic.Pointer[polled] // nil: the next Poll reads everything
-	// listened is when somebody was last found to listen on the socket; see Dormant.
+	// listened is when the socket last accepted a connection from Dormant.
 	listened atomic.Pointer[time.Time]
 	// counting is the domain that has not answered a query of DiskRequests, or nil.
 	counting   atomic.Pointer[lv.Domain]
 	diskErrors diskErrorLog
 
 	inventory, jobs, probe, control *pool
-	// leisure is for queries that may take long.
-	leisure *pool
+	// slowCalls is for queries that may take long.
+	slowCalls *pool
 	// agents is for calls that a guest answers, and so can block at will.
 	agents *pool
-	// moves carry a migration each, for as long as it takes; watch is for what is
-	// asked about them and for their abort, and for snapshot and checkpoint metadata.
+	// moves has one connection for each migration, for its whole duration. watch is for querying and
+	// aborting migrations, and for snapshot and checkpoint metadata.
 	moves, watch *pool
 	// storage is for starts and refreshes of storage pools, which may hang.
 	storage *pool
@@ -152,14 +147,14 @@ type Client struct {
 
 	mu        sync.Mutex
 	starting  map[haven.VMID]struct{} // starts and migrations whose call has not ended
-	watching  map[haven.VMID]struct{} // questions about migrations that have not ended
-	volumesAt time.Time               // before which no paths of volumes are asked for
-	asking    map[lv.UUID]struct{}    // queries of jobs that have not ended
-	defs      map[lv.UUID]definition  // by the inventory, to spare libvirtd
-	jobless   map[lv.UUID]stateFile   // of domains that had no job when it was written last
-	defsFrom  int                     // counts the hints; older definitions are stale
+	watching  map[haven.VMID]struct{} // pending calls of onJob
+	volumesAt time.Time               // storage queries fail at once until this time
+	asking    map[lv.UUID]struct{}    // pending job queries of the inventory
+	defs      map[lv.UUID]definition  // the inventory's cache of definitions
+	jobless   map[lv.UUID]stateFile   // state files at which domains were found to have no job
+	defsFrom  int                     // counts the hints; definitions cached at a lower count are stale
 	caps      capabilities
-	guests    map[haven.VMID]struct{} // that have not answered a question
+	guests    map[haven.VMID]struct{} // guests with a pending request
 	claimed   map[string]haven.VMID   // ports, tap names and CIDs of starts that have not ended
 	preparing map[string]poolCall     // by the name of the storage pool
 }
@@ -186,7 +181,7 @@ func New(o Options) *Client {
 	c.jobs = newPool(base, "jobs", &c.opts, 3, o.ReadHold)
 	c.probe = newPool(base, "probe", &c.opts, 1, o.ReadHold)
 	c.control = newPool(base, "control", &c.opts, o.Starts, o.ControlHold)
-	c.leisure = newPool(base, "leisure", &c.opts, 2, o.ReadHold)
+	c.slowCalls = newPool(base, "leisure", &c.opts, 2, o.ReadHold)
 	c.agents = newPool(base, "guest agents", &c.opts, 2, o.ReadHold)
 	c.moves = newPool(base, "migration", &c.opts, MostMigrations, moveHold)
 	c.watch = newPool(base, "migration control", &c.opts, MostMigrations, o.ReadHold)
@@ -194,14 +189,14 @@ func New(o Options) *Client {
 	return c
 }
 
-// closeLimit bounds Close. What has not ended then is stuck in the library.
+// closeLimit bounds Close. A call that takes longer is stuck in the client library.
 const closeLimit = 5 * time.Second
 
 // Close ends every connection and every call, and waits a few seconds at most
 // for their goroutines. A start that is under way goes on inside libvirtd.
 func (c *Client) Close() {
 	c.cancel()
-	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.leisure, c.agents, c.moves, c.watch, c.storage}
+	pools := []*pool{c.inventory, c.jobs, c.probe, c.control, c.slowCalls, c.agents, c.moves, c.watch, c.storage}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -217,9 +212,9 @@ func (c *Client) Close() {
 	}
 }
 
-// Hints gets a value when something about domains has changed, or may have: an
-// event came, or the connection for events was made anew. Many changes are one
-// hint. It is never closed. Without Run it stays silent.
+// Hints returns a channel that receives a value when domains may have changed: after an event, or
+// after the event connection was opened again. Hints are coalesced. The channel is never closed, and
+// receives nothing unless Run is running.
 func (c *Client) Hints() <-chan struct{} { return c.hints }
 
 func (c *Client) hint() {
@@ -285,7 +280,7 @@ func registerEvents(l *lv.Libvirt) error {
 	return nil
 }
 
-// listen is one connection for events, from its dial to its end.
+// listen opens one connection for events, and returns when it ends.
 func (c *Client) listen(ctx context.Context) error {
 	s, err := c.opts.connect(ctx, c.opts.ConnectLimit, c.handleEvent)
 	if err != nil {
@@ -307,7 +302,7 @@ func (c *Client) listen(ctx context.Context) error {
 		s.close() // This ends the call that may still be waiting.
 		return err
 	}
-	c.hint() // What happened before is not told by events.
+	c.hint() // Events from before the connection were missed.
 	select {
 	case <-s.g.dead:
 		return haven.ErrUnavailable

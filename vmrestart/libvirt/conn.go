@@ -37,21 +37,20 @@ const (
 // eventHandler gets each event of a connection. It must not block.
 type eventHandler func(procedure uint32, body []byte)
 
-// guard is the net.Conn given to the client library. The library would crash on
-// a packet shorter than its header and would spin on an error that calls itself
-// temporary; the guard lets neither through. It also takes the events
-// out, which makes the library's event streams, and their deadlock, unnecessary.
+// guard wraps the connection for the client library. The library panics on a packet shorter than its
+// header and loops on temporary errors, so guard passes neither on. It also intercepts events, to
+// avoid the library's event streams, which can deadlock.
 type guard struct {
 	net.Conn
 	onEvent eventHandler
 
-	head []byte // of the packet being read, what the library has not taken yet
-	left int    // payload of that packet still to come
+	head []byte // the part of the current header that the library has not read yet
+	left int    // unread bytes of the current payload
 
-	// broken says that a daemon behind this one was lost, so the connection is of no more use.
+	// broken is set if the daemon has lost a daemon behind it, which makes the connection useless.
 	broken atomic.Bool
 
-	dead     chan struct{} // closed when nothing will be read any more
+	dead     chan struct{} // closed when reading has ended
 	deadOnce sync.Once
 }
 
@@ -82,7 +81,7 @@ func (g *guard) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next reads and judges the header of the next packet.
+// next reads and validates the header of the next packet.
 func (g *guard) next() error {
 	var head [headerLen]byte
 	if _, err := io.ReadFull(g.Conn, head[:]); err != nil {
@@ -132,16 +131,15 @@ func (g *guard) readErrorHead() error {
 	return nil
 }
 
-// end closes the connection. The library is told io.EOF whatever happened: it
-// retries for ever on errors that call themselves temporary.
+// end closes the connection. It always returns io.EOF, because the library retries temporary errors forever.
 func (g *guard) end() error {
 	_ = g.Close()
 	g.deadOnce.Do(func() { close(g.dead) })
 	return io.EOF
 }
 
-// session is one connection with libvirtd, opened and ready. When it is over it
-// is thrown away: the library's objects do not survive a reconnect.
+// session is one open connection to libvirtd. It is never reused after it ends, because the library's
+// objects do not survive a reconnect.
 type session struct {
 	l *lv.Libvirt
 	g *guard
@@ -176,7 +174,7 @@ func (s *session) alive() bool {
 	}
 }
 
-// connect dials and opens within limit, whatever libvirtd does.
+// connect dials libvirtd and opens the driver. It returns within limit, even if libvirtd hangs.
 func (o *Options) connect(ctx context.Context, limit time.Duration, onEvent eventHandler) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

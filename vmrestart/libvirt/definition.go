@@ -24,17 +24,15 @@ type Disk struct {
 	Optional bool
 }
 
-// Parsed is what Haven reads out of a domain definition. The definition itself
-// is passed on as it was and never written anew from this: what the parser does
-// not know would be lost.
+// Parsed holds the parts of a domain definition that Haven uses. The XML is never regenerated from it,
+// because elements that the parser does not know would be lost.
 type Parsed struct {
 	ID        haven.VMID
 	Name      string
-	MemoryMiB uint64 // what it may use at most, rounded up
+	MemoryMiB uint64 // the maximum, rounded up
 	VCPUs     int
 	Disks     []Disk // with a source
-	// Fixed tells why the VM cannot be moved to another host, as far as the
-	// definition alone shows.
+	// Fixed lists what ties the VM to its host, as far as the definition shows.
 	Fixed []haven.Obstacle
 	// Needs is what a host must have to run it.
 	Needs haven.VMNeeds

@@ -13,7 +13,7 @@ import (
 // AttachedDisks lists the disks that a VM runs with. The result is zero if the VM is not active here.
 func (c *Client) AttachedDisks(ctx context.Context, id haven.VMID) (haven.AttachedDisks, error) {
 	const op = "list attached disks"
-	disks, err := call(ctx, c.leisure, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (none haven.AttachedDisks, _ error) {
+	disks, err := call(ctx, c.slowCalls, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (none haven.AttachedDisks, _ error) {
 		d, err := lookup(l, id)
 		if lv.IsNotFound(err) {
 			return none, nil
@@ -53,7 +53,7 @@ func disksByAlias(xml string) (map[string]haven.AttachedDisk, error) {
 // one is unanswered, no other VM is queried (P8). Calls must not overlap.
 func (c *Client) DiskRequests(ctx context.Context, id haven.VMID, target string) (haven.DiskRequests, error) {
 	const op = "count disk requests"
-	counts, err := call(ctx, c.leisure, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
+	counts, err := call(ctx, c.slowCalls, op+" of "+string(id), func(ctx context.Context, l *lv.Libvirt) (none haven.DiskRequests, _ error) {
 		if earlier := c.counting.Load(); earlier != nil {
 			// libvirt answers with an error if that VM has stopped.
 			if busy, err := monitorBusy(l, *earlier); busy || err != nil && !fromLibvirt(err) {

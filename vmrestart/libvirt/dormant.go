@@ -14,15 +14,15 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// knockEvery is how long a socket that was listened on is left alone: connections pile up
-// before a libvirtd that hangs (P8).
-const knockEvery = 10 * time.Second
+// socketProbeInterval is how long a socket is not probed again after it accepted a connection.
+// Connections would pile up in the backlog of a hung libvirtd (P8).
+const socketProbeInterval = 10 * time.Second
 
 var uuidElement = regexp.MustCompile(`<uuid>([^<]*)</uuid>`)
 
-// Dormant lists the VMs that a host whose libvirtd does not run has, or may get by itself when
-// that starts: those with a process, a definition, or the state of an active domain. It fails
-// while anybody listens on the socket of libvirtd, virtproxyd or virtqemud: a request may wait there, about any VM (P1).
+// Dormant lists the VMs of a host whose libvirtd is not running: all with a process, a definition or a
+// state file. These run, or may run once libvirtd starts. It fails if anything listens on the socket
+// of libvirtd, virtproxyd or virtqemud, because a request to start any VM may be queued there (P1).
 func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 	for _, socket := range []string{c.opts.Socket, qemuSocket(c.opts.Socket)} {
 		if socket != "" && c.mayListen(ctx, socket) {
@@ -34,7 +34,7 @@ func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 		return nil, err
 	}
 	var active []haven.VMID
-	if _, err := os.Stat(c.opts.StateDir); !errors.Is(err, fs.ErrNotExist) { // Else it never ran in this boot.
+	if _, err := os.Stat(c.opts.StateDir); !errors.Is(err, fs.ErrNotExist) { // Without it, libvirtd has not run in this boot.
 		if active, err = storedIn(c.opts.StateDir); err != nil {
 			return nil, err
 		}
@@ -48,9 +48,9 @@ func (c *Client) Dormant(ctx context.Context) ([]haven.VMID, error) {
 	return slices.Compact(all), nil
 }
 
-// mayListen is false when the kernel says that nobody listens on the socket.
+// mayListen returns false only if the kernel reports that nothing listens on the socket.
 func (c *Client) mayListen(ctx context.Context, socket string) bool {
-	if at := c.listened.Load(); at != nil && time.Since(*at) < knockEvery {
+	if at := c.listened.Load(); at != nil && time.Since(*at) < socketProbeInterval {
 		return true
 	}
 	conn, err := c.opts.Net.DialContext(ctx, "unix", socket)
@@ -62,7 +62,8 @@ func (c *Client) mayListen(ctx context.Context, socket string) bool {
 	return !nobodyListens(err)
 }
 
-// storedIn lists the UUIDs in libvirt's files of domains. One that names none may be any VM's.
+// storedIn returns the UUIDs in a directory of libvirt's domain files. A file without a UUID is an
+// error, because it could belong to any VM.
 func storedIn(dir string) ([]haven.VMID, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

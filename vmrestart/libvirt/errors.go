@@ -11,13 +11,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// The kinds of failure a caller tells apart with errors.Is. All but
-// ErrOutcomeUnknown are definite: what was asked did not happen and will not
-// happen any more.
+// The kinds of failure, for errors.Is. All but ErrOutcomeUnknown are definite: the operation did not
+// happen, and will not happen later.
 var (
-	// ErrOutcomeUnknown is returned when a call was sent that changes something
-	// and its answer was not heard: the deadline passed, or the connection was
-	// lost. It may have happened, or may yet happen.
+	// ErrOutcomeUnknown is returned when a modifying request was sent but no reply arrived, because the
+	// deadline passed or the connection was lost. The operation may have happened, or may still happen.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrAlreadyRunning is returned when the VM to be started, or to be set
 	// aside, is active.
@@ -31,14 +29,13 @@ var (
 	// ErrNoNetwork is returned when a start failed because a network, bridge or
 	// interface is not there or not active.
 	ErrNoNetwork = errors.New("network is missing")
-	// ErrNoMemory is returned when a start failed for want of memory.
+	// ErrNoMemory is returned when a start failed for lack of memory.
 	ErrNoMemory = errors.New("out of memory")
 	// ErrUnsuitable is returned when the host cannot run this definition at
 	// all: its CPU, machine type, emulator or a device is not supported here.
 	ErrUnsuitable = errors.New("host is unsuitable")
-	// ErrSavedImage is returned when a VM to be started has a managed-save
-	// image that was not set aside. Memory that is older
-	// than the disks destroys them.
+	// ErrSavedImage is returned when a VM to be started has a managed-save image that was not set aside.
+	// Resuming memory that is older than the disks would corrupt them.
 	ErrSavedImage = errors.New("a managed-save image exists")
 	// ErrConflict is returned when a definition cannot be stored because its
 	// name or its UUID belongs to another domain of the host.
@@ -50,17 +47,17 @@ var (
 	// their cache mode may lose writes, or their storage is not one that libvirt
 	// knows to be shared.
 	ErrUnsafe = errors.New("migration is unsafe")
-	// ErrAborted is returned when a migration was called back.
+	// ErrAborted is returned when a migration was cancelled.
 	ErrAborted = errors.New("aborted")
 	// ErrFailed is returned when libvirt refused or failed for another reason.
 	ErrFailed = errors.New("failed")
 )
 
-// Error is a failure of an operation on the VM manager.
+// Error is the failure of a libvirt operation.
 type Error struct {
 	Op   string // what was tried
 	Kind error  // one of the sentinels above, haven.ErrUnavailable or haven.ErrNotFound
-	Err  error  // libvirt's own words, or what went wrong on the way
+	Err  error  // libvirt's error, or that of the connection
 }
 
 // Error names the call, the kind of its failure, and the cause.
@@ -68,7 +65,7 @@ func (e *Error) Error() string {
 	switch {
 	case e.Err == nil:
 		return fmt.Sprintf("%s: %v", e.Op, e.Kind)
-	case errors.Is(e.Err, e.Kind): // It says so itself.
+	case errors.Is(e.Err, e.Kind): // The cause already includes the kind.
 		return fmt.Sprintf("%s: %v", e.Op, e.Err)
 	}
 	return fmt.Sprintf("%s: %v: %v", e.Op, e.Kind, e.Err)
@@ -77,10 +74,9 @@ func (e *Error) Error() string {
 // Unwrap gives the kind and the cause to errors.Is and errors.As.
 func (e *Error) Unwrap() []error { return []error{e.Kind, e.Err} }
 
-// classify finds the kind of an error that libvirt itself gave. Codes come
-// first; messages are only read where libvirt has one code for many troubles.
-// QEMU's own messages are never translated, libvirt's may be: then the kind is
-// ErrFailed, which is as definite and only less precise.
+// classify returns the kind of an error from libvirt. It uses the error code, and reads the message
+// only where one code covers many causes. QEMU's messages are never translated, but libvirt's may be.
+// The kind is then ErrFailed, which is less precise but still definite.
 func classify(err error) error {
 	var le lv.Error
 	if !errors.As(err, &le) {
@@ -90,8 +86,7 @@ func classify(err error) error {
 	case lv.ErrNoDomain:
 		return haven.ErrNotFound
 	case lv.ErrOperationTimeout:
-		// Another job holds the VM, and it may be a start that somebody gave up
-		// waiting for: that one can still happen (P1).
+		// Another job holds the VM. It may be an abandoned start that can still succeed (P1).
 		return ErrOutcomeUnknown
 	case lv.ErrNoMemory:
 		return ErrNoMemory
@@ -117,7 +112,7 @@ func classify(err error) error {
 	}
 }
 
-// classifyText reads the message of an error whose code says too little.
+// classifyText classifies an error with an ambiguous code by its message.
 func classifyText(le lv.Error) error {
 	has := func(words ...string) bool {
 		for _, w := range words {
@@ -149,8 +144,8 @@ func classifyText(le lv.Error) error {
 	return ErrFailed
 }
 
-// failed wraps an error of a call that changes nothing, or was never begun.
-// Whatever libvirt did not say itself means that it could not be asked.
+// failed wraps the error of a call that is read-only or was never sent. An error that does not come
+// from libvirt means that libvirt is unavailable.
 func failed(op string, err error) error {
 	var done *Error
 	switch {

@@ -11,12 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// maxPolicyError is how many bytes are kept of what is wrong with a policy.
+// maxPolicyError limits the length of VMFacts.PolicyError, in bytes.
 const maxPolicyError = 500
 
-// Facts reads the facts in a persistent VM's definition. A haven element that is
-// wrong is a fact and not an error: the VM is protected all the same, as if there
-// were none.
+// Facts derives the requirements, obstacles and policy of a persistent VM from its definition. An
+// invalid haven element is reported in PolicyError, not as an error: the VM is still protected, as if
+// it had no such element.
 func Facts(definition []byte) (haven.VMFacts, error) {
 	p, err := Parse(definition)
 	if err != nil {
@@ -30,9 +30,8 @@ func Facts(definition []byte) (haven.VMFacts, error) {
 	return f, nil
 }
 
-// Facts is the function of that name, with the paths of disks that are volumes of this
-// host's pools. When libvirt does not list them, the facts count as an older reader's, and
-// are read again.
+// Facts is like the function [Facts], and adds the paths of disks that are volumes in this host's
+// pools. If libvirt does not return them, the facts get an older version, so that they are read again.
 func (h Hypervisor) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error) {
 	f, err := Facts(xml)
 	if err != nil {
@@ -99,9 +98,9 @@ func keepsFirmwareState(d *libvirtxml.Domain) bool {
 	}
 }
 
-// cpuModel is the model that a host must be able to give a guest as it is, or
-// nothing. Without a check the guest gets what the host has, whatever the model says;
-// and a host that lacks a part of a model can run a VM that does without this part.
+// cpuModel returns the CPU model that a host must support in full, or "". There is no such model with
+// check='none', where the guest gets what the host has, or if features are disabled, because the host
+// may then lack them.
 func cpuModel(c *libvirtxml.DomainCPU) string {
 	if c == nil || c.Model == nil || c.Mode != "" && c.Mode != "custom" || c.Check == "none" {
 		return ""

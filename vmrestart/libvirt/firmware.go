@@ -21,7 +21,7 @@ func (c *Client) FirmwarePaths(ctx context.Context, xml []byte) (nvram, tpmDir s
 		return "", "", err
 	}
 	op := "find firmware state of " + p.Name
-	text, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+	text, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
 		d, err := lookup(l, p.ID)
 		live := ""
 		if err == nil && d.ID > 0 {

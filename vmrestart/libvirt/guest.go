@@ -19,34 +19,33 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// AskAgent returns nil when the VM's guest agent answers. libvirtd itself waits 5 s
-// for one that never did, and for one that hangs since until it is reset; until then the
-// same VM is not asked again.
+// AskAgent returns nil if the VM's guest agent answers. libvirtd waits 5 s for an agent that has never
+// answered, but for one that hangs later it waits until the VM is reset. Meanwhile no further request
+// is sent to that VM.
 func (c *Client) AskAgent(ctx context.Context, id haven.VMID) error {
 	_, err := askGuest(ctx, c, id, "ask guest agent", func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
-		// The time is asked for because libvirt has no call for a ping, and marks a VM
-		// as tainted when it is to pass on a command as it is.
+		// Query the time, because libvirt has no ping call, and a raw agent command taints the VM.
 		_, _, err := l.DomainGetTime(d, 0)
 		var le lv.Error
 		if errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrAgentCommandFailed {
-			err = nil // It answered that it may not tell.
+			err = nil // The agent refused the command, so it is alive.
 		}
 		return struct{}{}, err
 	})
 	return err
 }
 
-// Limits of trying a guest's port.
+// Limits of TryPort.
 const (
 	maxGuestAddresses = 8           // of one source
 	guestDialLimit    = time.Second // for one address
 )
 
-// TryPort returns nil when a TCP port of the VM takes connections from this host.
-// The guest's addresses are those of libvirt's leases, else those that its agent
-// tells, else those that the host's ARP table has.
+// TryPort returns nil if a TCP port of the VM accepts a connection from this host. It takes the
+// guest's addresses from libvirt's DHCP leases, else from the guest agent, else from the host's ARP
+// table.
 func (c *Client) TryPort(ctx context.Context, id haven.VMID, port int) error {
-	told := func(source lv.DomainInterfaceAddressesSource) func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error) {
+	addressesFrom := func(source lv.DomainInterfaceAddressesSource) func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error) {
 		return func(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
 			found, err := l.DomainInterfaceAddresses(d, uint32(source), 0)
 			return guestAddresses(found), err
@@ -54,7 +53,7 @@ func (c *Client) TryPort(ctx context.Context, id haven.VMID, port int) error {
 	}
 	var last error
 	for _, source := range []func(*lv.Libvirt, lv.Domain) ([]netip.Addr, error){
-		told(lv.DomainInterfaceAddressesSrcLease), told(lv.DomainInterfaceAddressesSrcAgent), c.neighbours,
+		addressesFrom(lv.DomainInterfaceAddressesSrcLease), addressesFrom(lv.DomainInterfaceAddressesSrcAgent), c.neighbours,
 	} {
 		found, err := askGuest(ctx, c, id, "find addresses", source)
 		if err != nil {
@@ -73,8 +72,8 @@ func (c *Client) TryPort(ctx context.Context, id haven.VMID, port int) error {
 	return fmt.Errorf("try port %d of VM %s: %w", port, id, last)
 }
 
-// guestAddresses are those by which a guest may be reached. What a guest says of
-// itself is not believed where it means this host.
+// guestAddresses returns the routable addresses of a guest. It drops others, such as loopback
+// addresses, which would lead to this host.
 func guestAddresses(found []lv.DomainInterface) (all []netip.Addr) {
 	for _, i := range found {
 		for _, a := range i.Addrs {
@@ -87,9 +86,8 @@ func guestAddresses(found []lv.DomainInterface) (all []netip.Addr) {
 	return all
 }
 
-// neighbours are the addresses that the host's ARP table has for a VM's network
-// cards. libvirt would tell them too, but libvirt 9.0 cannot read the table of newer
-// kernels ("wrong nlmsg len").
+// neighbours returns the addresses of a VM's network cards from the host's ARP table. libvirt can do
+// that too, but version 9.0 fails on newer kernels ("wrong nlmsg len").
 func (c *Client) neighbours(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
 	xml, err := l.DomainGetXMLDesc(d, 0)
 	if err != nil {
@@ -99,7 +97,7 @@ func (c *Client) neighbours(l *lv.Libvirt, d lv.Domain) ([]netip.Addr, error) {
 	if err := vm.Unmarshal(xml); err != nil {
 		return nil, fmt.Errorf("read definition: %w", err)
 	}
-	// That of PID 1, as the lab's tests look at a host from outside.
+	// Use the table of PID 1, because the lab's tests run outside the host's network namespace.
 	table, err := os.ReadFile(filepath.Join(c.opts.ProcRoot, "1/net/arp"))
 	if err != nil || vm.Devices == nil {
 		return nil, err
@@ -135,9 +133,8 @@ func (c *Client) dialGuest(ctx context.Context, addr netip.AddrPort) error {
 	return nil
 }
 
-// askGuest asks libvirtd something that a guest may have to answer. A guest that
-// hangs is asked one thing at a time, so that it takes one connection from the
-// others at most.
+// askGuest makes a call that may wait for the guest. It allows one such call for each VM at a time, so
+// that a hung guest blocks at most one connection.
 func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, ask func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
 	c.mu.Lock()
 	_, busy := c.guests[id]
@@ -147,7 +144,7 @@ func askGuest[T any](ctx context.Context, c *Client, id haven.VMID, op string, a
 		var none T
 		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("it has not answered the previous request")}
 	}
-	// Before the answer is out: who has it may ask the next thing at once.
+	// Clear the flag before the result is returned, because the caller may ask again at once.
 	over := sync.OnceFunc(func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -69,7 +69,7 @@ func (c *Client) Attachment(ctx context.Context, n haven.GuestNetwork) (Attachme
 }
 
 func (c *Client) readNetwork(ctx context.Context, name string) (network libvirtxml.Network, _ error) {
-	text, err := call(ctx, c.leisure, "read network", func(_ context.Context, l *lv.Libvirt) (string, error) {
+	text, err := call(ctx, c.slowCalls, "read network", func(_ context.Context, l *lv.Libvirt) (string, error) {
 		n, err := l.NetworkLookupByName(name)
 		if err != nil {
 			return "", err

@@ -15,13 +15,12 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// history is what libvirt knows of the snapshots of a VM, or of its checkpoints: the XML
-// of each, by the name of its file. The names sort parents before their children, as
-// libvirt wants them back.
+// history holds the XML of a VM's snapshots or checkpoints, by file name. The names sort parents
+// before their children, which is the order in which libvirt must redefine them.
 type history map[string]string
 
 func (h history) add(name, xml string, current bool) {
-	mark := "" // Before the name, which may be anything.
+	mark := "" // The mark precedes the name, which could itself end in ".current".
 	if current {
 		mark = ".current"
 	}
@@ -36,7 +35,7 @@ func (h history) sum() string {
 	return DefinitionSHA(all)[:12]
 }
 
-// historyKinds are kept apart, for libvirt may drop one and fail before the other.
+// historyKinds are saved separately, because libvirt may delete one kind and then fail on the other.
 var historyKinds = []struct {
 	name string
 	read func(*lv.Libvirt, lv.Domain) ([]vmrestart.HistoryEntry, error)
@@ -46,9 +45,9 @@ var historyKinds = []struct {
 	{"checkpoints", readCheckpoints, lv.DomainUndefineCheckpointsMetadata},
 }
 
-// keepHistory writes the snapshots and checkpoints of a VM to dir, and returns the flags
-// that let libvirt forget them. Of a kind that was not kept there is no flag, so that
-// libvirt refuses should it have any.
+// keepHistory saves a VM's snapshots and checkpoints in dir, and returns the undefine flags that
+// delete their metadata. A kind of which nothing was saved gets no flag, so that libvirt refuses if
+// one has appeared since.
 func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.DomainUndefineFlagsValues, err error) {
 	for _, kind := range historyKinds {
 		h, err := kind.read(l, d)
@@ -61,7 +60,7 @@ func (c *Client) keepHistory(l *lv.Libvirt, d lv.Domain, dir string) (drop lv.Do
 		if err := c.keepEntries(d, dir, kind.name, h); err != nil {
 			return 0, err
 		}
-		// Writing takes its time, and libvirt has no lock to hold meanwhile.
+		// Read again: libvirt has no lock that prevents changes while the files are written.
 		if now, err := kind.read(l, d); err != nil {
 			return 0, err
 		} else if !slices.Equal(now, h) {
@@ -124,7 +123,7 @@ func readCheckpoints(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, erro
 	}
 	var h []vmrestart.HistoryEntry
 	for _, p := range all {
-		// Without sizes, which would be asked of the disks.
+		// Omit the sizes, which would need access to the disks.
 		xml, err := l.DomainCheckpointGetXMLDesc(p, uint32(lv.DomainCheckpointXMLSecure))
 		if err != nil {
 			return nil, fmt.Errorf("read checkpoint %q: %w", p.Name, err)
@@ -134,18 +133,18 @@ func readCheckpoints(l *lv.Libvirt, d lv.Domain) ([]vmrestart.HistoryEntry, erro
 	return h, nil
 }
 
-// unsupported says whether libvirtd, or its driver, does not have the call.
+// unsupported reports whether libvirtd or its driver does not implement a call.
 func unsupported(err error) bool {
 	var le lv.Error
 	return errors.Is(err, lv.ErrUnsupported) || errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport
 }
 
-// keep makes a directory of the history, which appears whole or not at all, and says
-// whether it is new. It may hold secrets, so only its owner can read it.
+// keep writes the history to a directory, which it creates atomically, and reports whether that is
+// new. The files may hold secrets, so only their owner can read them.
 func (h history) keep(path string) (fresh bool, err error) {
 	dir := filepath.Dir(path)
 	if _, err := os.Stat(path); err == nil {
-		// Somebody may have taken files out of it. Its time tells which one is the latest.
+		// Restore any deleted files, and update the time, which marks the latest directory.
 		return false, errors.Join(h.write(path), os.Chtimes(path, time.Time{}, time.Now()), atomicfile.SyncDir(dir))
 	}
 	tmp, err := os.MkdirTemp(dir, ".history-*")

@@ -27,7 +27,7 @@ func (c *Client) HistoryStamp(name string) vmrestart.HistoryStamp {
 		switch {
 		case err != nil:
 			return 0
-		case time.Since(info.ModTime()).Abs() < stampGrain:
+		case time.Since(info.ModTime()).Abs() < mtimeResolution:
 			return time.Now().UnixNano() // A second change could get the same time.
 		}
 		return info.ModTime().UnixNano()

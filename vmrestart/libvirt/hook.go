@@ -29,7 +29,7 @@ const hookTestXML = `<domain type='%s'><name>haven-hook-test</name><uuid>%s</uui
 // TestHook reports whether the start of a domain reaches Haven through libvirt's hook. It starts nothing.
 func (c *Client) TestHook(ctx context.Context) (bool, error) {
 	const op = "test libvirt's hook"
-	reached, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (_ bool, err error) {
+	reached, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (_ bool, err error) {
 		for _, kind := range []string{"qemu", "kvm"} {
 			_, err = l.DomainCreateXML(fmt.Sprintf(hookTestXML, kind, HookTestVM, hookTestDisk), lv.DomainStartPaused|lv.DomainStartAutodestroy)
 			if err == nil || strings.Contains(err.Error(), hookTestDisk) {

@@ -8,10 +8,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Hypervisor is a Client as an agent and its executor of orders see it.
+// Hypervisor adapts a Client to the interfaces of the agent and of [vmrestart.Executor].
 type Hypervisor struct {
 	*Client
-	// AsideDir is where SetAside keeps what it takes away.
+	// AsideDir is where SetAside saves what it removes from libvirt.
 	AsideDir string
 }
 
@@ -23,15 +23,13 @@ func (h Hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	return outcome, err
 }
 
-// StartAdapted stores the [Persistent] definition and starts the VM. If a drive must be
-// emptied, or something host-specific does not fit this host (a port, listen address, tap
-// name, vsock CID, or CPU or NUMA pinning), it runs an adapted copy for this boot and
-// returns one note for each change.
+// StartAdapted stores the [Persistent] definition and starts the VM. If a drive must be emptied, or
+// something host-specific does not fit this host (a port, listen address, tap name, vsock CID, or CPU
+// or NUMA pinning), it runs an adapted copy for this boot and returns one note for each change.
 //
-// A failure is called one only
-// when no start was attempted, or when after it the VM is gone; a VM that runs
-// already is started. Managed-save images are never resumed, since somebody may have
-// run the VM after it was saved: they are set aside, and the VM boots.
+// It reports a failure only if no start was attempted, or the VM is confirmed gone afterwards. A VM
+// that already runs counts as started. A managed-save image is set aside instead of resumed, because
+// the VM may have run elsewhere since it was saved.
 func (h Hypervisor) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, a Adaptation) (outcome vmrestart.Outcome, notes []string, err error) {
 	notes, err = h.startWith(ctx, id, xml, StartOptions{AsideDir: h.AsideDir}, &a)
 	outcome, err = h.outcome(ctx, id, err)

@@ -19,13 +19,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// definitionFlags are those with which libvirt itself copies a persistent
-// definition to another host when it migrates one: the next boot's definition,
-// not this one's; with its secrets, or a console would come up without its
-// password; and in the form that another host's libvirt is meant to read.
+// definitionFlags are the flags with which libvirt itself copies a persistent definition during a
+// migration. They select the next boot's definition, in a form that other hosts can read, and with its
+// secrets, without which a console would have no password.
 const definitionFlags = lv.DomainXMLInactive | lv.DomainXMLSecure | lv.DomainXMLMigratable
 
-// definition is what the inventory keeps of a definition between two polls.
+// definition is the inventory's cache entry for one domain definition.
 type definition struct {
 	sha    string
 	memory uint64
@@ -40,21 +39,19 @@ type definition struct {
 	manager haven.Manager
 	from    int // Client.defsFrom when it was read
 	read    time.Time
-	stored  time.Time // when libvirt stored it; zero when that cannot be told
-	// run and state are the number and the state file of the active domain that was read.
+	stored  time.Time // modification time of its file; zero if unknown
+	// run and state are the domain's ID and state file when it was read, if it was active.
 	run   int32
 	state stateFile
 }
 
-// Inventory says what is on the host: all domains of libvirtd, and all VM
-// processes. Everything in it was read after the call began. It is Complete
-// only when both were read whole; otherwise Why tells what is missing, and what
-// could be read is there all the same. The error is not nil only when nothing
-// could be read at all.
+// Inventory lists all of libvirtd's domains and all VM processes, as read after the call began. It is
+// Complete only if both lists were read in full. Otherwise it has what could be read, and Why explains
+// what is missing. An error is returned only if nothing could be read.
 func (c *Client) Inventory(ctx context.Context) (haven.Inventory, error) {
 	inv, err := c.readInventory(ctx)
 	if last := c.polled.Load(); last != nil && !last.inv.Equal(inv) {
-		c.polled.Store(nil) // Poll must not tell what is known to be past.
+		c.polled.Store(nil) // Poll must not return an inventory that is known to be outdated.
 	}
 	return inv, err
 }
@@ -80,14 +77,14 @@ func (c *Client) readInventory(ctx context.Context) (haven.Inventory, error) {
 	return inv, nil
 }
 
-// scanContext leaves the process table a moment even when libvirtd used up the
-// caller's time: "a process is there" is worth having then most of all.
+// scanContext allows a short time for the process scan even if libvirtd has used up the caller's
+// deadline. That is when the list of processes matters most.
 func (c *Client) scanContext(ctx context.Context) context.Context {
 	if ctx.Err() == nil {
 		return ctx
 	}
 	late, cancel := context.WithTimeout(c.base, 250*time.Millisecond)
-	context.AfterFunc(late, cancel) // It ends by itself, soon.
+	context.AfterFunc(late, cancel) // The timeout ends it.
 	return late
 }
 
@@ -106,8 +103,8 @@ func (c *Client) Running(ctx context.Context) ([]string, error) {
 	return names, failed("list running domains", err)
 }
 
-// domains reads all domains with a handful of requests, and one more for each
-// active domain that may have begun to migrate and for each definition that needs a look.
+// domains reads all domains with a few bulk requests. It makes one more for each active domain that
+// may have begun to migrate, and for each definition whose cache entry is stale.
 func (c *Client) domains(ctx context.Context, l *lv.Libvirt) ([]haven.VMInfo, error) {
 	all, _, err := l.ConnectListAllDomains(1, 0)
 	if err != nil {
@@ -170,9 +167,8 @@ func domainSet(l *lv.Libvirt, flag lv.ConnectListAllDomainsFlags) (map[lv.UUID]b
 
 type stateReason struct{ state, reason int32 }
 
-// bulkStates asks for all states in one request, which never waits for a
-// domain's job. What is missing in the answer (not every driver can do it) is
-// asked for one by one.
+// bulkStates reads the states of all domains in one request, which never waits for a domain's job. Not
+// every driver supports that, so describeState queries any that are missing.
 func bulkStates(l *lv.Libvirt) map[lv.UUID]stateReason {
 	records, err := l.ConnectGetAllDomainStats(nil, uint32(lv.DomainStatsState), 0)
 	if err != nil {
@@ -231,7 +227,7 @@ type stateFile struct {
 	modified time.Time
 }
 
-// stateFile looks at the file of a domain; it is zero when it cannot be seen.
+// stateFile returns the current version of a domain's state file, or zero if it is not visible.
 func (c *Client) stateFile(name string) stateFile {
 	info, err := os.Stat(filepath.Join(c.opts.StateDir, name+".xml"))
 	if err != nil {
@@ -253,9 +249,9 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	c.mu.Unlock()
 	stored := c.storedAt(d.Name)
 	age := c.opts.DefinitionAge
-	showsChanges := func(modified time.Time) bool { return !modified.IsZero() && def.read.Sub(modified) > stampGrain }
+	showsChanges := func(modified time.Time) bool { return !modified.IsZero() && def.read.Sub(modified) > mtimeResolution }
 	if showsChanges(stored) && (d.ID == -1 || showsChanges(state.modified)) {
-		age *= storedLonger
+		age *= watchedAgeFactor
 	}
 	if !ok || def.from != from || def.persistent != vm.Persistent || !def.stored.Equal(stored) || def.run != d.ID || def.state != state || time.Since(def.read) > age {
 		source, err := c.readSource(l, d, vm.Persistent)
@@ -263,7 +259,7 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 			return fmt.Errorf("read definition of %s: %w", d.Name, err)
 		}
 		if err != nil {
-			return nil // The empty checksum says so.
+			return nil // The empty checksum marks the definition as unread.
 		}
 		if sha := DefinitionSHA(source.XML); sha != def.sha {
 			def = c.parseDefinition(vm, sha, source.XML)
@@ -285,8 +281,8 @@ func (c *Client) describeDefinition(l *lv.Libvirt, d lv.Domain, state stateFile,
 	return nil
 }
 
-// storedLonger is how many times as old a definition may get whose file tells of changes.
-const storedLonger = 30
+// watchedAgeFactor multiplies DefinitionAge for a definition whose changes show in its file.
+const watchedAgeFactor = 30
 
 func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) definition {
 	p, err := Parse(xml)
@@ -298,11 +294,11 @@ func (c *Client) parseDefinition(vm *haven.VMInfo, sha string, xml []byte) defin
 	return definition{sha: sha, memory: p.MemoryMiB, vcpus: p.VCPUs, macs: p.MACs, policy: found || err != nil, manager: ManagerOf(xml, false)}
 }
 
-// storedAt is when libvirt last wrote the definition to the host's own disk.
+// storedAt returns the modification time of a domain's definition file.
 func (c *Client) storedAt(name string) time.Time {
 	info, err := os.Stat(filepath.Join(c.opts.ConfigDir, name+".xml"))
 	if err != nil {
-		return time.Time{} // Then its age tells when to look.
+		return time.Time{} // The cache entry then expires by age alone.
 	}
 	return info.ModTime()
 }
@@ -326,7 +322,7 @@ func (c *Client) forgetDefinitions(all []lv.Domain) {
 	}
 }
 
-// DefinitionSHA is the checksum by which inventories and orders name a definition.
+// DefinitionSHA returns the checksum that identifies a definition in inventories and orders.
 func DefinitionSHA(xml []byte) string {
 	sum := sha256.Sum256(xml)
 	return hex.EncodeToString(sum[:])
@@ -349,10 +345,9 @@ func (c *Client) Definition(ctx context.Context, id haven.VMID) ([]byte, error) 
 	return source.XML, nil
 }
 
-// Gone says whether the VM is gone from this host (P1): Yes when libvirt says
-// that it is shut off, or does not know it, and no process with its UUID
-// remains; No when one of them shows it. Otherwise it is Unknown, and the error
-// tells why.
+// Gone reports whether the VM is gone from this host (P1). It returns Yes if libvirt has the VM shut
+// off or not at all, and no process has its UUID. It returns No if libvirt or the process table shows
+// it as active, and otherwise Unknown with an error.
 func (c *Client) Gone(ctx context.Context, id haven.VMID) (haven.Tri, error) {
 	const op = "find out whether the VM is gone"
 	c.mu.Lock()

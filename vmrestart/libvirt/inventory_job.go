@@ -10,14 +10,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// jobLimit bounds what one inventory waits for queries of jobs, in all. A
-// domain without a job answers at once; one that is migrating asks its QEMU,
-// which may hang, and libvirtd with it.
+// jobLimit bounds all job queries of one inventory together. For a domain without a job, libvirtd
+// answers at once. For a migrating one it asks QEMU, which may hang.
 const jobLimit = 500 * time.Millisecond
 
-// describeJob tells a domain that is migrating from one that runs or is paused.
-// A domain whose job is not told in time is unknown: it is there, and may be on
-// its way to another host. It is not asked again before it has answered.
+// describeJob updates a VM's state if it is migrating. If the query times out, the state is unknown:
+// the VM is present, but may be leaving. It is not queried again while that query is pending.
 func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, vm *haven.VMInfo) {
 	if settled(vm) && c.hadNoJob(d, file) {
 		return
@@ -31,24 +29,24 @@ func (c *Client) describeJob(ctx context.Context, d lv.Domain, file stateFile, v
 	case err != nil:
 		vm.State, vm.Reason = haven.VMUnknown, "its job could not be read"
 	case op == lv.DomainJobOperationStrMigrationIn && vm.State == haven.VMPaused:
-		vm.State = haven.VMIncoming // Running, it has arrived, and its job is about to end.
+		vm.State = haven.VMIncoming // Only if paused: a VM that runs has arrived.
 	case op == lv.DomainJobOperationStrMigrationOut:
 		vm.State = haven.VMMigrating
 	case vm.State == haven.VMPaused && vm.Reason == "migration":
-		// A migration without a job has lost one of its ends; of which kind
-		// this end is cannot be told, and it may still become the VM.
+		// A migration without a job has lost its peer. This may be the source or the target, and this copy may
+		// still run.
 		vm.State = haven.VMIncoming
 	}
 }
 
-// hadNoJob says whether a domain had no job, and has begun none since.
+// hadNoJob reports whether a domain had no job at the last query, and its state file is unchanged since.
 func (c *Client) hadNoJob(d lv.Domain, now stateFile) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return now != (stateFile{}) && c.jobless[d.UUID] == now
 }
 
-// noteJob keeps what a domain's job was when its file was as it was before the question.
+// noteJob caches whether a domain has no job, together with its state file from before the query.
 func (c *Client) noteJob(d lv.Domain, before stateFile, none bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -59,14 +57,13 @@ func (c *Client) noteJob(d lv.Domain, before stateFile, none bool) {
 	}
 }
 
-// What the question for a domain's job is answered with when it has none, and when nobody
-// can tell.
+// The results of a job query if the domain has no job, and if the job is unknown.
 const (
-	noJob     lv.DomainJobOperation = 0
-	untoldJob lv.DomainJobOperation = -1
+	noJob      lv.DomainJobOperation = 0
+	unknownJob lv.DomainJobOperation = -1
 )
 
-// jobOf returns what job the domain is in. Drivers without jobs have none.
+// jobOf returns the operation of a domain's job. It returns noJob for drivers that do not support jobs.
 func (c *Client) jobOf(ctx context.Context, d lv.Domain) (lv.DomainJobOperation, error) {
 	c.mu.Lock()
 	_, asked := c.asking[d.UUID]
@@ -89,9 +86,9 @@ func jobOperation(l *lv.Libvirt, d lv.Domain) (lv.DomainJobOperation, error) {
 	var le lv.Error
 	switch {
 	case errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrOperationUnsupported:
-		return lv.DomainJobOperationStrMigrationIn, nil // Numbers of it are known at its source only.
+		return lv.DomainJobOperationStrMigrationIn, nil // libvirt has migration statistics only on the source.
 	case err != nil && fromLibvirt(err):
-		return untoldJob, nil // It may have ended; its state was read.
+		return unknownJob, nil // The domain may have stopped since its state was read.
 	case err != nil:
 		return 0, err
 	case lv.DomainJobType(kind) == lv.DomainJobNone:
@@ -102,5 +99,5 @@ func jobOperation(l *lv.Libvirt, d lv.Domain) (lv.DomainJobOperation, error) {
 			return lv.DomainJobOperation(v), nil
 		}
 	}
-	return untoldJob, nil
+	return unknownJob, nil
 }

@@ -15,11 +15,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// NodeInfo says what the host has, and what is left of it beside the VMs of
-// inv. Memory is the kernel's own figure: libvirt's NodeGetInfo was seen to
-// report 4.4 GiB on a machine of 23 GiB whose memory is given lazily. Free
-// means not promised to any VM that is there, so a VM that is paused or on its
-// way in counts, and whether its guest has touched the memory does not.
+// NodeInfo returns the host's capacity, and how much of it the VMs in inv leave free. Free memory is
+// memory that is not assigned to a VM. Paused and incoming VMs count, and it does not matter how much
+// a guest has touched.
+//
+// The total comes from the kernel, because libvirt's NodeGetInfo has been seen to report 4.4 GiB on a
+// 23 GiB machine whose memory is allocated lazily.
 func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 	load, err := c.measure()
 	if err != nil {
@@ -35,21 +36,21 @@ func (c *Client) NodeInfo(inv haven.Inventory) (haven.HostLoad, error) {
 	return load, nil
 }
 
-// size is the memory and the processors of the host, as they were read at some time.
+// size is a cached reading of the host's memory and CPU count.
 type size struct {
 	mib  uint64
 	cpus int
 	at   time.Time
 }
 
-// sizeFor is how long a size is believed. It seldom changes, and for /proc/stat the kernel adds
-// up every interrupt of every processor.
-const sizeFor = 10 * time.Second
+// sizeCacheAge is how long a size is cached. It seldom changes, and reading /proc/stat makes the
+// kernel add up every interrupt of every processor.
+const sizeCacheAge = 10 * time.Second
 
 // measure returns the load of a host without VMs.
 func (c *Client) measure() (load haven.HostLoad, err error) {
 	s := c.size.Load()
-	if s == nil || time.Since(s.at) >= sizeFor {
+	if s == nil || time.Since(s.at) >= sizeCacheAge {
 		s = &size{at: time.Now()}
 		if s.mib, err = memTotalMiB(filepath.Join(c.opts.ProcRoot, "meminfo")); err != nil {
 			return load, err
@@ -63,7 +64,8 @@ func (c *Client) measure() (load haven.HostLoad, err error) {
 	return haven.HostLoad{MemoryMiB: s.mib, MemoryFreeMiB: s.mib, CPUs: s.cpus, BusyPercent: busy}, nil
 }
 
-// busyPercent is 0 when it cannot be told: it only sorts hosts, and keeps no VM from one.
+// busyPercent returns the one-minute load average as a percentage of the CPUs. It returns 0 on error,
+// which is harmless because the load only ranks hosts.
 func busyPercent(path string, cpus int) int {
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -117,7 +119,7 @@ func countCPUs(path string) (int, error) {
 // VMProcesses returns the VM of each process that the latest inventory found, by process ID.
 func (c *Client) VMProcesses(ctx context.Context) (map[int]haven.VMID, error) {
 	var found map[int]haven.VMID
-	if _, err := c.procs.inTurn(ctx, func() ([]haven.VMID, error) {
+	if _, err := c.procs.runExclusive(ctx, func() ([]haven.VMID, error) {
 		found = maps.Clone(c.procs.last.vms)
 		return nil, nil
 	}); err != nil {

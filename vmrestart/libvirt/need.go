@@ -140,7 +140,7 @@ func (l *needList) add(kind haven.NeedKind, name, value string) {
 // activeDefinition returns the live definition of a VM, or nil if the VM is not active here.
 func (c *Client) activeDefinition(ctx context.Context, id haven.VMID) (*libvirtxml.Domain, error) {
 	const op = "read live definition"
-	text, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+	text, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
 		d, err := lookup(l, id)
 		if err != nil || d.ID < 0 {
 			return "", err
@@ -282,7 +282,7 @@ func needQuery(q url.Values) string {
 
 // checkName looks for a domain that would make libvirt refuse the VM's definition.
 func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck {
-	result, err := call(ctx, c.leisure, "look up name", func(_ context.Context, l *lv.Libvirt) (haven.NeedCheck, error) {
+	result, err := call(ctx, c.slowCalls, "look up name", func(_ context.Context, l *lv.Libvirt) (haven.NeedCheck, error) {
 		d, err := l.DomainLookupByName(need.Name)
 		switch {
 		case err == nil && string(vmID(d.UUID)) == need.Value:

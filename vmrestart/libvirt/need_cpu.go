@@ -78,7 +78,7 @@ func (c *Client) checkCPU(ctx context.Context, need haven.Need) haven.NeedCheck 
 
 // missingCPU returns the model and the required features that this host cannot provide.
 func (c *Client) missingCPU(ctx context.Context, e emulator, want url.Values) ([]string, error) {
-	return call(ctx, c.leisure, "compare CPU", func(ctx context.Context, l *lv.Libvirt) ([]string, error) {
+	return call(ctx, c.slowCalls, "compare CPU", func(ctx context.Context, l *lv.Libvirt) ([]string, error) {
 		// A partial check under KVM also accepts features that only the physical CPU has.
 		physical := e.virt == "kvm" && want.Get("check") == "partial"
 		var missing []string

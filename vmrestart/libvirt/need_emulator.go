@@ -93,7 +93,7 @@ func (c *Client) emulatorSupport(ctx context.Context, e emulator, maxAge time.Du
 	if ok && time.Since(known.read) < maxAge {
 		return known, nil
 	}
-	known, err = call(ctx, c.leisure, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (emulatorSupport, error) {
+	known, err = call(ctx, c.slowCalls, "read domain capabilities", func(_ context.Context, l *lv.Libvirt) (emulatorSupport, error) {
 		text, err := l.ConnectGetDomainCapabilities(optString(e.path), optString(e.arch), optString(e.machine), optString(e.virt), 0)
 		if emulatorRefused(err) && e.machine != "" {
 			// If only the machine type is missing, HostOffers reports that, and nothing more is known.

@@ -106,7 +106,7 @@ func forwardDevices(n *libvirtxml.Network) []string {
 
 // checkFilter checks a network filter and every filter that it refers to.
 func (c *Client) checkFilter(ctx context.Context, need haven.Need) haven.NeedCheck {
-	missing, err := call(ctx, c.leisure, "read network filter", func(_ context.Context, l *lv.Libvirt) (string, error) {
+	missing, err := call(ctx, c.slowCalls, "read network filter", func(_ context.Context, l *lv.Libvirt) (string, error) {
 		queue := []string{need.Name}
 		for i := 0; i < min(len(queue), maxFilters); i++ {
 			refs, err := filterReferences(l, queue[i])

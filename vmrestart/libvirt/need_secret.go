@@ -73,7 +73,7 @@ func (c *Client) checkSecret(ctx context.Context, need haven.Need) haven.NeedChe
 		return needUnmet(what+" does not have a valid UUID", "correct the definition: virsh edit VM")
 	}
 	const define = "copy it from the VM's host: virsh secret-dumpxml there; virsh secret-define and virsh secret-set-value here"
-	s, err := call(ctx, c.leisure, "look up secret", func(_ context.Context, l *lv.Libvirt) (lv.Secret, error) {
+	s, err := call(ctx, c.slowCalls, "look up secret", func(_ context.Context, l *lv.Libvirt) (lv.Secret, error) {
 		if byUsage {
 			return l.SecretLookupByUsage(int32(secretUsageType(usageType)), usage)
 		}

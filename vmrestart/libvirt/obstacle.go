@@ -10,50 +10,49 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-func (p *Parsed) fix(reason haven.ObstacleReason, device, why string) {
+func (p *Parsed) addObstacle(reason haven.ObstacleReason, device, why string) {
 	p.Fixed = append(p.Fixed, haven.Obstacle{Reason: reason, Device: device, Why: why})
 }
 
-// obstacles collects what ties the VM to its host, besides its disks, as far as the
-// definition alone shows: devices and files that are the host's own for sure. Whether a
-// path leads to shared storage only the hosts can tell, and they are asked before a start.
+// obstacles records the devices, other than disks, that certainly tie the VM to its host. A definition
+// does not show whether a path is on shared storage; the hosts check that before a start.
 func (p *Parsed) obstacles(d *libvirtxml.DomainDeviceList) {
 	for i := range d.Hostdevs {
 		if kind, tied := hostdev(&d.Hostdevs[i]); tied {
-			p.fix(haven.ObstacleHostDevice, "hostdev "+kind, "it uses a device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "hostdev "+kind, "it uses a device of this host")
 		}
 	}
 	for i := range d.Interfaces {
 		switch s := d.Interfaces[i].Source; {
 		case s == nil:
 		case s.Hostdev != nil:
-			p.fix(haven.ObstacleHostDevice, "interface hostdev", "a network interface is a device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "interface hostdev", "a network interface is a device of this host")
 		case s.VDPA != nil:
-			p.fix(haven.ObstacleHostDevice, "interface vdpa "+s.VDPA.Device, "a network interface is a device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "interface vdpa "+s.VDPA.Device, "a network interface is a device of this host")
 		}
 	}
 	for i := range d.TPMs {
 		p.tpm = true
 		p.tpmState(d.TPMs[i].Backend)
 	}
-	p.lines(d)
+	p.charDevices(d)
 	for i := range d.Inputs {
 		switch s := d.Inputs[i].Source; {
 		case s == nil:
 		case s.Passthrough != nil:
-			p.fix(haven.ObstacleHostDevice, "input "+s.Passthrough.EVDev, "it uses an input device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "input "+s.Passthrough.EVDev, "it uses an input device of this host")
 		case s.EVDev != nil:
-			p.fix(haven.ObstacleHostDevice, "input "+s.EVDev.Dev, "it uses an input device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "input "+s.EVDev.Dev, "it uses an input device of this host")
 		}
 	}
 	for i := range d.Smartcards {
 		if d.Smartcards[i].Host != nil {
-			p.fix(haven.ObstacleHostDevice, "smartcard", "it uses the smartcard reader of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "smartcard", "it uses the smartcard reader of this host")
 		}
 	}
 	for i := range d.Memorydevs {
 		if s := d.Memorydevs[i].Source; s != nil && s.PMem != nil {
-			p.fix(haven.ObstacleHostDevice, "memory "+s.Path, "its memory is a persistent memory module of this host")
+			p.addObstacle(haven.ObstacleHostDevice, "memory "+s.Path, "its memory is a persistent memory module of this host")
 		}
 	}
 }
@@ -103,21 +102,21 @@ func (p *Parsed) tpmState(b *libvirtxml.DomainTPMBackend) {
 	switch {
 	case b == nil:
 	case b.Passthrough != nil:
-		p.fix(haven.ObstacleHostDevice, "tpm passthrough", "it uses the TPM of this host")
+		p.addObstacle(haven.ObstacleHostDevice, "tpm passthrough", "it uses the TPM of this host")
 	case b.Emulator != nil && b.Emulator.Source == nil: // with a source it may be shared
-		p.fix(haven.ObstacleTPMState, haven.EmulatedTPM, kept)
+		p.addObstacle(haven.ObstacleTPMState, haven.EmulatedTPM, kept)
 	case b.External != nil && b.External.Source != nil && b.External.Source.UNIX != nil:
-		p.fix(haven.ObstacleTPMState, "tpm external", kept)
+		p.addObstacle(haven.ObstacleTPMState, "tpm external", kept)
 	}
 }
 
-// lines looks for character devices of the host.
-func (p *Parsed) lines(d *libvirtxml.DomainDeviceList) {
+// charDevices records the host's character devices that the VM uses.
+func (p *Parsed) charDevices(d *libvirtxml.DomainDeviceList) {
 	seen := map[string]bool{} // libvirt repeats the first serial line as a console
 	check := func(kind string, s *libvirtxml.DomainChardevSource) {
 		if s != nil && s.Dev != nil && !seen[s.Dev.Path] {
 			seen[s.Dev.Path] = true
-			p.fix(haven.ObstacleHostDevice, kind+" "+s.Dev.Path, "it uses a character device of this host")
+			p.addObstacle(haven.ObstacleHostDevice, kind+" "+s.Dev.Path, "it uses a character device of this host")
 		}
 	}
 	for i := range d.Serials {
@@ -134,7 +133,7 @@ func (p *Parsed) lines(d *libvirtxml.DomainDeviceList) {
 	}
 }
 
-// commandLine looks for devices that are passed through behind libvirt's back.
+// commandLine records devices that are passed through with qemu:commandline.
 func (p *Parsed) commandLine(c *libvirtxml.DomainQEMUCommandline) {
 	if c == nil {
 		return
@@ -142,14 +141,13 @@ func (p *Parsed) commandLine(c *libvirtxml.DomainQEMUCommandline) {
 	for _, a := range c.Args {
 		for _, device := range []string{"vfio-pci", "vfio-ccw", "vfio-ap", "usb-host", "vhost-vdpa"} {
 			if strings.Contains(a.Value, device) {
-				p.fix(haven.ObstacleHostDevice, "qemu:commandline "+device, "it uses a device of this host")
+				p.addObstacle(haven.ObstacleHostDevice, "qemu:commandline "+device, "it uses a device of this host")
 			}
 		}
 	}
 }
 
-// localDisk records a disk without which the VM does not start, and which no
-// other host can have: the source itself and what it is based on.
+// localDisk records a required disk whose image or backing chain can exist only on this host.
 func (p *Parsed) localDisk(d *libvirtxml.DomainDisk, target string) {
 	if d.Source == nil || d.Source.StartupPolicy == "optional" {
 		return
@@ -161,11 +159,11 @@ func (p *Parsed) localDisk(d *libvirtxml.DomainDisk, target string) {
 		}
 	}
 	if why != "" {
-		p.fix(haven.ObstacleLocalDisk, "disk "+target, why)
+		p.addObstacle(haven.ObstacleLocalDisk, "disk "+target, why)
 	}
 }
 
-// localSource says why a disk is on this host only, or nothing.
+// localSource returns why an image can exist only on this host, or "".
 func localSource(s *libvirtxml.DomainDiskSource) string {
 	if s.DataStore != nil && s.DataStore.Source != nil {
 		if why := localSource(s.DataStore.Source); why != "" {
@@ -187,8 +185,8 @@ func localSource(s *libvirtxml.DomainDiskSource) string {
 
 var hostDrive = regexp.MustCompile(`^/dev/(shm/.*|z?ram[0-9]+|loop[0-9]+|sr[0-9]+|fd[0-9]+|cdrom)$`)
 
-// localPath knows the paths that lead to memory or drives of one host whatever
-// is mounted where. Any other path may be shared.
+// localPath returns why a path is always local, such as one in memory or on a host's own drive. It
+// returns "" for a path that may be shared.
 func localPath(path string) string {
 	m := hostDrive.FindStringSubmatch(path)
 	switch {

@@ -17,12 +17,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// capabilitiesAge is for how long machine types and CPU models are not asked for
-// again. They change with QEMU's packages. The first question has libvirtd try
-// every QEMU on the host, which takes seconds.
+// capabilitiesAge is how long machine types and CPU models are cached. They change only with QEMU's
+// packages. The first query takes seconds, because libvirtd probes every QEMU on the host.
 const capabilitiesAge = 10 * time.Minute
 
-// capabilities are what libvirtd said last of QEMU.
+// capabilities caches what libvirtd has reported about QEMU.
 type capabilities struct {
 	machines, cpus []string
 	qemu, libvirt  string
@@ -31,12 +30,12 @@ type capabilities struct {
 	read           time.Time
 }
 
-// Offers says what the host has for VMs: machine types by all their names, CPU
-// models that it can give a guest as they are, active networks of libvirt, and
-// bridges. What could not be read is nil; the error tells why.
+// Offers returns the host's capabilities: machine types with their aliases, fully usable CPU models,
+// active libvirt networks, and bridges. A list that could not be read is nil, and the error gives the
+// reason.
 func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	var o haven.HostOffers
-	networks, err := call(ctx, c.leisure, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return activeNetworks(l) })
+	networks, err := call(ctx, c.slowCalls, "list networks", func(_ context.Context, l *lv.Libvirt) ([]string, error) { return activeNetworks(l) })
 	errs := []error{failed("list networks", err)}
 	if err == nil {
 		var bridges []string
@@ -51,7 +50,7 @@ func (c *Client) Offers(ctx context.Context) (haven.HostOffers, error) {
 	return o, errors.Join(append(errs, failed("read capabilities", err))...)
 }
 
-// names sorts names and drops what comes twice, or has none. It is never nil.
+// names sorts a list, and removes duplicates and empty names. It never returns nil.
 func names(all []string) []string {
 	slices.Sort(all)
 	all = slices.Compact(append([]string{}, all...))
@@ -61,9 +60,8 @@ func names(all []string) []string {
 	return all
 }
 
-// someNames is names of what a host always has some of: with none it has not looked
-// well, and nil says that nothing is known.
-func someNames(all []string) []string {
+// namesOrNil is like names, for things that every host has. An empty list means unknown, and is returned as nil.
+func namesOrNil(all []string) []string {
 	if all = names(all); len(all) == 0 {
 		return nil
 	}
@@ -74,7 +72,7 @@ func activeNetworks(l *lv.Libvirt) ([]string, error) {
 	nets, _, err := l.ConnectListAllNetworks(1, lv.ConnectListNetworksActive)
 	var le lv.Error
 	if errors.As(err, &le) && lv.ErrorNumber(le.Code) == lv.ErrNoSupport {
-		return nil, nil // This libvirtd has no driver for networks, and so none.
+		return nil, nil // This libvirtd has no network driver, and so no networks.
 	}
 	all := make([]string, 0, len(nets))
 	for _, n := range nets {
@@ -83,12 +81,12 @@ func activeNetworks(l *lv.Libvirt) ([]string, error) {
 	return all, err
 }
 
-// capabilities asks for machine types and CPU models, unless that is not long ago.
+// capabilities returns the machine types and CPU models, from the cache if that is recent.
 func (c *Client) capabilities(ctx context.Context) (capabilities, error) {
 	return c.capabilitiesSince(ctx, capabilitiesAge)
 }
 
-// capabilitiesSince is capabilities, with a limit of its own for the age of the cache.
+// capabilitiesSince is like capabilities, with a given maximum age of the cache.
 func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (capabilities, error) {
 	c.mu.Lock()
 	known := c.caps
@@ -96,7 +94,7 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 	if !known.read.IsZero() && time.Since(known.read) < maxAge {
 		return known, nil
 	}
-	caps, err := call(ctx, c.leisure, "read capabilities", func(_ context.Context, l *lv.Libvirt) (capabilities, error) {
+	caps, err := call(ctx, c.slowCalls, "read capabilities", func(_ context.Context, l *lv.Libvirt) (capabilities, error) {
 		text, err := l.ConnectGetCapabilities()
 		if err != nil {
 			return capabilities{}, err
@@ -106,8 +104,7 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 			return capabilities{}, err
 		}
 		caps.security, caps.emulators = securityDrivers(text), map[emulator]emulatorSupport{}
-		// Without arguments it speaks of the host's own architecture, with KVM where
-		// there is KVM.
+		// Without arguments this describes the host's architecture, with KVM if available.
 		text, err = l.ConnectGetDomainCapabilities(nil, nil, nil, nil, 0)
 		if err != nil && fromLibvirt(err) {
 			return caps, nil
@@ -127,8 +124,8 @@ func (c *Client) capabilitiesSince(ctx context.Context, maxAge time.Duration) (c
 	return caps, nil
 }
 
-// version asks for a version, which libvirt tells as 1,000,000 * major + 1,000 * minor +
-// release. It is for people only, so no answer is no error.
+// version formats a version that libvirt encodes as 1,000,000 * major + 1,000 * minor + release. It is
+// only for display, so an error yields "".
 func version(ask func() (uint64, error)) string {
 	v, err := ask()
 	if err != nil || v == 0 {
@@ -157,7 +154,7 @@ func machineTypes(text string) ([]string, error) {
 			}
 		}
 	}
-	return someNames(all), nil
+	return namesOrNil(all), nil
 }
 
 // securityDrivers lists the security models in capabilities that machineTypes has accepted.
@@ -171,8 +168,8 @@ func securityDrivers(text string) []string {
 	return all
 }
 
-// cpuModels lists the CPU models that a guest can have, but those that libvirt says
-// are not usable here. It is nil when nothing is said of models.
+// cpuModels lists the CPU models, except those that libvirt marks as unusable on this host. It returns
+// nil if libvirt reports no models.
 func cpuModels(text string) ([]string, error) {
 	var caps libvirtxml.DomainCaps
 	if err := caps.Unmarshal(text); err != nil {
@@ -192,7 +189,7 @@ func cpuModels(text string) ([]string, error) {
 			}
 		}
 	}
-	return someNames(all), nil
+	return namesOrNil(all), nil
 }
 
 // tunPersist is IFF_PERSIST in a device's tun_flags.

@@ -21,11 +21,9 @@ const (
 	policyElement    = "haven"
 )
 
-// Policy reads the haven element in /domain/metadata of a definition. Found says
-// whether there is one. It is strict, because a word that is passed over would
-// be a VM that is not treated as its owner wrote: what is not known gives an
-// error that names the place. Nothing else of the definition is looked at,
-// except that it must be well-formed.
+// Policy parses the haven element in /domain/metadata of a definition; found reports whether there is
+// one. Anything unknown in it is an error that gives the location, because ignoring a typo would
+// silently change how the VM is handled. The rest of the definition only has to be well-formed.
 func Policy(definition []byte) (p haven.Policy, found bool, err error) {
 	if len(definition) > maxDefinition {
 		return haven.Policy{}, false, fmt.Errorf("read policy: %d bytes exceed libvirt's limit", len(definition))
@@ -76,9 +74,8 @@ func (r *policyReader) domain() error {
 	}
 }
 
-// children calls each for each child of the element that was just opened, until
-// it is closed. Each must read its child to its end. Text is given to text,
-// unless that is nil.
+// children reads the current element to its end. It calls each for every child element, which each
+// must consume completely. It passes character data to text, unless that is nil.
 func (r *policyReader) children(each func(xml.StartElement) error, text func(string) error) error {
 	for {
 		tok, err := r.dec.Token()
@@ -102,11 +99,11 @@ func (r *policyReader) children(each func(xml.StartElement) error, text func(str
 	}
 }
 
-// metadata looks at one element of /domain/metadata.
+// metadata handles one child of /domain/metadata.
 func (r *policyReader) metadata(e xml.StartElement) error {
 	const at = "/domain/metadata"
 	ours := strings.HasPrefix(e.Name.Space, policyNamespaces)
-	// A prefix that was never declared stands in the place of the namespace.
+	// For an undeclared prefix, encoding/xml returns the prefix as the namespace.
 	forgotten := e.Name.Local == policyElement && (e.Name.Space == "" || e.Name.Space == policyElement)
 	switch {
 	case !ours && !forgotten:
@@ -137,8 +134,8 @@ func (r *policyReader) metadata(e xml.StartElement) error {
 	return nil
 }
 
-// setting puts one attribute of the haven element into the policy. It returns
-// a policy of this field alone.
+// setting stores one attribute of the haven element in the policy. It returns a policy with only that
+// field, for validation.
 func (r *policyReader) setting(name, value string) (one haven.Policy, err error) {
 	switch name {
 	case "priority":
@@ -265,8 +262,8 @@ func startAfterSetter(a *haven.StartAfter) func(name, value string) error {
 	}
 }
 
-// attributes gives each attribute to set, and checks what comes back. An
-// attribute that is empty would say nothing, and so is refused.
+// attributes passes each attribute to set, and validates the policy that set returns. It rejects empty
+// attributes.
 func (r *policyReader) attributes(place string, e xml.StartElement, set func(name, value string) (haven.Policy, error)) error {
 	seen := map[xml.Name]bool{}
 	for _, a := range e.Attr {
@@ -310,7 +307,7 @@ func (r *policyReader) line() int {
 	return line
 }
 
-// number reads decimal digits and nothing else.
+// number parses a decimal integer without a plus sign or leading zeros.
 func number(s string) (int, error) {
 	n, err := strconv.Atoi(s)
 	if err != nil || strconv.Itoa(n) != s {

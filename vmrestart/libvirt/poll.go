@@ -12,64 +12,63 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// polled is an inventory with the signs that were read right before it.
+// polled is a cached inventory, with the change markers that were read just before it.
 type polled struct {
-	inv   haven.Inventory
-	signs signs
-	at    time.Time
+	inv           haven.Inventory
+	changeMarkers changeMarkers
+	at            time.Time
 }
 
-// signs are cheap to read, and change when an inventory does.
-type signs struct {
+// changeMarkers are values that are cheap to read, and change when the inventory does.
+type changeMarkers struct {
 	hints int
-	// active are the numbers of the active domains, sorted; each start takes a new one.
+	// active holds the sorted IDs of the active domains. Each start gets a new ID.
 	active []int32
-	// dirs is when libvirt last changed its directories. It replaces a file by another one
-	// whenever a domain's state, job or definition changes.
+	// dirs holds the modification times of libvirt's directories. libvirt replaces a file there whenever a
+	// domain's state, job or definition changes.
 	dirs [4]time.Time
 }
 
 const (
-	// stampGrain is more than the grain of a file system's clock: of two changes within
-	// it, the time of a file may tell only one.
-	stampGrain = time.Second
-	// mostActive is REMOTE_DOMAIN_LIST_MAX of libvirt's protocol.
-	mostActive = 16384
+	// mtimeResolution exceeds the resolution of file timestamps. Two changes within it may get the same time.
+	mtimeResolution = time.Second
+	// maxActiveDomains is REMOTE_DOMAIN_LIST_MAX of libvirt's protocol.
+	maxActiveDomains = 16384
 )
 
-// Poll is Inventory for who asks all the time. It repeats the last one, for reading only,
-// while libvirtd answers that the same domains are active, its files are untouched, no
-// event came, and no VM process began or ended; and for [Options.DefinitionAge] at most.
-// So long it may miss a process that was there before and has become a VM past libvirt.
-// A host's answer to the master's question whether it has a VM comes from Inventory.
+// Poll is a cheaper Inventory for periodic callers, which must not modify the result. It reuses the
+// last inventory for up to [Options.DefinitionAge] if the same domains are active, libvirt's files are
+// unchanged, no event has arrived, and no VM process has started or ended. During that time it can
+// miss an existing process that has become a VM without libvirt. So Inventory is used to confirm to
+// the master that a VM is absent.
 func (c *Client) Poll(ctx context.Context) (haven.Inventory, error) {
 	begun := time.Now()
-	now, telling := c.readSigns(ctx)
-	if last := c.polled.Load(); telling && last != nil && begun.Sub(last.at) < c.opts.DefinitionAge &&
-		now.hints == last.signs.hints && now.dirs == last.signs.dirs && slices.Equal(now.active, last.signs.active) &&
-		c.procs.still(ctx, last.inv.Processes) {
+	now, reliable := c.readMarkers(ctx)
+	if last := c.polled.Load(); reliable && last != nil && begun.Sub(last.at) < c.opts.DefinitionAge &&
+		now.hints == last.changeMarkers.hints && now.dirs == last.changeMarkers.dirs && slices.Equal(now.active, last.changeMarkers.active) &&
+		c.procs.unchanged(ctx, last.inv.Processes) {
 		return last.inv, nil
 	}
 	c.polled.Store(nil)
 	inv, err := c.readInventory(ctx)
-	if telling && inv.Complete && !slices.ContainsFunc(inv.VMs, changing) {
+	if reliable && inv.Complete && !slices.ContainsFunc(inv.VMs, changing) {
 		c.polled.Store(&polled{inv, now, begun})
 	}
 	return inv, err
 }
 
-// changing says whether a VM is on its way from one state to another, or may be.
+// changing reports whether a VM may be in transition between two states.
 func changing(vm haven.VMInfo) bool {
 	return vm.State != haven.VMShutOff && vm.State != haven.VMCrashed && !settled(&vm)
 }
 
-// settled says whether a VM that is there stays as it is until somebody does something to it.
+// settled reports whether a VM is active and in a state that does not end by itself.
 func settled(vm *haven.VMInfo) bool {
 	return vm.State == haven.VMRunning || vm.State == haven.VMPaused && vm.Standing() != haven.StandingMoving && vm.Reason != "starting-up"
 }
 
-// readSigns also says whether the next change would show in them.
-func (c *Client) readSigns(ctx context.Context) (s signs, telling bool) {
+// readMarkers reads the change markers, and reports whether they are certain to show the next change.
+func (c *Client) readMarkers(ctx context.Context) (s changeMarkers, reliable bool) {
 	c.mu.Lock()
 	s.hints = c.defsFrom
 	c.mu.Unlock()
@@ -77,15 +76,15 @@ func (c *Client) readSigns(ctx context.Context) (s signs, telling bool) {
 		if info, err := os.Stat(dir); err == nil {
 			s.dirs[i] = info.ModTime()
 		}
-		if time.Since(s.dirs[i]).Abs() < stampGrain {
+		if time.Since(s.dirs[i]).Abs() < mtimeResolution {
 			return s, false
 		}
 	}
-	if s.dirs[0].IsZero() || s.dirs[1].IsZero() { // The others are made when they are needed.
+	if s.dirs[0].IsZero() || s.dirs[1].IsZero() { // libvirt creates the other two on demand.
 		return s, false
 	}
 	active, err := call(ctx, c.inventory, "list active domains", func(_ context.Context, l *lv.Libvirt) ([]int32, error) {
-		return l.ConnectListDomains(mostActive)
+		return l.ConnectListDomains(maxActiveDomains)
 	})
 	slices.Sort(active)
 	s.active = active

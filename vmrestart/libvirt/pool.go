@@ -14,12 +14,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// pool is a fixed number of connections. Each carries one call at a time, so
-// the pool's size bounds what Haven costs a libvirtd that does not answer.
+// pool is a fixed number of connections. Each carries one call at a time, so the pool's size limits
+// how many workers of a hung libvirtd it can block.
 type pool struct {
 	name string
 	opts *Options
-	hold time.Duration // how long a call may keep its connection after all
+	hold time.Duration // how long a call may keep its connection
 
 	base   context.Context // ends when the client is closed
 	free   chan *link
@@ -27,26 +27,25 @@ type pool struct {
 
 	mu    sync.Mutex
 	live  map[*session]struct{}
-	calls map[string]time.Time // begun and not ended, by what they do
+	calls map[string]time.Time // start times of the pending calls, by operation
 }
 
-// link is one place for a connection. It is owned by whoever took it from free.
+// link is a slot for one connection. It belongs to the goroutine that took it from pool.free.
 type link struct {
 	s       *session
 	retryAt time.Time
 	delay   time.Duration
 }
 
-// Between failed connection attempts of one link. A libvirtd that is down is
-// asked again soon, and one that hangs is not flooded: its attempts last
-// Options.ConnectLimit each.
+// The range of the backoff between failed connection attempts of one link. It can be short without
+// flooding a hung libvirtd, because each attempt then lasts Options.ConnectLimit.
 const (
 	firstRetry = 100 * time.Millisecond
 	lastRetry  = 2 * time.Second
 )
 
-// abandonAfter is how long past its hold limit, when its connection was closed,
-// a call is waited for before its place is given to a new connection.
+// abandonAfter is how long a call may take to return after its connection was closed at the hold
+// limit. After that its slot is reused anyway.
 const abandonAfter = 5 * time.Second
 
 func newPool(base context.Context, name string, opts *Options, size int, hold time.Duration) *pool {
@@ -62,17 +61,16 @@ func newPool(base context.Context, name string, opts *Options, size int, hold ti
 	return p
 }
 
-// errTimeout is what a caller gets that left before its call ended.
+// errTimeout is returned if the caller's context ends before its call does.
 var errTimeout = errors.New("no answer yet")
 
-// call runs fn with a connection of the pool. It returns at the latest when ctx
-// ends, with an error that is errTimeout; fn may then still be running and must
-// look at its context between calls. Its result is lost, but for a log line.
+// call runs fn on a connection of the pool. If ctx ends first, it returns errTimeout. fn may then
+// still be running, and must check its context between requests. Its result is only logged.
 func call[T any](ctx context.Context, p *pool, op string, fn func(context.Context, *lv.Libvirt) (T, error)) (T, error) {
 	return callThen(ctx, p, op, fn, func() {})
 }
 
-// callThen is call, and runs ended when fn has returned or will never run.
+// callThen is like call, and calls ended once fn has returned or is certain not to run.
 func callThen[T any](ctx context.Context, p *pool, op string, fn func(context.Context, *lv.Libvirt) (T, error), ended func()) (T, error) {
 	type answer struct {
 		value T
@@ -87,12 +85,12 @@ func callThen[T any](ctx context.Context, p *pool, op string, fn func(context.Co
 	begun := time.Now()
 	answers := make(chan answer, 1)
 	var left atomic.Bool
-	flies := p.fly(&left, k, op, func(s *session, err error) error {
+	flies := p.startCall(&left, k, op, func(s *session, err error) error {
 		a := answer{err: err}
 		if err == nil {
 			a.value, a.err = fn(ctx, s.l)
 		}
-		ended() // first: who has the answer may ask the next question
+		ended() // before the result is sent, because the caller may call again at once
 		answers <- a
 		return a.err
 	})
@@ -108,14 +106,14 @@ func callThen[T any](ctx context.Context, p *pool, op string, fn func(context.Co
 	}
 	left.Store(true)
 	select {
-	case a := <-answers: // Both were ready: an answer is worth more than a timeout.
+	case a := <-answers: // If both are ready, prefer the result to the timeout.
 		return a.value, a.err
 	default:
 	}
 	return none, fmt.Errorf("%w: libvirtd (%s) was asked %v ago", errTimeout, p.name, time.Since(begun).Round(time.Millisecond))
 }
 
-// take waits for a free place until ctx ends.
+// take waits for a free slot until ctx ends.
 func (p *pool) take(ctx context.Context, op string) (*link, error) {
 	if p.base.Err() != nil {
 		return nil, fmt.Errorf("%w: the client is closed", haven.ErrUnavailable)
@@ -137,10 +135,10 @@ func (p *pool) take(ctx context.Context, op string) (*link, error) {
 	}
 }
 
-// fly starts the goroutine that owns the link until the call has ended. It
-// reports whether it did. run gets the session, or why there is none; left is
-// set by a caller who does not wait any more.
-func (p *pool) fly(left *atomic.Bool, k *link, op string, run func(*session, error) error) bool {
+// startCall starts the goroutine that owns the link for the duration of a call. It returns false if
+// the client is closed. run gets the session or the connection error. The caller sets left when it
+// stops waiting.
+func (p *pool) startCall(left *atomic.Bool, k *link, op string, run func(*session, error) error) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.base.Err() != nil {
@@ -156,14 +154,14 @@ func (p *pool) fly(left *atomic.Bool, k *link, op string, run func(*session, err
 		} else {
 			err = p.guarded(k, run)
 		}
-		p.landed(left.Load(), op, begun, err)
+		p.finishCall(left.Load(), op, begun, err)
 		p.free <- k
 	})
 	return true
 }
 
-// guarded runs the call, closes its connection at the hold limit, and leaves a
-// call behind that does not end even then.
+// guarded runs a call, and closes its connection at the hold limit. It abandons a call that does not
+// return even then.
 func (p *pool) guarded(k *link, run func(*session, error) error) error {
 	s := k.s
 	done := make(chan error, 1)
@@ -205,7 +203,7 @@ func (p *pool) ensure(k *link) error {
 	p.live[s] = struct{}{}
 	p.mu.Unlock()
 	if p.base.Err() != nil {
-		s.close() // Closing the client may not have seen this one.
+		s.close() // Close may have missed this new session.
 	}
 	return nil
 }
@@ -221,8 +219,8 @@ func (p *pool) drop(k *link) {
 	k.s = nil
 }
 
-// landed forgets a call, and tells of one whose caller has left.
-func (p *pool) landed(late bool, op string, begun time.Time, err error) {
+// finishCall removes a call from the pending ones, and logs it if its caller had stopped waiting.
+func (p *pool) finishCall(late bool, op string, begun time.Time, err error) {
 	p.mu.Lock()
 	if p.calls[op].Equal(begun) {
 		delete(p.calls, op)

@@ -19,29 +19,28 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// scanner finds VM processes in the process table. Reading a process's command
-// line can hang as its memory hangs, so scans run in a goroutine of their own,
-// one at a time: a stuck one costs one thread, however often it is asked for.
+// scanner finds VM processes in /proc. Reading a command line blocks if the process's memory is stuck.
+// So scans run in their own goroutine, one at a time, and can block at most one thread.
 type scanner struct {
 	root string
 	slot chan struct{}
-	last processTable // whoever has the slot has it
+	last processTable // guarded by slot
 }
 
 // processTable is what a scan found.
 type processTable struct {
 	vms map[int]haven.VMID
-	ids []haven.VMID // the same, sorted, each once
-	// all are the processes that were looked into; nil when some could not be.
+	ids []haven.VMID // the same VMs, sorted and without duplicates
+	// all holds the PIDs that were examined. It is nil if the scan was incomplete.
 	all map[int]bool
 }
 
 func newScanner(root string) *scanner { return &scanner{root: root, slot: make(chan struct{}, 1)} }
 
-// scan returns the UUIDs of all VM processes, sorted, each once. The scan began
-// after the call did. An error means that the list may miss some.
+// scan returns the sorted, unique UUIDs of all VM processes, from a scan that begins after the call.
+// With an error the list may be incomplete.
 func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
-	return s.inTurn(ctx, func() ([]haven.VMID, error) {
+	return s.runExclusive(ctx, func() ([]haven.VMID, error) {
 		s.last.all = nil
 		pids, err := listProcesses(s.root)
 		if err != nil {
@@ -52,7 +51,7 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 		if err != nil {
 			return s.last.ids, err
 		}
-		if !slices.Contains(pids, 1) { // There is always a first one. Who does not see it does not see all others.
+		if !slices.Contains(pids, 1) { // PID 1 always exists. If it is hidden, so are other processes.
 			return s.last.ids, fmt.Errorf("read process table: %s hides processes from this one (hidepid); it needs CAP_SYS_PTRACE", s.root)
 		}
 		s.last.all = make(map[int]bool, len(pids))
@@ -65,10 +64,10 @@ func (s *scanner) scan(ctx context.Context) ([]haven.VMID, error) {
 
 var errChanged = errors.New("the set of VM processes changed during the scan")
 
-// still says whether the last scan found these VMs, their processes are there, and none of
-// those that began since is a VM's. Only they are looked into.
-func (s *scanner) still(ctx context.Context, ids []haven.VMID) bool {
-	last, err := s.inTurn(ctx, func() ([]haven.VMID, error) {
+// unchanged reports whether the last scan found exactly these VMs, their processes still exist, and no
+// new process is a VM. It examines only the new processes.
+func (s *scanner) unchanged(ctx context.Context, ids []haven.VMID) bool {
+	last, err := s.runExclusive(ctx, func() ([]haven.VMID, error) {
 		pids, err := listProcesses(s.root)
 		if err != nil || s.last.all == nil {
 			return nil, errChanged
@@ -88,8 +87,8 @@ func (s *scanner) still(ctx context.Context, ids []haven.VMID) bool {
 	return err == nil && slices.Equal(last, ids)
 }
 
-// inTurn reads when nobody else does, and returns when the context ends at the latest.
-func (s *scanner) inTurn(ctx context.Context, read func() ([]haven.VMID, error)) ([]haven.VMID, error) {
+// runExclusive runs read while holding the slot. It returns when ctx ends, even if read is blocked.
+func (s *scanner) runExclusive(ctx context.Context, read func() ([]haven.VMID, error)) ([]haven.VMID, error) {
 	type answer struct {
 		ids []haven.VMID
 		err error
@@ -113,7 +112,7 @@ func (s *scanner) inTurn(ctx context.Context, read func() ([]haven.VMID, error))
 	}
 }
 
-// listProcesses returns the numbers of all processes, of which there is one at least.
+// listProcesses returns all PIDs. An empty list is an error.
 func listProcesses(root string) ([]int, error) {
 	dir, err := os.Open(root)
 	if err != nil {
@@ -136,10 +135,10 @@ func listProcesses(root string) ([]int, error) {
 	return pids, nil
 }
 
-// vmProcesses finds out which of some processes is of which VM. A process that
-// ends meanwhile is not there; one that cannot be looked into makes the table incomplete.
-// One that is ending is of the VM that it was of before.
-func vmProcesses(ctx context.Context, root string, pids []int, before map[int]haven.VMID) (found map[int]haven.VMID, blind error) {
+// vmProcesses maps the PIDs of VM processes to their VMs. It skips a process that has vanished, and
+// returns an error with the partial result if one cannot be read. An exiting process keeps the VM that
+// it has in before.
+func vmProcesses(ctx context.Context, root string, pids []int, before map[int]haven.VMID) (found map[int]haven.VMID, incomplete error) {
 	found = map[int]haven.VMID{}
 	if len(pids) == 0 {
 		return found, nil
@@ -148,8 +147,8 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 	for _, pid := range pids {
 		dir := filepath.Join(root, strconv.Itoa(pid))
 		id, err := vmOf(dir, buf)
-		for n := 0; mayBeVM(err) && before[pid] == "" && n < looksAgain; n++ {
-			sleep.For(ctx, lookAgainAfter<<n)
+		for n := 0; mayBeVM(err) && before[pid] == "" && n < maxRereads; n++ {
+			sleep.For(ctx, firstRereadDelay<<n)
 			id, err = vmOf(dir, buf)
 		}
 		if ending := (*endingError)(nil); errors.As(err, &ending) {
@@ -159,25 +158,25 @@ func vmProcesses(ctx context.Context, root string, pids []int, before map[int]ha
 		}
 		switch {
 		case err != nil && !vanished(err):
-			blind = fmt.Errorf("read process table: %w", err)
+			incomplete = fmt.Errorf("read process table: %w", err)
 		case id != "":
 			found[pid] = id
 		}
 	}
-	return found, blind
+	return found, incomplete
 }
 
-// endingError is returned for a process that gave up its memory, its command line with
-// it, and still waits for something: a killed QEMU does so for writes that it handed to
-// the kernel (aio='native'), for as long as the storage hangs.
+// endingError is returned for an exiting process that has released its memory, and so has no command
+// line, but is still blocked. A killed QEMU waits like this for its pending writes (aio='native')
+// while the storage hangs.
 type endingError struct{ name string }
 
 func (e *endingError) Error() string {
 	return fmt.Sprintf("a %s process is exiting but blocked on I/O; it may belong to a VM", e.name)
 }
 
-// mayBeVM says whether err is that of an ending process which has the name of an emulator,
-// not of another of QEMU's programs.
+// mayBeVM reports whether err is about an exiting process that is named like an emulator, rather than
+// a tool such as qemu-img.
 func mayBeVM(err error) bool {
 	var e *endingError
 	return errors.As(err, &e) && slices.ContainsFunc([]string{"qemu-system-", "qemu-kvm", "kvm", "qemu:"}, func(name string) bool {
@@ -185,24 +184,22 @@ func mayBeVM(err error) bool {
 	})
 }
 
-// A process that has just begun has no command line for a moment, and one that ends in
-// good order has none for a little longer. Such a one is looked at again, after pauses that
-// double: on a busy host a moment is long.
+// A process briefly has no command line when it starts, and when it exits normally. It is then read
+// again after delays that double, because this can take a while on a busy host.
 const (
-	looksAgain     = 5
-	lookAgainAfter = 2 * time.Millisecond
+	maxRereads       = 5
+	firstRereadDelay = 2 * time.Millisecond
 )
 
-// vmOf returns the UUID on the command line of a process, or "". A killed QEMU
-// whose first thread is gone has an empty command line while another of its
-// threads may still sit in the kernel with a write in flight; such a process is
-// looked at thread by thread. Kernel threads and zombies have none either.
+// vmOf returns the UUID on a process's command line, or "". If the main thread is dead, it examines
+// the others: a killed QEMU may still have a thread in the kernel with a write in flight. Kernel
+// threads and zombies have no command line either.
 func vmOf(dir string, buf []byte) (haven.VMID, error) {
 	first, err := readThread(dir, buf)
 	if err != nil || first.state != threadDead {
 		return first.vm, errors.Join(err, first.ending(first.name))
 	}
-	// Linux counts the threads in the links of this directory, above the usual two.
+	// The link count of this directory is the number of threads plus two.
 	var task syscall.Stat_t
 	if err := syscall.Stat(filepath.Join(dir, "task"), &task); err == nil && task.Nlink == 3 {
 		return "", nil
@@ -223,22 +220,22 @@ func vmOf(dir string, buf []byte) (haven.VMID, error) {
 	return "", nil
 }
 
-// thread is what the process table says of one.
+// thread is the information in /proc about one thread.
 type thread struct {
 	vm    haven.VMID // on the command line, which all threads of a process share
 	state threadState
-	name  string // as the kernel has it, at most 15 characters; empty if there was no need to know
+	name  string // the kernel's name, at most 15 characters; read only when needed
 }
 
 type threadState int
 
 const (
 	threadLives threadState = iota
-	threadEnds              // without memory already; it still waits for something
-	threadDead              // others of its process may live
+	threadEnds              // exiting: it has released its memory, but is still blocked
+	threadDead              // other threads of its process may still run
 )
 
-// ending is the error for a thread that ends, in a process of this name.
+// ending returns an endingError with the process's name if the thread is exiting, and otherwise nil.
 func (t thread) ending(process string) error {
 	if t.state != threadEnds {
 		return nil
@@ -280,13 +277,12 @@ func readThread(dir string, buf []byte) (thread, error) {
 // kernelThread is PF_KTHREAD of Linux.
 const kernelThread = 0x00200000
 
-// commandLine is room for the command line of a VM with some hundred devices.
+// commandLine is a buffer size that holds the command line of a VM with a few hundred devices.
 const commandLine = 64 << 10
 
-// readLine reads a file into buf, or into more if that is too small. A process table
-// has hundreds of them and is read all the time: os.ReadFile takes four times as long,
-// because it begins with little room and looks at the memory of the process again for
-// each piece.
+// readLine reads a file into buf, which it grows if necessary. Scans read hundreds of command lines,
+// and os.ReadFile would take four times as long: it starts with a small buffer, and each read accesses
+// the process's memory again.
 func readLine(path string, buf []byte) ([]byte, error) {
 	fd, err := ignoringEINTR(func() (int, error) { return syscall.Open(path, syscall.O_RDONLY|syscall.O_CLOEXEC, 0) })
 	if err != nil {
@@ -316,9 +312,8 @@ func ignoringEINTR(f func() (int, error)) (int, error) {
 	}
 }
 
-// uuidArgument finds the argument after -uuid in a command line of arguments
-// that end with NUL. Any program with such an argument counts: a wrong yes only
-// holds a start back.
+// uuidArgument returns the argument after -uuid in a NUL-separated command line. It accepts any
+// program, because a false match only holds back a start.
 func uuidArgument(line []byte) haven.VMID {
 	var arg []byte
 	for more := true; more; {
@@ -334,7 +329,7 @@ func uuidArgument(line []byte) haven.VMID {
 	return ""
 }
 
-// vanished says whether a process was gone before it was read.
+// vanished reports whether an error means that the process no longer exists.
 func vanished(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH)
 }

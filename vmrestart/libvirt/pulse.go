@@ -30,13 +30,13 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 	})
 	var le lv.Error
 	switch errors.As(err, &le); {
-	case err == nil, lv.ErrorNumber(le.Code) == lv.ErrAgentCommandFailed: // It answered that it may not.
+	case err == nil, lv.ErrorNumber(le.Code) == lv.ErrAgentCommandFailed: // An agent that refuses the command is alive.
 		return haven.Yes, nil
 	case lv.ErrorNumber(le.Code) != lv.ErrAgentUnresponsive:
 		return haven.Unknown, err
 	}
 	const op = "see whether a guest agent is there"
-	xml, xmlErr := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+	xml, xmlErr := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
 		d, err := lookup(l, id)
 		if err != nil {
 			return "", err
@@ -60,17 +60,16 @@ func (c *Client) Heartbeat(ctx context.Context, id haven.VMID) (haven.Tri, error
 	return haven.Unknown, err
 }
 
-// Activity counts the requests of the guest to its disks, and the packets that it sent
-// to its networks. What it receives is not counted: a guest that hangs is still sent
-// broadcasts. Networks whose packets pass the host by are not seen.
+// Activity returns the sum of a guest's disk requests and sent packets. Received packets do not count,
+// because a hung guest still gets broadcasts. Traffic that bypasses the host's kernel is not seen.
 func (c *Client) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 	const op = "read activity"
-	n, err := call(ctx, c.leisure, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (uint64, error) {
+	n, err := call(ctx, c.slowCalls, op+" of "+string(id), func(_ context.Context, l *lv.Libvirt) (uint64, error) {
 		d, err := lookup(l, id)
 		if err != nil {
 			return 0, err
 		}
-		// Without waiting for a job that has the VM: then the disks' numbers are missing.
+		// Do not wait for a job that holds the VM. The disk counters are missing in that case.
 		all, err := l.ConnectGetAllDomainStats([]lv.Domain{d}, uint32(lv.DomainStatsBlock|lv.DomainStatsInterface), uint32(lv.ConnectGetAllDomainsStatsNowait))
 		if err != nil {
 			return 0, err

@@ -33,7 +33,7 @@ func (c *Client) guestCPU(ctx context.Context, id haven.VMID) ([]haven.Need, err
 	}
 	passthrough := live.CPU.Mode == "host-passthrough" || live.CPU.Mode == "maximum"
 	const op = "read the guest's CPU"
-	needs, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) ([]haven.Need, error) {
+	needs, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) ([]haven.Need, error) {
 		host, err := readHostCPU(l, e)
 		if err != nil {
 			return nil, err
@@ -75,7 +75,7 @@ func (c *Client) checkGuestCPU(ctx context.Context, need haven.Need) haven.NeedC
 	if !ok {
 		return needTooNew(need)
 	}
-	host, err := call(ctx, c.leisure, "compare CPU", func(_ context.Context, l *lv.Libvirt) (hostCPU, error) { return readHostCPU(l, e) })
+	host, err := call(ctx, c.slowCalls, "compare CPU", func(_ context.Context, l *lv.Libvirt) (hostCPU, error) { return readHostCPU(l, e) })
 	if err != nil {
 		return emulatorFailed(e, err)
 	}

@@ -75,7 +75,7 @@ func (n Needs) OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, err
 // migratableDefinition returns the definition that a migration sends to its target.
 func (c *Client) migratableDefinition(ctx context.Context, id haven.VMID) (string, error) {
 	const op = "read live definition"
-	xml, err := call(ctx, c.leisure, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
+	xml, err := call(ctx, c.slowCalls, op, func(_ context.Context, l *lv.Libvirt) (string, error) {
 		d, err := lookup(l, id)
 		if err != nil {
 			return "", err

@@ -15,11 +15,11 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// StartOptions are what a start may do besides.
+// StartOptions are the options of [Client.Start].
 type StartOptions struct {
-	// AsideDir is where a managed-save image is put, so that the VM boots; it is
-	// kept, see SetAside. Empty: such a VM is not started. A definition that the start
-	// replaces is saved there too.
+	// AsideDir is where a start saves a managed-save image, so that the VM boots instead of resuming, and
+	// any definition that it replaces; see SetAside. If it is empty, a VM with such an image is not
+	// started.
 	AsideDir string
 }
 
@@ -40,8 +40,8 @@ func (c *Client) Define(ctx context.Context, xml []byte) error {
 	return changed(op, sent, err)
 }
 
-// Keep makes a definition of an active VM that has none, as
-// the VM is now. It is for a VM that a migration brought without its definition.
+// Keep makes a transient VM persistent, with its current definition. It is for a VM that was migrated
+// here without its persistent definition.
 func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 	const op = "define active VM"
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
@@ -63,8 +63,8 @@ func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 	return changed(op, sent, err)
 }
 
-// SetAutostart says whether libvirtd starts the VM by itself when the host boots. That
-// it does not is on disk when this returns: libvirtd leaves that to the file system.
+// SetAutostart sets whether libvirtd starts the VM when the host boots. Turning it off is synced to
+// disk, which libvirtd itself does not do.
 func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error {
 	op := "disable autostart"
 	flag := int32(0)
@@ -87,9 +87,9 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 	return changed(op, sent, err)
 }
 
-// Destroy ends the VM at once, as pulling its plug would. Its success does not
-// prove the VM gone: on hung storage a write of it may still be in flight. Ask
-// Gone. If another VM may use its disks, call DestroyCopy instead.
+// Destroy powers the VM off at once. Success does not prove that it is gone, because a write may still
+// be in flight on hung storage; use Gone for that. If another VM may use its disks, call DestroyCopy
+// instead.
 func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 	const op = "destroy VM"
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
@@ -102,16 +102,15 @@ func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 	return changed(op, sent, err)
 }
 
-// Start stores the definition, if the host has another one or none, and starts
-// the VM. xml must be the definition of id, and is used as it is. Live changes that it
-// records are for this boot only; see [Persistent].
+// Start stores the definition, unless the host already has it, and starts the VM. xml must be the
+// definition of id, and is used unchanged. Live changes that it records are for this boot only; see
+// [Persistent].
 //
-// When it returns nil the VM runs. A definite error (see the sentinels) means
-// that libvirt's attempt has ended; whether the VM is gone after it is to be
-// asked of Gone. ErrOutcomeUnknown means that the VM may run, or may start
-// running much later: only the inventory, or the end of the host, tells. While
-// such a start has not ended, Start of the same VM returns the same again.
-// Errors that are haven.ErrUnavailable mean that no start was attempted.
+// If Start returns nil, the VM runs. A definite error (see the sentinels) means that libvirt's attempt
+// has ended; use Gone to confirm that nothing is left of it. ErrOutcomeUnknown means that the VM may
+// be running, or may start much later, until the inventory shows the result or the host is off. While
+// such a start is pending, further starts of the VM return the same error. haven.ErrUnavailable means
+// that no start was attempted.
 func (c *Client) Start(ctx context.Context, id haven.VMID, xml []byte, o StartOptions) error {
 	_, err := c.startWith(ctx, id, xml, o, nil)
 	return err
@@ -160,7 +159,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	}
 	var notes []string // Read only after the call has succeeded, and so has ended.
 	sent, err := c.change(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
-		mine := false // From send on, this goroutine gives the claim back.
+		mine := false // Once send has succeeded, this goroutine must release the claim.
 		defer func() {
 			if mine {
 				c.release(id)
@@ -298,7 +297,7 @@ func bootCopy(l *lv.Libvirt, d lv.Domain, stored, adapted string, saved bool) er
 	return err
 }
 
-// startResult gives the error of a request to start its kind.
+// startResult classifies the error of a start request.
 func startResult(l *lv.Libvirt, d lv.Domain, err error) error {
 	const op = "start VM"
 	if !answered(err) {
@@ -308,8 +307,8 @@ func startResult(l *lv.Libvirt, d lv.Domain, err error) error {
 	if errors.Is(kind, ErrAlreadyRunning) {
 		return &Error{Op: op, Kind: kind, Err: err}
 	}
-	// An error is libvirt's word that it failed, but a daemon in between may
-	// have lost the one that does the work. The state must agree.
+	// The error may come from a proxy that has lost the daemon behind it, so confirm the failure by the
+	// domain's state.
 	state, reason, stateErr := l.DomainGetState(d, 0)
 	if stateErr == nil {
 		if s, _ := stateOf(lv.DomainState(state), reason, false); !s.Present() {
@@ -378,17 +377,16 @@ func (c *Client) release(id haven.VMID) {
 	delete(c.starting, id)
 }
 
-// The stages of a call that changes something. Exactly one of the two sides
-// leaves the first stage: the call by sending, or its caller by giving up.
+// The stages of a modifying call. It leaves stageOpen exactly once: either the request is sent, or the
+// caller gives up.
 const (
 	stageOpen int32 = iota
 	stageSent
 	stageGivenUp
 )
 
-// change runs a call that changes something. The call asks send right before
-// the request that matters; false means that its caller has left, and then
-// nothing may be sent. It reports whether the request may have been sent.
+// change runs a modifying call, and reports whether its request may have been sent. fn must call send
+// right before that request. If send returns false, the caller has given up, and fn must not send it.
 func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Context, l *lv.Libvirt, send func() bool) error) (sent bool, err error) {
 	var stage atomic.Int32
 	send := func() bool { return stage.CompareAndSwap(stageOpen, stageSent) }
@@ -398,7 +396,8 @@ func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Cont
 	return !stage.CompareAndSwap(stageOpen, stageGivenUp), err
 }
 
-// changed gives an error of a call that changes something its kind.
+// changed classifies the error of a modifying call. A request that was sent but not answered yields
+// ErrOutcomeUnknown.
 func changed(op string, sent bool, err error) error {
 	var done *Error
 	if err == nil || errors.As(err, &done) || fromLibvirt(err) || !sent {

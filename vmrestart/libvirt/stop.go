@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Shutdown asks the VM's guest to shut down. That it was asked is all that
-// success says. A VM that is not active, or not there, is success.
+// Shutdown asks the guest to shut down, and does not wait for it. It succeeds if the VM is inactive or
+// does not exist.
 func (c *Client) Shutdown(ctx context.Context, id haven.VMID) error {
 	const op = "shut down VM"
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {
@@ -22,9 +22,8 @@ func (c *Client) Shutdown(ctx context.Context, id haven.VMID) error {
 	return changed(op, sent, err)
 }
 
-// Stop asks the VM's guest to shut down, when graceful, or ends the VM at once. A
-// VM that is not active, or not there, is success. What is gone, Gone and the
-// inventory tell.
+// Stop asks the guest to shut down if graceful is set, and otherwise destroys the VM. It succeeds if
+// the VM is inactive or does not exist. Use Gone or the inventory to confirm that it has stopped.
 func (h Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) error {
 	if graceful {
 		return h.Shutdown(ctx, id)
@@ -40,7 +39,7 @@ func (h Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) erro
 	return changed(op, sent, err)
 }
 
-// activeDomain finds an active domain; nil when it is not there, or not active.
+// activeDomain looks up a domain. It returns nil if the domain is inactive or does not exist.
 func activeDomain(l *lv.Libvirt, id haven.VMID) (*lv.Domain, error) {
 	d, err := lookup(l, id)
 	if lv.IsNotFound(err) {

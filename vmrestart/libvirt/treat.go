@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Reset resets a VM as its reset button would, and lets it run when it was paused. One
-// that is not active is haven.ErrNotFound.
+// Reset performs a hard reset of a VM, and resumes it if it was paused. It returns haven.ErrNotFound
+// if the VM is not active.
 func (c *Client) Reset(ctx context.Context, id haven.VMID) error {
 	const op = "reset VM"
 	sent, err := c.change(ctx, op, func(_ context.Context, l *lv.Libvirt, send func() bool) error {

@@ -14,20 +14,18 @@ import (
 )
 
 const (
-	// volumesWithin is how long the paths of volumes are waited for: whoever fetches a
-	// definition waits with them.
-	volumesWithin = time.Second
-	// volumesAgain is how long nothing more is asked after a question without an answer.
-	// A pool whose storage hangs keeps a worker of libvirtd busy for each (P8).
-	volumesAgain = 10 * time.Minute
+	// volumePathTimeout bounds VolumePaths. It is short because it delays the fetching of a definition.
+	volumePathTimeout = time.Second
+	// storageQueryBackoff is how long storage queries are suspended after one went unanswered. Each query
+	// to a hung pool blocks a worker of libvirtd (P8).
+	storageQueryBackoff = 10 * time.Minute
 )
 
-// VolumePaths returns where volumes of this host's storage pools are. Those of pools that
-// are no part of the file system, such as RBD, have no path and are left out. So is one
-// that does not exist: its VM does not start anywhere.
+// VolumePaths returns the paths of volumes in this host's storage pools. It omits volumes without a
+// path, such as those on RBD, and missing volumes, whose VM cannot start anywhere.
 func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, error) {
 	const op = "find volumes"
-	ctx, cancel := context.WithTimeout(ctx, volumesWithin)
+	ctx, cancel := context.WithTimeout(ctx, volumePathTimeout)
 	defer cancel()
 	paths, err := askStorage(ctx, c, op, func(l *lv.Libvirt) ([]string, error) {
 		var all []string
@@ -50,7 +48,7 @@ func (c *Client) VolumePaths(ctx context.Context, volumes []Volume) ([]string, e
 
 // askStorage runs a query of libvirt's storage driver. After a query that is still
 // unanswered when its caller leaves, further ones fail at once: until the answer
-// arrives, or for volumesAgain.
+// arrives, or for storageQueryBackoff.
 func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Libvirt) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
@@ -60,7 +58,7 @@ func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Li
 		return none, &Error{Op: op, Kind: haven.ErrUnavailable, Err: errors.New("the storage driver has not answered an earlier query")}
 	}
 	var waiting, blocked bool // guarded by c.mu
-	value, err := call(ctx, c.leisure, op, func(ctx context.Context, l *lv.Libvirt) (T, error) {
+	value, err := call(ctx, c.slowCalls, op, func(ctx context.Context, l *lv.Libvirt) (T, error) {
 		begun := time.Now()
 		c.mu.Lock()
 		waiting = ctx.Err() == nil
@@ -81,7 +79,7 @@ func askStorage[T any](ctx context.Context, c *Client, op string, fn func(*lv.Li
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if waiting {
-		blocked, c.volumesAt = true, time.Now().Add(volumesAgain)
+		blocked, c.volumesAt = true, time.Now().Add(storageQueryBackoff)
 	}
 	return value, err
 }

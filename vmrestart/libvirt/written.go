@@ -8,21 +8,19 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Written is a place that a VM may write to as long as it runs.
+// Written is a disk image that a running VM may write to.
 type Written struct {
-	// Path is that of a file or block device on the host; empty when there is none.
+	// Path is the file or block device on the host, if any.
 	Path string
-	// Layer says that it is a lower layer of a chain, which is written only while
-	// layers are merged.
+	// Layer is set for a backing image, which is written only while layers are merged.
 	Layer bool
-	// Blind says why a neighbour cannot see writes to it, such as for a disk on
-	// the network; empty for a file.
+	// Blind is why other hosts cannot observe writes to the image, as for a network disk. It is empty for a file.
 	Blind string
 }
 
-// WrittenBy lists the places that a VM may write to, by its definition. Disks that
-// are read only, CD and floppy drives, and disks that several VMs share are left
-// out: that they are still, or not, says nothing of this VM.
+// WrittenBy lists the images that a VM may write to, according to its definition. It omits read-only
+// and shareable disks and CD and floppy drives, because their activity does not show whether this VM
+// is alive.
 func WrittenBy(xml []byte) (haven.VMID, []Written, error) {
 	if len(xml) > maxDefinition {
 		return "", nil, fmt.Errorf("parse definition: %d bytes exceed libvirt's limit", len(xml))

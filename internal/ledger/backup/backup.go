@@ -1,5 +1,5 @@
-// Package backup is the form of a saved ledger: one line that describes it, for people
-// and for checks, and the ledger behind it.
+// Package backup reads and writes ledger backups. A backup is one line of JSON, the [Header], followed
+// by a snapshot of the ledger.
 package backup
 
 import (
@@ -15,13 +15,13 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Version is raised when the form changes.
+// Version is the version of the file format.
 const Version = 1
 
 // maxHeader bounds the first line.
 const maxHeader = 4 << 10
 
-// ErrBad is returned when a file is no backup, or is damaged.
+// ErrBad is returned for a file that is not a backup, or is damaged.
 var ErrBad = errors.New("not a whole backup of a ledger")
 
 // Header is the first line, in JSON.
@@ -29,21 +29,21 @@ type Header struct {
 	Version    int    `json:"version"`
 	Cluster    string `json:"cluster"`
 	Generation uint64 `json:"generation"`
-	// Index and Term are those of the log entry up to which the ledger goes.
+	// Index and Term identify the last log entry that the snapshot includes.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// Hosts and VMs count what is in it.
+	// Hosts and VMs are the numbers of hosts and VMs in the snapshot.
 	Hosts int `json:"hosts"`
 	VMs   int `json:"vms"`
-	// TakenAt and TakenBy are for people.
+	// TakenAt and TakenBy are informational.
 	TakenAt time.Time    `json:"taken_at"`
 	TakenBy haven.HostID `json:"taken_by"`
-	Size    int          `json:"size"` // of the ledger, in octets
-	// SHA256 is, in hex, of the line without it and of the ledger.
+	Size    int          `json:"size"` // of the snapshot, in bytes
+	// SHA256 is a checksum in hex. It covers the other header fields and the snapshot.
 	SHA256 string `json:"sha256"`
 }
 
-// Write puts a ledger behind its description. Version, size and checksum are made here.
+// Write returns a backup of a snapshot. It fills in the header's version, size and checksum.
 func Write(h Header, ledger []byte) ([]byte, error) {
 	h.Version, h.Size, h.TakenAt = Version, len(ledger), h.TakenAt.UTC().Round(time.Second)
 	var err error
@@ -57,7 +57,7 @@ func Write(h Header, ledger []byte) ([]byte, error) {
 	return append(append(line, '\n'), ledger...), nil
 }
 
-// Read takes apart what Write made. An error wraps ErrBad.
+// Read verifies a backup and returns its header and snapshot. Errors wrap ErrBad.
 func Read(data []byte) (Header, []byte, error) {
 	line, ledger, found := bytes.Cut(data, []byte("\n"))
 	if !found || len(line) > maxHeader {

@@ -219,7 +219,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a restored ledger keeps its old proofs", promise: "P1", file: "internal/ledger/apply.go",
-			old: "\t\ts.doubt(h)\n", new: "", tests: "internal/ledger",
+			old: "\t\ts.invalidateProofs(h)\n", new: "", tests: "internal/ledger",
 		},
 		{
 			name: "a roll counts hosts, whatever their boots", promise: "P1", file: "internal/ledger/roll.go",
@@ -231,7 +231,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a VM is ordered without the word of the other hosts", promise: "P1", file: "internal/ledger/apply_vm.go",
-			old: "if err := s.covered(absent, c.Roll, \"\"); err != nil {", new: "if err := s.covered(absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
+			old: "if err := s.checkAbsences(absent, c.Roll, \"\"); err != nil {", new: "if err := s.checkAbsences(absent, c.Roll, \"\"); err != nil && false {", tests: "internal/ledger",
 		},
 		{
 			name: "a start does not wait for the VM's dark owner", promise: "P1", file: "internal/ledger/dark.go",
@@ -294,7 +294,7 @@ func mutants() []mutant {
 		},
 		{
 			name: "a start is not written down before it is made", promise: "P7", file: "vmrestart/perform.go",
-			old: "if !e.settle(r, haven.OrderAccepted, \"starting\") {", new: "if false {", tests: "vmrestart",
+			old: "if !e.saveStatus(r, haven.OrderAccepted, \"starting\") {", new: "if false {", tests: "vmrestart",
 		},
 		{
 			name: "a start that failed is taken for one that left nothing behind", promise: "P1", file: "vmrestart/perform.go",
