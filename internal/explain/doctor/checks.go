@@ -12,39 +12,39 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// check is one thing that is looked at.
+// check is a named function that derives findings from the facts.
 type check struct {
 	name string
-	look func(b *book, s *Seen)
+	run  func(b *reportBuilder, s *Seen)
 }
 
-// checks are all of them, in the order in which findings of one weight are told.
+// checks returns all checks, in the order in which findings of equal weight are reported.
 func checks() []check {
 	return []check{
 		{"agent", checkAgents},
-		{"config", each(checkConfig)},
+		{"config", forEachHost(checkConfig)},
 		{"agreement", checkAgreement},
 		{"quorum", checkQuorum},
-		{"ports", together(checkPorts, each(checkPaths))},
+		{"ports", combine(checkPorts, forEachHost(checkPaths))},
 		{"clock", checkClocks},
 		{"certificates", checkCertificates},
-		{"stores", each(checkStores)},
-		{"disks", together(each(checkDisks), checkSELinux, checkFragileMounts)},
+		{"stores", forEachHost(checkStores)},
+		{"disks", combine(forEachHost(checkDisks), checkSELinux, checkFragileMounts)},
 		{"locks", checkLocks},
-		{"libvirt", together(each(checkVMManager), each(checkGuard), each(checkTunnel))},
-		{"boot", each(checkBoot)},
-		{"fencing", together(checkFencing, each(checkFenceAction), each(checkKdump), each(checkCephConf))},
-		{"watchdog", each(checkWatchdog)},
+		{"libvirt", combine(forEachHost(checkVMManager), forEachHost(checkGuard), forEachHost(checkTunnel))},
+		{"boot", forEachHost(checkBoot)},
+		{"fencing", combine(checkFencing, forEachHost(checkFenceAction), forEachHost(checkKdump), forEachHost(checkCephConf))},
+		{"watchdog", forEachHost(checkWatchdog)},
 		{"power-loss", checkPowerLoss},
 		{"capacity", checkCapacity},
 		{"failover", checkFailover},
-		{"notify", each(checkNotifications)},
+		{"notify", forEachHost(checkNotifications)},
 		{"versions", checkVersions},
-		{"space", each(checkSpace)},
+		{"space", forEachHost(checkSpace)},
 	}
 }
 
-// Checks names all checks.
+// Checks returns the names of all checks.
 func Checks() []string {
 	var names []string
 	for _, c := range checks() {
@@ -53,7 +53,7 @@ func Checks() []string {
 	return names
 }
 
-// Examine turns facts into findings.
+// Examine runs all checks and returns their merged, sorted findings.
 func Examine(s Seen) Report {
 	r := Report{By: s.By, Alone: s.Alone, Hosts: []haven.HostID{}}
 	for i := range s.Facts {
@@ -62,34 +62,34 @@ func Examine(s Seen) Report {
 	slices.Sort(r.Hosts)
 	var all []Finding
 	for _, c := range checks() {
-		b := book{check: c.name}
-		c.look(&b, &s)
+		b := reportBuilder{check: c.name}
+		c.run(&b, &s)
 		all = append(all, b.all...)
 	}
 	r.Findings = merge(all)
 	return r
 }
 
-// each makes a check of one that looks at one host.
-func each(look func(*book, *Facts)) func(*book, *Seen) {
-	return func(b *book, s *Seen) {
+// forEachHost returns a check that runs the given function for every host.
+func forEachHost(run func(*reportBuilder, *Facts)) func(*reportBuilder, *Seen) {
+	return func(b *reportBuilder, s *Seen) {
 		for i := range s.Facts {
-			look(b, &s.Facts[i])
+			run(b, &s.Facts[i])
 		}
 	}
 }
 
-// together makes one check of several.
-func together(looks ...func(*book, *Seen)) func(*book, *Seen) {
-	return func(b *book, s *Seen) {
-		for _, look := range looks {
-			look(b, s)
+// combine returns a check that runs several checks in order.
+func combine(runs ...func(*reportBuilder, *Seen)) func(*reportBuilder, *Seen) {
+	return func(b *reportBuilder, s *Seen) {
+		for _, run := range runs {
+			run(b, s)
 		}
 	}
 }
 
-// own are the facts of who asked; nil when it told none.
-func (s *Seen) own() *Facts {
+// localFacts returns the facts of the host that runs the examination, or nil if they are missing.
+func (s *Seen) localFacts() *Facts {
 	for i := range s.Facts {
 		if s.Facts[i].Host == s.By {
 			return &s.Facts[i]
@@ -98,7 +98,7 @@ func (s *Seen) own() *Facts {
 	return nil
 }
 
-func checkAgents(b *book, s *Seen) {
+func checkAgents(b *reportBuilder, s *Seen) {
 	for _, h := range s.Silent {
 		b.fail(h.Host, "its agent did not respond: "+h.Why,
 			"The host could not be checked, and its VMs are not monitored while its agent is down.",
@@ -116,7 +116,7 @@ func checkAgents(b *book, s *Seen) {
 	}
 }
 
-func checkConfig(b *book, f *Facts) {
+func checkConfig(b *reportBuilder, f *Facts) {
 	for _, p := range f.Config.Problems {
 		b.fail(f.Host, strings.TrimPrefix(p.At+": "+p.What, ": "), "The agent cannot start with this configuration.", p.Do)
 	}
@@ -145,8 +145,8 @@ func checkConfig(b *book, f *Facts) {
 	}
 }
 
-// checkAgreement compares what must be the same on all hosts.
-func checkAgreement(b *book, s *Seen) {
+// checkAgreement compares the settings and the gossip key, which must be the same on all hosts.
+func checkAgreement(b *reportBuilder, s *Seen) {
 	parts := map[string]bool{}
 	for i := range s.Facts {
 		for part := range s.Facts[i].Config.Shared {
@@ -155,15 +155,15 @@ func checkAgreement(b *book, s *Seen) {
 	}
 	managed, differs := checkSettings(b, s)
 	if managed {
-		clear(parts) // The versions tell all, and the files do not count.
+		clear(parts) // The settings come from the ledger, so the files need not match.
 	}
 	for _, part := range slices.Sorted(maps.Keys(parts)) {
-		differs = disagree(b, s, func(f *Facts) string { return f.Config.Shared[part] },
+		differs = reportMismatch(b, s, func(f *Facts) string { return f.Config.Shared[part] },
 			"the section "+part+" of its configuration differs from that of the other hosts",
 			"Any host may become the master, and would then use different settings.",
 			"Make /etc/haven/haven.yaml the same on all hosts, then restart the agents one at a time.") || differs
 	}
-	differs = disagree(b, s, func(f *Facts) string { return f.GossipKey }, "its gossip key differs from that of the other hosts",
+	differs = reportMismatch(b, s, func(f *Facts) string { return f.GossipKey }, "its gossip key differs from that of the other hosts",
 		"Hosts that do not have that key cannot read its gossip.",
 		"Compare 'haven keys show' on the hosts. This is expected during a key rotation.") || differs
 	if !differs && len(s.Facts) > 1 {
@@ -171,8 +171,9 @@ func checkAgreement(b *book, s *Seen) {
 	}
 }
 
-// disagree notes the hosts whose value is not that of most hosts.
-func disagree(b *book, s *Seen, value func(*Facts) string, found, why, do string) bool {
+// reportMismatch adds a finding for the hosts whose value differs from the majority's. It returns
+// whether any values differ.
+func reportMismatch(b *reportBuilder, s *Seen, value func(*Facts) string, found, why, do string) bool {
 	by := map[string][]haven.HostID{}
 	for i := range s.Facts {
 		if v := value(&s.Facts[i]); v != "" {
@@ -188,7 +189,7 @@ func disagree(b *book, s *Seen, value func(*Facts) string, found, why, do string
 			most = v
 		}
 	}
-	if 2*len(by[most]) <= len(s.Facts) { // Nobody can say who is right.
+	if 2*len(by[most]) <= len(s.Facts) { // No value has a majority, so name all hosts.
 		var all []haven.HostID
 		for _, hosts := range by {
 			all = append(all, hosts...)
@@ -205,13 +206,13 @@ func disagree(b *book, s *Seen, value func(*Facts) string, found, why, do string
 	return true
 }
 
-// Bounds of clocks.
+// The clock offsets above which the check warns and fails.
 const (
-	clockDoubtful = 2 * time.Second
-	clockBad      = 5 * time.Minute // certificates that were just made would be refused
+	clockWarn = 2 * time.Second
+	clockFail = 5 * time.Minute // newly issued certificates would be rejected
 )
 
-func checkClocks(b *book, s *Seen) {
+func checkClocks(b *reportBuilder, s *Seen) {
 	for i := range s.Facts {
 		switch f := &s.Facts[i]; f.Clock.Synchronised {
 		case haven.No:
@@ -226,7 +227,7 @@ func checkClocks(b *book, s *Seen) {
 	if len(s.Clocks) == 0 {
 		return
 	}
-	// The asker's own clock may be the one that is wrong.
+	// Compare with the median, because the local clock may be the wrong one.
 	all := append(slices.Clone(s.Clocks), Offset{Host: s.By})
 	slices.SortFunc(all, func(x, y Offset) int { return int(x.Ahead - y.Ahead) })
 	middle := all[len(all)/2]
@@ -241,9 +242,9 @@ func checkClocks(b *book, s *Seen) {
 		why := "Failure detection does not depend on it, but logs and incidents are hard to compare."
 		do := "Synchronise the clocks with the same servers: 'chronyc sources', 'timedatectl'."
 		switch {
-		case least > clockBad:
+		case least > clockFail:
 			b.fail(o.Host, found, "New certificates are rejected, and valid ones may seem expired. "+why, do)
-		case least > clockDoubtful:
+		case least > clockWarn:
 			b.warn(o.Host, found, why, do)
 		case o.Host != middle.Host:
 			b.ok(o.Host, found)
@@ -258,13 +259,13 @@ func tenths(d time.Duration) string {
 	return d.Round(100 * time.Millisecond).String()
 }
 
-// Times before the end of a certificate.
+// The remaining lifetimes of a certificate below which the check warns and fails.
 const (
-	certSoon = 30 * 24 * time.Hour
-	certLast = 7 * 24 * time.Hour
+	certWarn = 30 * 24 * time.Hour
+	certFail = 7 * 24 * time.Hour
 )
 
-func checkCertificates(b *book, s *Seen) {
+func checkCertificates(b *reportBuilder, s *Seen) {
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		for _, c := range f.Certificates {
@@ -278,9 +279,9 @@ func checkCertificates(b *book, s *Seen) {
 				b.fail(f.Host, c.File+": "+c.Error, "Without it, the host cannot connect to the others.", do)
 			case left <= 0:
 				b.fail(f.Host, what+" expired on "+until, why, do)
-			case left < certLast:
+			case left < certFail:
 				b.fail(f.Host, fmt.Sprintf("%s expires in %s", what, plain.Count(int(left/(24*time.Hour)), "day")), why, do)
-			case left < certSoon:
+			case left < certWarn:
 				b.warn(f.Host, fmt.Sprintf("%s expires in %d days", what, left/(24*time.Hour)), why, do)
 			default:
 				b.ok(f.Host, what+" is valid until "+until)
@@ -289,7 +290,7 @@ func checkCertificates(b *book, s *Seen) {
 	}
 }
 
-func checkCapacity(b *book, s *Seen) {
+func checkCapacity(b *reportBuilder, s *Seen) {
 	c := s.Cluster.Capacity
 	if c == nil || c.Failures == 0 {
 		return
@@ -304,7 +305,7 @@ func checkCapacity(b *book, s *Seen) {
 	}
 }
 
-func checkVersions(b *book, s *Seen) {
+func checkVersions(b *reportBuilder, s *Seen) {
 	same, differ := versions(s, func(f *Facts) string { return f.Version })
 	if same != "" {
 		b.ok("", "all hosts run version "+same)
@@ -340,7 +341,7 @@ func checkVersions(b *book, s *Seen) {
 	}
 }
 
-// series is a version without its last number: corrections change nothing that VMs see.
+// series drops the patch number from a version. Patch releases make no difference to VMs.
 func series(version string) string {
 	if i := strings.LastIndexByte(version, '.'); i > 0 {
 		return version[:i]
@@ -348,15 +349,15 @@ func series(version string) string {
 	return version
 }
 
-// versions compares something that hosts run. Same is what all run, if they are several;
-// differ lists who runs what.
+// versions compares the version of a program across hosts. If two or more hosts report one and all
+// agree, it is returned as same. If they disagree, differ lists the hosts for each version.
 func versions(s *Seen, of func(*Facts) string) (same, differ string) {
 	by := map[string][]haven.HostID{}
-	told := 0
+	reported := 0
 	for i := range s.Facts {
 		if v := of(&s.Facts[i]); v != "" {
 			by[v] = append(by[v], s.Facts[i].Host)
-			told++
+			reported++
 		}
 	}
 	var parts []string
@@ -367,19 +368,19 @@ func versions(s *Seen, of func(*Facts) string) (same, differ string) {
 	switch {
 	case len(by) > 1:
 		return "", strings.Join(parts, "; ")
-	case told < 2:
+	case reported < 2:
 		return "", ""
 	}
 	return same, ""
 }
 
-// Bounds of free space in the data directory.
+// The free space in the data directory below which the check warns and fails.
 const (
-	spaceLow  = 1024 // MiB
-	spaceGone = 200
+	spaceWarn = 1024 // MiB
+	spaceFail = 200
 )
 
-func checkSpace(b *book, f *Facts) {
+func checkSpace(b *reportBuilder, f *Facts) {
 	v := f.Data
 	do := "Free space there, or move data_dir. recorder.max_mib limits the size of incident recordings."
 	why := "An agent exits when it cannot write its Raft log. If it is a voter, the quorum is at risk."
@@ -387,9 +388,9 @@ func checkSpace(b *book, f *Facts) {
 	case v.Error != "":
 		b.fail(f.Host, v.Path+": "+v.Error, "The agent keeps its state there, and cannot run without it.", "Check that the directory exists and that its disk responds.")
 	case v.TotalMiB == 0:
-	case v.FreeMiB < spaceGone:
+	case v.FreeMiB < spaceFail:
 		b.fail(f.Host, fmt.Sprintf("%s has only %d MiB left", v.Path, v.FreeMiB), why, do)
-	case v.FreeMiB < spaceLow:
+	case v.FreeMiB < spaceWarn:
 		b.warn(f.Host, fmt.Sprintf("%s has only %d MiB left", v.Path, v.FreeMiB), why, do)
 	default:
 		b.ok(f.Host, v.Path+" has enough free space")

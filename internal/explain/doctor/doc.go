@@ -1,4 +1,4 @@
-// Package doctor says what is wrong with a cluster, or doubtful, and what to do about
-// it. It is pure: others gather the facts, each host those about itself, and it
-// turns them into findings. Nothing here waits, asks or changes anything.
+// Package doctor implements the checks of 'haven doctor'. Each host collects [Facts] about itself, and
+// [Examine] turns them into findings: what is wrong, why it matters and how to fix it. The package
+// does no I/O.
 package doctor

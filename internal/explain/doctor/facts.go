@@ -7,20 +7,20 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// Facts are what one host tells of itself. What could not be found out is left at its
-// zero value, which no check holds against the host, unless an error says why.
+// Facts is one host's report about itself. A value that could not be determined is left zero, and is
+// not treated as a problem unless an error is reported with it.
 type Facts struct {
 	Host    haven.HostID `json:"host"`
 	Version string       `json:"version"`
-	// Agent says that the host's agent tells this. Else it is havend --examine, because
-	// no agent answers there; NoAgent says why not.
+	// Agent is set if the host's agent collected the facts. Otherwise havend --examine did, and NoAgent is
+	// the reason why the agent did not answer.
 	Agent   bool   `json:"agent"`
 	NoAgent string `json:"no_agent,omitempty"`
 
 	Config       Config        `json:"config"`
 	Clock        Clock         `json:"clock"`
 	Certificates []Certificate `json:"certificates,omitempty"`
-	// GossipKey names the key that the host encrypts gossip with.
+	// GossipKey identifies the key with which the host encrypts gossip.
 	GossipKey string     `json:"gossip_key,omitempty"`
 	Data      Volume     `json:"data"`
 	Reach     []Reach    `json:"reach,omitempty"`
@@ -31,8 +31,8 @@ type Facts struct {
 	Boot      Boot       `json:"boot"`
 	System    System     `json:"system,omitzero"`
 	Guard     Guard      `json:"start_guard,omitzero"`
-	// Locks are where its protected VMs hold locks. ListsLocks is false for an agent that is too
-	// old to say; Locks is derived from Disks then.
+	// Locks lists the storage on which the host's protected VMs hold locks. ListsLocks is false if the
+	// agent is too old to report that; Locks is then derived from Disks.
 	Locks      []LockPlace `json:"locks,omitempty"`
 	ListsLocks bool        `json:"lists_locks,omitempty"`
 }
@@ -58,11 +58,11 @@ type Config struct {
 	Foreign string `json:"foreign,omitempty"`
 	// Instead has the host's addresses that could take the place of Foreign.
 	Instead []string `json:"instead,omitempty"`
-	// ForeignOthers are those of its other_addresses that no interface has.
+	// ForeignOthers lists the entries of other_addresses that no interface has.
 	ForeignOthers []string `json:"foreign_others,omitempty"`
 }
 
-// Problem is one line about a configuration.
+// Problem is an error or a warning about the configuration.
 type Problem struct {
 	At   string `json:"at"` // file, line and key
 	What string `json:"what"`
@@ -76,20 +76,20 @@ type Member struct {
 	Zone string       `json:"zone,omitempty"`
 }
 
-// Clock is what the kernel says of the host's clock.
+// Clock is the state of the host's clock, as the kernel reports it.
 type Clock struct {
 	Synchronised haven.Tri `json:"synchronised"`
 }
 
-// Certificate is one in a file that the configuration names.
+// Certificate describes a certificate in a file that the configuration refers to.
 type Certificate struct {
 	File  string    `json:"file"`
-	Of    string    `json:"of"` // whose it is, in words
+	Of    string    `json:"of"` // its subject, for display
 	Ends  time.Time `json:"ends,omitzero"`
 	Error string    `json:"error,omitempty"`
 }
 
-// Volume is the file system below a path.
+// Volume is the size and free space of the file system that holds a path.
 type Volume struct {
 	Path     string `json:"path,omitempty"`
 	FreeMiB  uint64 `json:"free_mib,omitempty"`
@@ -97,64 +97,64 @@ type Volume struct {
 	Error    string `json:"error,omitempty"`
 }
 
-// Answer is what came of a try to reach a port.
+// Answer is the result of probing a port.
 type Answer string
 
-// The answers of a port.
+// The results of a probe.
 const (
 	AnswerNone    Answer = ""        // not tried
-	AnswerOpen    Answer = "open"    // it answers
-	AnswerRefused Answer = "refused" // the host answers, and nobody listens there
-	AnswerSilent  Answer = "silent"  // nothing came back
-	AnswerWrong   Answer = "wrong"   // somebody answers who is not that host's agent
+	AnswerOpen    Answer = "open"    // the expected service answered
+	AnswerRefused Answer = "refused" // the host is up, but nothing listens on the port
+	AnswerSilent  Answer = "silent"  // no response
+	AnswerWrong   Answer = "wrong"   // something other than that host's agent answered
 )
 
-// Reach is how a host reaches another one.
+// Reach holds the results of probing another host's ports.
 type Reach struct {
 	To haven.HostID `json:"to"`
-	// API is the port of API and Raft, Gossip the same one by TCP and UDP.
+	// API is for the port of the API and Raft. GossipTCP and GossipUDP are for the gossip port.
 	API       Answer `json:"api,omitempty"`
 	GossipTCP Answer `json:"gossip_tcp,omitempty"`
 	GossipUDP Answer `json:"gossip_udp,omitempty"`
-	Why       string `json:"why,omitempty"` // of a wrong answer
-	// Helper is how its helper answers, and HelperWhy what is wrong with that.
+	Why       string `json:"why,omitempty"` // the details of an AnswerWrong
+	// Helper is the result for the other host's haven-helper, and HelperWhy the error, if any.
 	Helper    Answer `json:"helper,omitempty"`
 	HelperWhy string `json:"helper_why,omitempty"`
-	// LostAddresses are those at which it does not answer, although it does at another.
+	// LostAddresses lists the addresses at which the host does not answer, if it answers at another.
 	LostAddresses []string `json:"lost_addresses,omitempty"`
 }
 
-// Mount is where a path is mounted, as the kernel tells it.
+// Mount is an entry of the kernel's mount table.
 type Mount struct {
 	Point   string   `json:"point"`
 	Type    string   `json:"type"`
 	Options []string `json:"options,omitempty"`
-	// Lease is that of an NFSv4 server; 0 when it is not known.
+	// Lease is the lease time of the NFSv4 server, or 0 if it is unknown.
 	Lease client.Millis `json:"lease_ms,omitempty"`
 }
 
-// Store is a place of beats as the host sees it.
+// Store is the state of a heartbeat store, as seen from the host.
 type Store struct {
 	Name  string `json:"name"`
 	Type  string `json:"type"`
 	Place string `json:"place"`
 	Error string `json:"error,omitempty"`
-	// Hung is how long it has not answered.
+	// Hung is how long the store has not answered.
 	Hung  client.Millis `json:"hung_ms,omitempty"`
-	Read  client.Millis `json:"read_ms,omitempty"`  // how long the last reading took
-	Write client.Millis `json:"write_ms,omitempty"` // and the last writing
-	// Limit is how long one operation may take, by the configuration.
+	Read  client.Millis `json:"read_ms,omitempty"`  // duration of the last read
+	Write client.Millis `json:"write_ms,omitempty"` // duration of the last write
+	// Limit is the configured timeout for one operation.
 	Limit client.Millis `json:"limit_ms,omitempty"`
-	Mount *Mount        `json:"mount,omitempty"` // of a directory
+	Mount *Mount        `json:"mount,omitempty"` // set if the store is a directory
 }
 
 // DiskDir is a file system with disks of the host's VMs.
 type DiskDir struct {
 	Mount Mount    `json:"mount"`
-	VMs   []string `json:"vms"` // some of them, by name
+	VMs   []string `json:"vms"` // the names of some of these VMs
 }
 
-// VMManager is libvirt on the host.
+// VMManager is the state of libvirt on the host.
 type VMManager struct {
 	Error string        `json:"error,omitempty"`
 	Took  client.Millis `json:"took_ms,omitempty"`
@@ -166,18 +166,18 @@ type VMManager struct {
 	Devices []string `json:"devices,omitempty"`
 	// Writes is the storage that protected VMs write to.
 	Writes []WritePlace `json:"writes,omitempty"`
-	// QEMU and Libvirt are their versions.
+	// QEMU and Libvirt are version numbers.
 	QEMU    string `json:"qemu,omitempty"`
 	Libvirt string `json:"libvirt,omitempty"`
 }
 
-// Boot is what the host does with VMs when it boots and shuts down.
+// Boot describes the systemd units that affect VMs when the host boots or shuts down.
 type Boot struct {
 	// Gate says whether haven-gate.service is enabled.
 	Gate haven.Tri `json:"gate"`
 	// Unguarded is the agent's data directory when that unit does not name it.
 	Unguarded string `json:"unguarded,omitempty"`
-	// Guests says whether libvirt-guests.service is, and OnShutdown what it does then:
+	// Guests says whether libvirt-guests.service is enabled. OnShutdown is its ON_SHUTDOWN setting:
 	// suspend or shutdown.
 	Guests     haven.Tri `json:"guests"`
 	OnShutdown string    `json:"on_shutdown,omitempty"`
@@ -187,13 +187,13 @@ type Boot struct {
 type Watchdog struct {
 	// Configured is the device that the agent is to use; empty for none.
 	Configured string `json:"configured,omitempty"`
-	// Present are the host's devices.
+	// Present lists the watchdog devices that the host has.
 	Present []string `json:"present,omitempty"`
 	// Unusable is why "device: auto" finds no device; empty if it finds one.
 	Unusable string `json:"unusable,omitempty"`
-	// View is how the agent has it; nil without an agent.
+	// View is the watchdog's state in the agent, or nil if no agent runs.
 	View *client.WatchdogView `json:"view,omitempty"`
-	// Users are other programs that have one open.
+	// Users lists other programs that have a watchdog device open.
 	Users []string `json:"users,omitempty"`
 	// SeparateLinks is set if a store is known to be reached through other physical ports than the other hosts.
 	SeparateLinks bool `json:"separate_links,omitempty"`
@@ -201,31 +201,31 @@ type Watchdog struct {
 	Virtual bool `json:"virtual,omitempty"`
 }
 
-// Devices are the fence devices of one host, as the one who asks finds them.
+// Devices holds the state of one host's fence devices, as seen from the examining host.
 type Devices struct {
 	Host    haven.HostID        `json:"host"`
 	Devices []client.DeviceWord `json:"devices"`
 }
 
-// Offset is how far a host's clock is ahead of the asker's, give or take Margin.
+// Offset is how far a host's clock is ahead of the examining host's, give or take Margin.
 type Offset struct {
 	Host   haven.HostID  `json:"host"`
 	Ahead  time.Duration `json:"ahead_ns"`
 	Margin time.Duration `json:"margin_ns"`
 }
 
-// Silent is a host that did not tell its facts.
+// Silent is a host that did not answer the request for its facts.
 type Silent struct {
 	Host haven.HostID `json:"host"`
 	Why  string       `json:"why"`
 }
 
-// Seen is all that is known when the findings are made.
+// Seen is the input of [Examine]: everything that was collected from the hosts.
 type Seen struct {
-	// By is who asked the others, and Now the time there.
+	// By is the examining host, which queried the others. Now is the time on its clock.
 	By  haven.HostID `json:"by"`
 	Now time.Time    `json:"now"`
-	// Alone says that only this host was looked at, since its agent does not run.
+	// Alone is set if only this host was examined, because its agent is not running.
 	Alone   bool      `json:"alone,omitempty"`
 	Facts   []Facts   `json:"facts"`
 	Silent  []Silent  `json:"silent,omitempty"`
@@ -236,19 +236,20 @@ type Seen struct {
 	LockTests []LockTest `json:"lock_tests,omitempty"`
 }
 
-// Cluster is what the replicated state and the master tell.
+// Cluster holds the cluster-wide facts, which come from the ledger and the master.
 type Cluster struct {
-	// Master is empty when none is known; Why is what the asker knows of that.
+	// Master is empty if no master is known. Why then gives the reason, if that is known.
 	Master haven.HostID `json:"master,omitempty"`
 	Why    string       `json:"why,omitempty"`
 	// Voters are the hosts that elect the master.
 	Voters []haven.HostID `json:"voters,omitempty"`
-	// StoreVote is the third vote of two hosts, and DurableStores is heartbeat.durable_stores.
+	// StoreVote describes the store that casts the third vote in a cluster of two hosts. DurableStores is
+	// the setting heartbeat.durable_stores.
 	StoreVote     client.StoreVote `json:"store_vote,omitzero"`
 	DurableStores []string         `json:"durable_stores,omitempty"`
 	// Disarmed says who switched recovery off; empty while it is on.
 	Disarmed string           `json:"disarmed,omitempty"`
 	Capacity *client.Capacity `json:"capacity,omitempty"`
-	// Readiness is nil when the master does not tell.
+	// Readiness is nil if the master did not report it.
 	Readiness *client.Readiness `json:"readiness,omitempty"`
 }

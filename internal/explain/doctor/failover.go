@@ -7,7 +7,7 @@ import (
 )
 
 // checkFailover reports what VMs need and other hosts lack, as the master found it.
-func checkFailover(b *book, s *Seen) {
+func checkFailover(b *reportBuilder, s *Seen) {
 	checkReadiness(b, s)
 	c := s.Cluster.Capacity
 	if c == nil {

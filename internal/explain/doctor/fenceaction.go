@@ -7,7 +7,7 @@ type FenceAction struct {
 	Own bool `json:"own,omitempty"`
 }
 
-func checkFenceAction(b *book, f *Facts) {
+func checkFenceAction(b *reportBuilder, f *Facts) {
 	action := f.Config.FenceAction
 	if !action.Off {
 		return

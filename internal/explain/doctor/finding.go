@@ -7,43 +7,43 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Weight is how bad a finding is.
+// Weight is the severity of a finding.
 type Weight string
 
 // The weights of findings.
 const (
 	Fail Weight = "fail" // recovery does not work, or not as it should
-	Warn Weight = "warn" // it works, until something else goes wrong
+	Warn Weight = "warn" // recovery works, but a further fault may break it
 	OK   Weight = "ok"
 )
 
 func (w Weight) rank() int { return slices.Index([]Weight{Fail, Warn, OK}, w) }
 
-// Finding is what one check found on one host or more, or about the cluster.
+// Finding is a result of one check, for one or more hosts or for the whole cluster.
 type Finding struct {
 	Weight Weight `json:"weight"`
-	// Check names what was looked at; see Checks.
+	// Check is the name of the check; see [Checks].
 	Check string         `json:"check"`
 	Hosts []haven.HostID `json:"hosts,omitempty"` // empty: the cluster as a whole
 	Found string         `json:"found"`
-	// Why says why that matters, Do what to do about it. Both are empty with OK.
+	// Why explains the consequence, and Do the fix. Both are empty if Weight is OK.
 	Why string `json:"why,omitempty"`
 	Do  string `json:"do,omitempty"`
 }
 
-// Report is what an examination came to.
+// Report is the result of [Examine].
 type Report struct {
 	// By is the host that asked the others.
 	By haven.HostID `json:"by"`
-	// Alone says that no agent runs there, and no other host was asked.
+	// Alone is set if no agent runs on that host, so that no other host was queried.
 	Alone bool `json:"alone,omitempty"`
-	// Hosts are those that told of themselves.
+	// Hosts lists the hosts that reported their facts.
 	Hosts []haven.HostID `json:"hosts"`
 	// Findings are in the order of their weight: fail, warn, ok.
 	Findings []Finding `json:"findings"`
 }
 
-// Worst is the worst weight of all findings.
+// Worst returns the highest severity among the findings.
 func (r Report) Worst() Weight {
 	worst := OK
 	for _, f := range r.Findings {
@@ -54,7 +54,8 @@ func (r Report) Worst() Weight {
 	return worst
 }
 
-// Of keeps the findings that are about the given hosts, or about all.
+// Of returns the report with only the findings about the given hosts and about the whole cluster.
+// Without hosts, it keeps all findings.
 func (r Report) Of(hosts []haven.HostID) Report {
 	if len(hosts) == 0 {
 		return r
@@ -69,26 +70,26 @@ func (r Report) Of(hosts []haven.HostID) Report {
 	return r
 }
 
-// book collects the findings of one check.
-type book struct {
+// reportBuilder collects the findings of one check.
+type reportBuilder struct {
 	check string
 	all   []Finding
 }
 
-func (b *book) note(w Weight, hosts []haven.HostID, found, why, do string) {
+func (b *reportBuilder) note(w Weight, hosts []haven.HostID, found, why, do string) {
 	b.all = append(b.all, Finding{Weight: w, Check: b.check, Hosts: hosts, Found: found, Why: why, Do: do})
 }
 
-// ok notes that something is as it should be.
-func (b *book) ok(host haven.HostID, found string) {
+// ok records a check that passed.
+func (b *reportBuilder) ok(host haven.HostID, found string) {
 	b.note(OK, only(host), found, "", "")
 }
 
-func (b *book) fail(host haven.HostID, found, why, do string) {
+func (b *reportBuilder) fail(host haven.HostID, found, why, do string) {
 	b.note(Fail, only(host), found, why, do)
 }
 
-func (b *book) warn(host haven.HostID, found, why, do string) {
+func (b *reportBuilder) warn(host haven.HostID, found, why, do string) {
 	b.note(Warn, only(host), found, why, do)
 }
 
@@ -99,7 +100,7 @@ func only(host haven.HostID) []haven.HostID {
 	return []haven.HostID{host}
 }
 
-// merge makes one of what was found alike on several hosts, and sorts.
+// merge combines identical findings on several hosts into one, and sorts the result.
 func merge(all []Finding) []Finding {
 	type key struct {
 		weight           Weight

@@ -6,7 +6,7 @@ type Guard struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-func checkGuard(b *book, f *Facts) {
+func checkGuard(b *reportBuilder, f *Facts) {
 	switch {
 	case !f.Guard.Tested || f.VMs == nil || f.VMs.Error != "":
 	case f.Guard.Problem == "":

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-func checkStores(b *book, f *Facts) {
+func checkStores(b *reportBuilder, f *Facts) {
 	for _, s := range f.Stores {
 		name := "store " + s.Name
 		if point := f.System.UnmountedStores[s.Name]; point != "" && s.Error != "" {
@@ -42,12 +42,12 @@ func checkStores(b *book, f *Facts) {
 	}
 }
 
-// localTypes are file systems that one host alone can mount.
+// localTypes returns the types of file systems that only one host can mount.
 func localTypes() []string {
 	return []string{"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "tmpfs", "overlay", "f2fs"}
 }
 
-func checkStoreMount(b *book, f *Facts, s Store) {
+func checkStoreMount(b *reportBuilder, f *Facts, s Store) {
 	if slices.Contains(localTypes(), s.Mount.Type) {
 		b.warn(f.Host, fmt.Sprintf("store %s is on %s, a local file system (%s)", s.Name, s.Mount.Type, s.Mount.Point),
 			"Other hosts see nothing that is written there, unless this host exports it to them.",
@@ -68,8 +68,8 @@ func option(m Mount, names ...string) (string, bool) {
 	return "", false
 }
 
-// checkDisks looks at how the file systems are mounted that VMs have their disks on.
-func checkDisks(b *book, f *Facts) {
+// checkDisks checks the options of the NFS mounts that hold VM disks.
+func checkDisks(b *reportBuilder, f *Facts) {
 	for _, d := range f.Disks {
 		where := fmt.Sprintf("%s, with disks of %s,", d.Mount.Point, plain.JoinSome(d.VMs, 3))
 		good := true
@@ -84,7 +84,7 @@ func checkDisks(b *book, f *Facts) {
 			warn(where+" is mounted "+o, "During a server outage, guests get I/O errors and may lose writes. On a hard mount they would wait.",
 				"Mount it with the option hard. Haven copes with a mount that hangs.")
 		}
-		if o, is := ownLocks(d.Mount); is {
+		if o, is := localLockOption(d.Mount); is {
 			warn(where+" is mounted "+o, "Its locks stay on this host: QEMU does not notice that a disk is in use on another host if somebody starts a VM twice by hand.",
 				"Mount it with vers=4.1 or later and without that option. Haven then releases a dead host's locks by itself (docs/recipes/nfs.md).")
 		}
@@ -98,7 +98,7 @@ func checkDisks(b *book, f *Facts) {
 	}
 }
 
-func checkVMManager(b *book, f *Facts) {
+func checkVMManager(b *reportBuilder, f *Facts) {
 	v := f.VMs
 	if v == nil {
 		return
@@ -132,7 +132,7 @@ func checkVMManager(b *book, f *Facts) {
 	}
 }
 
-func checkBoot(b *book, f *Facts) {
+func checkBoot(b *reportBuilder, f *Facts) {
 	if f.VMs == nil {
 		return
 	}
@@ -158,9 +158,8 @@ func checkBoot(b *book, f *Facts) {
 	}
 }
 
-// checkFencing looks at the tests of fence devices. That a host has none is told by the
-// check of the configuration.
-func checkFencing(b *book, s *Seen) {
+// checkFencing reports the test results of the fence devices. A host without any is reported by checkConfig.
+func checkFencing(b *reportBuilder, s *Seen) {
 	for _, h := range s.Devices {
 		for _, d := range h.Devices {
 			checkDevice(b, s, h.Host, d)
@@ -168,7 +167,7 @@ func checkFencing(b *book, s *Seen) {
 	}
 }
 
-func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
+func checkDevice(b *reportBuilder, s *Seen, host haven.HostID, d client.DeviceWord) {
 	name := "fence device " + d.Device
 	again := " Then run 'haven fence test " + string(host) + "'."
 	switch {
@@ -181,7 +180,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 	case d.Tested.IsZero():
 		b.warn(host, name+" was not tested yet", "It is not known whether it works.", "Run 'haven fence test "+string(host)+"'.")
 	case s.Cluster.Master == "":
-		// Whom to trust is in the ledger.
+		// Trust is recorded in the ledger, so it is not checked without a master.
 		b.ok(host, name+" answers")
 	case !d.Trusted:
 		b.warn(host, name+" answers, but is not trusted to confirm a power-off: "+d.Why,
@@ -204,7 +203,7 @@ func checkDevice(b *book, s *Seen, host haven.HostID, d client.DeviceWord) {
 
 func upper(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
-func checkWatchdog(b *book, f *Facts) {
+func checkWatchdog(b *reportBuilder, f *Facts) {
 	w := f.Watchdog
 	users := ""
 	if len(w.Users) > 0 {

@@ -32,7 +32,7 @@ type LockTest struct {
 }
 
 // checkLocks states the wait for a dead host's locks, and what the lock tests showed.
-func checkLocks(b *book, s *Seen) {
+func checkLocks(b *reportBuilder, s *Seen) {
 	for i := range s.Facts {
 		for _, p := range s.Facts[i].Locks {
 			checkLockWait(b, s, s.Facts[i].Host, p)
@@ -43,7 +43,7 @@ func checkLocks(b *book, s *Seen) {
 	}
 }
 
-func checkLockWait(b *book, s *Seen, host haven.HostID, p LockPlace) {
+func checkLockWait(b *reportBuilder, s *Seen, host haven.HostID, p LockPlace) {
 	w := p.Wait(host)
 	switch w.End {
 	case client.LockEndNone, client.LockEndRelease:
@@ -62,7 +62,7 @@ func checkLockWait(b *book, s *Seen, host haven.HostID, p LockPlace) {
 	}
 }
 
-func checkLockTest(b *book, t LockTest) {
+func checkLockTest(b *reportBuilder, t LockTest) {
 	const secondStart = "QEMU would open a disk that is in use on the other host. Haven never starts a VM twice, but a start by hand would corrupt the disk."
 	host := t.Peer
 	if host == "" {

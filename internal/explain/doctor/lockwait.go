@@ -33,12 +33,13 @@ type LockPlace struct {
 	// Unresolved is set when symbolic links could not be followed, so Mount may be wrong.
 	Unresolved bool         `json:"unresolved,omitempty"`
 	VMs        []haven.VMID `json:"vms,omitempty"`
-	// Step and BuiltIn are the outlooks of that step and of the built-in NFS release. The agent that
-	// reports fills them in from its ledger.
+	// Step and BuiltIn say whether that step and the built-in NFS release are expected to work. The
+	// reporting agent fills them in from its ledger.
 	Step, BuiltIn ReleaseOutlook `json:"-"`
 }
 
-// ReleaseOutlook says whether a release can be counted on. The zero value stands for no test.
+// ReleaseOutlook says whether a way of releasing locks is expected to work. The zero value means that
+// it was not tested.
 type ReleaseOutlook struct {
 	Verified, Failed, Shared, MayWork, DependsOnMaster, UnsafeServer bool
 	Why, Advice                                                      string
@@ -51,7 +52,7 @@ func (o ReleaseOutlook) why() string {
 // Local reports whether only one host can mount the file system.
 func (m Mount) Local() bool { return slices.Contains(localTypes(), m.Type) }
 
-// Wait returns how long the locks that host holds there would outlive it.
+// Wait returns how long a host's locks on this mount would remain after the host has died.
 func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 	end, wait, cause, advice := p.storageWait()
 	problem := false
@@ -67,7 +68,7 @@ func (p LockPlace) Wait(host haven.HostID) client.LockWait {
 		cause += fmt.Sprintf("; Haven does not count on %s, because %s", step, p.Step.why())
 		advice, problem = cmp.Or(p.Step.Advice, "Start havend."), p.Step.Failed
 		if end == client.LockEndNever && (!problem || p.Step.MayWork) {
-			end, problem = client.LockEndUnknown, true // The step may well work, but everything depends on it.
+			end, problem = client.LockEndUnknown, true // The step may work, but there is no fallback if it does not.
 		}
 	case isNFS(p.Mount) && !isNFS3(p.Mount):
 		cause += "; Haven does not count on its built-in release, because " + p.BuiltIn.why()
@@ -105,11 +106,11 @@ func duration(end client.LockEnd, wait time.Duration) string {
 	}
 }
 
-// storageWait is the wait without a release step.
+// storageWait returns when and why the storage drops a dead host's locks by itself.
 func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause, advice string) {
 	const release = "Configure a lock_release step (docs/recipes/nfs.md)"
 	m := p.Mount
-	own, ownLocks := ownLocks(m)
+	own, ownLocks := localLockOption(m)
 	switch {
 	case p.Unresolved:
 		return client.LockEndUnknown, 0, "the disks' paths could not be resolved, so their storage is not known", "Check that the storage answers, then ask again."
@@ -144,8 +145,8 @@ func (p LockPlace) storageWait() (end client.LockEnd, wait time.Duration, cause,
 	}
 }
 
-// ownLocks returns the option that keeps QEMU's locks from the NFS server, if there is one.
-func ownLocks(m Mount) (string, bool) {
+// localLockOption returns the mount option, if any, that keeps QEMU's locks from reaching the NFS server.
+func localLockOption(m Mount) (string, bool) {
 	if !isNFS(m) {
 		return "", false
 	}

@@ -11,9 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/mountinfo"
 )
 
-// MountOf finds the mount that a path is on, in the text of /proc/self/mountinfo. The
-// path is not looked at: what is mounted there may hang. Of two mounts on one point
-// the later one hides the earlier.
+// MountOf finds the mount that holds a path, in the text of /proc/self/mountinfo. It does not access
+// the path, because the mount may hang. A later mount hides an earlier one on the same point.
 func MountOf(table, file string) (Mount, bool) {
 	var found Mount
 	file = path.Clean(file)

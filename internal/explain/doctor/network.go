@@ -10,8 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// checkQuorum looks at who decides, and what it takes to stop that.
-func checkQuorum(b *book, s *Seen) {
+// checkQuorum checks that there is a master, that recovery is armed, and that the quorum would survive
+// a failure.
+func checkQuorum(b *reportBuilder, s *Seen) {
 	c := s.Cluster
 	switch {
 	case s.Alone:
@@ -24,11 +25,11 @@ func checkQuorum(b *book, s *Seen) {
 	if c.Disarmed != "" {
 		b.warn("", "recovery was disarmed "+c.Disarmed, "No host is fenced and no VM is restarted.", "Run 'haven arm'.")
 	}
-	own := s.own()
+	own := s.localFacts()
 	if own == nil || len(own.Config.Hosts) == 0 {
 		return
 	}
-	checkShape(b, s, own.Config.Hosts)
+	checkHostCount(b, s, own.Config.Hosts)
 	checkVoters(b, c.Voters, own.Config.Hosts)
 }
 
@@ -39,8 +40,8 @@ func prefixed(prefix, text string) string {
 	return prefix + text
 }
 
-// checkShape looks at the hosts that are configured.
-func checkShape(b *book, s *Seen, hosts []Member) {
+// checkHostCount checks that enough hypervisors and witnesses are configured.
+func checkHostCount(b *reportBuilder, s *Seen, hosts []Member) {
 	hypervisors := 0
 	for _, h := range hosts {
 		if h.Role != haven.RoleWitness {
@@ -57,7 +58,7 @@ func checkShape(b *book, s *Seen, hosts []Member) {
 	}
 }
 
-func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
+func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 	n := len(voters)
 	if n == 0 {
 		return
@@ -93,15 +94,15 @@ func checkVoters(b *book, voters []haven.HostID, hosts []Member) {
 	}
 }
 
-// checkPorts looks at who reaches whom. Of a host that nobody reaches that is said
-// once, elsewhere.
-func checkPorts(b *book, s *Seen) {
-	told, away := map[haven.HostID]bool{}, map[haven.HostID]bool{}
+// checkPorts checks that the hosts reach each other's ports. It skips a host that sent no facts and
+// that no host reaches, because checkAgents reports it.
+func checkPorts(b *reportBuilder, s *Seen) {
+	hasAgent, away := map[haven.HostID]bool{}, map[haven.HostID]bool{}
 	for _, h := range s.Silent {
 		away[h.Host] = true
 	}
 	for i := range s.Facts {
-		told[s.Facts[i].Host] = s.Facts[i].Agent
+		hasAgent[s.Facts[i].Host] = s.Facts[i].Agent
 		for _, r := range s.Facts[i].Reach {
 			if slices.Contains([]Answer{r.API, r.GossipTCP, r.GossipUDP}, AnswerOpen) {
 				delete(away, r.To)
@@ -110,20 +111,19 @@ func checkPorts(b *book, s *Seen) {
 	}
 	for i := range s.Facts {
 		f := &s.Facts[i]
-		p := ports{b: b, from: f.Host}
+		p := portResults{b: b, from: f.Host}
 		for _, r := range f.Reach {
 			if !away[r.To] {
-				p.look(r, told[r.To])
+				p.add(r, hasAgent[r.To])
 			}
 		}
-		p.tell()
+		p.report()
 		checkHelpers(b, f, away)
 	}
 }
 
-// checkHelpers looks at how one host reaches the helpers of the others, but for hosts that
-// nobody reaches.
-func checkHelpers(b *book, f *Facts, away map[haven.HostID]bool) {
+// checkHelpers checks that one host reaches the helpers of the others, except on unreachable hosts.
+func checkHelpers(b *reportBuilder, f *Facts, away map[haven.HostID]bool) {
 	bad := map[string][]haven.HostID{}
 	answers := 0
 	for _, r := range f.Reach {
@@ -145,17 +145,17 @@ func checkHelpers(b *book, f *Facts, away map[haven.HostID]bool) {
 	}
 }
 
-// ports is how one host reaches the others.
-type ports struct {
-	b     *book
+// portResults groups the results of one host's probes, so that each problem is reported once.
+type portResults struct {
+	b     *reportBuilder
 	from  haven.HostID
 	tried int
-	all   []haven.HostID // that it reaches in every way
+	all   []haven.HostID // hosts that answered every probe
 	bad   map[string][]haven.HostID
-	away  []haven.HostID // nothing listens there, and nothing is known to run there
+	away  []haven.HostID // hosts that refused a connection and are not known to run an agent
 }
 
-func (p *ports) look(r Reach, lives bool) {
+func (p *portResults) add(r Reach, agentRuns bool) {
 	if r.API == AnswerNone && r.GossipTCP == AnswerNone && r.GossipUDP == AnswerNone {
 		return
 	}
@@ -169,7 +169,7 @@ func (p *ports) look(r Reach, lives bool) {
 			continue
 		}
 		good = false
-		if !lives && way.answer == AnswerRefused {
+		if !agentRuns && way.answer == AnswerRefused {
 			if !slices.Contains(p.away, r.To) {
 				p.away = append(p.away, r.To)
 			}
@@ -189,7 +189,7 @@ func (p *ports) look(r Reach, lives bool) {
 	}
 }
 
-func (p *ports) tell() {
+func (p *portResults) report() {
 	for _, what := range slices.Sorted(maps.Keys(p.bad)) {
 		p.b.fail(p.from, fmt.Sprintf("cannot reach %s: %s", plain.JoinSome(p.bad[what], 5), what),
 			"Hosts need both ports in both directions, and gossip needs TCP and UDP. Otherwise a healthy host can look dead.",

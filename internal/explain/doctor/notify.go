@@ -2,7 +2,7 @@ package doctor
 
 import "github.com/haven-ha/haven"
 
-func checkNotifications(b *book, f *Facts) {
+func checkNotifications(b *reportBuilder, f *Facts) {
 	if f.Config.Notifies == haven.Yes {
 		b.ok(f.Host, "a notification target is set")
 	}

@@ -6,8 +6,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// checkPaths warns of addresses that are missing on a host, or at which others do not answer it.
-func checkPaths(b *book, f *Facts) {
+// checkPaths warns about a host's additional addresses that no interface has, and about addresses of
+// other hosts that do not answer it.
+func checkPaths(b *reportBuilder, f *Facts) {
 	const effect = "The agents use another network path. If that fails too, the hosts lose contact."
 	for _, addr := range f.Config.ForeignOthers {
 		b.warn(f.Host, "no interface has its other address "+addr, effect, "Give the host that address again. If it has a new one, see 'haven host set-address --help'.")

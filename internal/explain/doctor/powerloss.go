@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// StorageKind says how a host could be cut off from a place that its VMs write to.
+// StorageKind is a type of VM storage. It determines how a failed host can be cut off from it.
 type StorageKind string
 
 // The kinds of storage.
@@ -56,20 +56,22 @@ func AddWritePlace(places []WritePlace, t haven.WriteTarget, covered bool, mount
 	return append(places, p)
 }
 
-// A proof is one way to restart VMs when a host loses power together with its BMC.
+// proof is a method of confirming that a host can no longer write after it has lost power together
+// with its BMC, with the settings that enable it.
 type proof struct {
 	name, cost, page string
 	setting          string // keys of the section fencing, as YAML
-	perHost          string // the same for each host's entry, with N for a number of its own
-	program          string // what the hosts must allow to run
+	perHost          string // keys for each host's entry; N is a placeholder for a number unique to the host
+	program          string // a program that must be listed in allowed_programs
 	guided           string // a command that leads through the set-up, if the settings are in the ledger
 }
 
-// advice is offer with the page to read.
-func (p proof) advice(managed bool) string { return p.offer(managed) + " See " + p.page + "." }
+// advice returns the instructions, followed by a reference to the manual.
+func (p proof) advice(managed bool) string { return p.instructions(managed) + " See " + p.page + "." }
 
-// offer says how to turn the proof on: by a command if the settings are in the ledger, else in the file.
-func (p proof) offer(managed bool) string {
+// instructions returns how to enable the proof: with a command if the settings are in the ledger,
+// otherwise in the file.
+func (p proof) instructions(managed bool) string {
 	how := "Merge into haven.yaml on every host: fencing: {" + p.setting + "}"
 	if p.perHost != "" {
 		how += ", and into each host's entry, with a different number N and the LUNs that hold these disks: fencing: {" + p.perHost + "}"
@@ -100,9 +102,9 @@ func (s *Seen) managed() bool {
 	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.Managed })
 }
 
-// ProposePowerLossProof returns the strongest proof that a host of a new cluster could have for
-// the loss of its power together with its BMC, or "" if it has that one. No VM is protected
-// yet, so it goes by the mounts of the VMs' disks and of the stores.
+// ProposePowerLossProof advises a host of a new cluster how to have its VMs restarted if it loses
+// power together with its BMC, best method first. It returns "" if there is nothing to add. No VM is
+// protected yet, so the advice is based on the mounts of the VMs' disks and of the stores.
 func ProposePowerLossProof(f Facts) string {
 	s := &Seen{Facts: []Facts{f}}
 	var nfs exposure
@@ -164,7 +166,7 @@ func yamlList(names []string) string {
 	return strings.Join(quoted, ", ")
 }
 
-// exposure is what some hosts lack for a power loss.
+// exposure lists storage for which no storage cut is configured, and the hosts that use it.
 type exposure struct {
 	hosts []haven.HostID
 	names []string
@@ -182,7 +184,7 @@ func (e *exposure) add(host haven.HostID, name string) {
 // checkPowerLoss repeats the master's prediction for a host that loses power together with its BMC,
 // and names the strongest proof for each kind of storage. A storage cut comes first: it is faster
 // than the watchdog and resets no host.
-func checkPowerLoss(b *book, s *Seen) {
+func checkPowerLoss(b *reportBuilder, s *Seen) {
 	predicted := map[haven.HostID]client.FailureOutcome{}
 	if r := s.Cluster.Readiness; r != nil {
 		for _, h := range r.Hosts {
@@ -230,7 +232,7 @@ func checkPowerLoss(b *book, s *Seen) {
 }
 
 // adviseWaiting warns about VMs that would wait for an operator.
-func adviseWaiting(b *book, s *Seen, kind StorageKind, e exposure) {
+func adviseWaiting(b *reportBuilder, s *Seen, kind StorageKind, e exposure) {
 	if len(e.hosts) == 0 {
 		return
 	}

@@ -9,7 +9,7 @@ import (
 // Settings describes the version of the cluster's settings that a host runs.
 type Settings struct {
 	Version uint64 `json:"version"`
-	// Recent means that the host took it seconds ago, so other hosts may not have it yet.
+	// Recent means that the host applied the version seconds ago, so other hosts may not have it yet.
 	Recent bool `json:"recent,omitempty"`
 	// Problem is why the host cannot use or save the latest version.
 	Problem string `json:"problem,omitempty"`
@@ -19,7 +19,7 @@ type Settings struct {
 
 // checkSettings finds the hosts that lag behind the ledger's settings. Managed is false if all hosts
 // are configured by their files.
-func checkSettings(b *book, s *Seen) (managed, differs bool) {
+func checkSettings(b *reportBuilder, s *Seen) (managed, differs bool) {
 	var latest uint64
 	settled := false // the latest version has had time to reach every host
 	for i := range s.Facts {

@@ -11,9 +11,9 @@ import (
 type System struct {
 	// SELinuxBlocks lists the NFS mount points on which SELinux denies QEMU access.
 	SELinuxBlocks []string `json:"selinux_blocks,omitempty"`
-	// FragileMounts are the network mounts that stay away if the host boots before their server.
+	// FragileMounts lists the network mounts that stay unmounted if the host boots before their server.
 	FragileMounts []mountpoint.Fragile `json:"fragile_mounts,omitempty"`
-	// UnmountedStores has, by the name of a store, its mount point if nothing is mounted there.
+	// UnmountedStores maps the name of a store to its mount point, if nothing is mounted there.
 	UnmountedStores map[string]string `json:"unmounted_stores,omitempty"`
 	// Kdump is nil unless fencing.kdump is enabled and the host has RHEL's /etc/kdump.conf.
 	Kdump *Kdump `json:"kdump,omitempty"`
@@ -42,7 +42,7 @@ type Kdump struct {
 }
 
 // checkSELinux uses the disks of all hosts, because an affected host can run no VM that has one.
-func checkSELinux(b *book, s *Seen) {
+func checkSELinux(b *reportBuilder, s *Seen) {
 	hasDisks := map[string]bool{}
 	for i := range s.Facts {
 		for _, d := range s.Facts[i].Disks {
@@ -62,7 +62,7 @@ func checkSELinux(b *book, s *Seen) {
 	}
 }
 
-func checkTunnel(b *book, f *Facts) {
+func checkTunnel(b *reportBuilder, f *Facts) {
 	if t := f.System.Tunnelled; t != nil {
 		b.warn(f.Host, "its last migration, to "+string(t.To)+", fell back to libvirt's tunnel: "+t.Cause,
 			"The tunnel is slower, so a busy VM may fail to migrate.",
@@ -70,7 +70,7 @@ func checkTunnel(b *book, f *Facts) {
 	}
 }
 
-func checkKdump(b *book, f *Facts) {
+func checkKdump(b *reportBuilder, f *Facts) {
 	k := f.System.Kdump
 	if k == nil || len(k.Peers) == 0 {
 		return
@@ -96,7 +96,7 @@ func checkKdump(b *book, f *Facts) {
 	}
 }
 
-func checkCephConf(b *book, f *Facts) {
+func checkCephConf(b *reportBuilder, f *Facts) {
 	for _, device := range f.System.NoCephConf {
 		b.fail(f.Host, "fence device "+device+" needs /etc/ceph/ceph.conf, which is missing or empty",
 			"This host cannot cut a failed host off from Ceph. VMs work without the file if their definitions name the monitors.",

@@ -105,7 +105,7 @@ func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
 	if len(inUse) > 0 {
 		p.name += ". First stop the other program that uses the watchdog on " + plain.JoinSome(inUse, 5)
 	}
-	advice := p.offer(s.managed()) + " " + other.advice(s.managed())
+	advice := p.instructions(s.managed()) + " " + other.advice(s.managed())
 	if !hasStore {
 		advice += " It also needs a store ('haven store add')."
 	}

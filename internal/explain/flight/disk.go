@@ -14,18 +14,17 @@ import (
 	"syscall"
 )
 
-// Disk is where recordings are kept. Every one of its calls may hang or fail.
+// Disk stores recordings. Any of its calls may hang or fail.
 type Disk interface {
-	// List returns the files, in any order. One that does not exist is empty.
+	// List returns the files, in any order. A missing directory counts as empty.
 	List() ([]Entry, error)
 	// Create makes a new file that only its owner can read.
 	Create(name string) (File, error)
 	Rename(from, to string) error
 	Remove(name string) error
-	// ReadAt reads a piece of a file, and says how long the file is. A piece that
-	// begins at its end is empty.
+	// ReadAt reads part of a file, and also returns the file's size. At the end of the file it reads nothing.
 	ReadAt(name string, p []byte, off int64) (n int, size int64, err error)
-	// Path is where a file is, for people. It does no I/O.
+	// Path returns a file's location, for display. It does no I/O.
 	Path(name string) string
 }
 
@@ -37,14 +36,14 @@ type File interface {
 	Close() error
 }
 
-// Entry is one file. Files are ordered by their age, oldest first, by Order.
+// Entry describes one file. A lower Order means an older file.
 type Entry struct {
 	Name  string
 	Bytes int64
 	Order int64
 }
 
-// Dir is a Disk in a directory, which is made when the first file is.
+// Dir is a Disk in a directory, which is created with the first file.
 type Dir string
 
 // List implements Disk.
@@ -60,7 +59,7 @@ func (d Dir) List() ([]Entry, error) {
 	for _, f := range files {
 		info, err := f.Info()
 		if err != nil || !info.Mode().IsRegular() {
-			continue // It went away, or is none of ours.
+			continue // The file was removed meanwhile, or is not a recording.
 		}
 		all = append(all, Entry{f.Name(), info.Size(), info.ModTime().UnixNano()})
 	}
@@ -74,7 +73,7 @@ func (d Dir) Create(name string) (File, error) {
 	}
 	f, err := os.OpenFile(filepath.Join(string(d), name), os.O_CREATE|os.O_EXCL|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		return nil, err // not f: a nil *os.File is no nil File
+		return nil, err // not f: a nil *os.File would be a non-nil File
 	}
 	return f, nil
 }
@@ -107,7 +106,7 @@ func (d Dir) ReadAt(name string, p []byte, off int64) (n int, size int64, err er
 // Remove implements Disk.
 func (d Dir) Remove(name string) error { return os.Remove(filepath.Join(string(d), name)) }
 
-// The names of recordings: while it is being written a file has a suffix more.
+// The suffixes of recordings. A file also has the second one while it is being written.
 const (
 	suffix = ".jsonl.gz"
 	part   = ".part"
@@ -119,7 +118,7 @@ func isRecording(name string) bool {
 
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
-// fileName is that of the recording of an incident by the master of a term.
+// fileName returns the name of a recording, made of the incident's ID and the master's term.
 func fileName(s Subject) (string, error) {
 	id := string(s.Incident)
 	if len(id) > 128 || !idPattern.MatchString(id) {
@@ -132,8 +131,8 @@ func oldestFirst(all []Entry) {
 	slices.SortFunc(all, func(a, b Entry) int { return cmp.Or(cmp.Compare(a.Order, b.Order), cmp.Compare(a.Name, b.Name)) })
 }
 
-// tidy removes the oldest recordings until there are at most keep of at most
-// total bytes. Those that are being written stay.
+// tidy removes the oldest recordings until at most keep files and total bytes remain. It skips those
+// that are being written.
 func tidy(d Disk, keep int, total int64, busy func(name string) bool) error {
 	all, err := d.List()
 	if err != nil {

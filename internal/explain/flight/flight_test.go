@@ -330,18 +330,18 @@ func TestRecorderTooSlow(t *testing.T) {
 		s.step(r.tape, open)
 		drain(r, w)
 	}
-	for range 3 * sealedWait {
+	for range 3 * blockQueueLen {
 		s.step(r.tape, open) // Nobody takes them.
 	}
-	if got := r.lost.Load(); got != 2*sealedWait {
-		t.Errorf("%d steps were dropped, want %d", got, 2*sealedWait)
+	if got := r.lost.Load(); got != 2*blockQueueLen {
+		t.Errorf("%d steps were dropped, want %d", got, 2*blockQueueLen)
 	}
 	drain(r, w)
 	s.step(r.tape, open)
 	drain(r, w)
 	end(r, w)
 	sum, _ := replayed(t, d.read(t, file1), nil)
-	if sum.Differ != 0 || len(sum.Gaps) != 1 || sum.Gaps[0].Steps != 2*sealedWait || !strings.Contains(sum.Gaps[0].Why, "too slow") {
+	if sum.Differ != 0 || len(sum.Gaps) != 1 || sum.Gaps[0].Steps != 2*blockQueueLen || !strings.Contains(sum.Gaps[0].Why, "too slow") {
 		t.Errorf("%+v", sum)
 	}
 }
@@ -535,15 +535,15 @@ func TestReaderBounds(t *testing.T) {
 	}
 	wide := `{"leaves":[` + strings.Repeat(`{"name":"x","kind":"int"},`, 999) + `{"name":"y","kind":"int"}]}`
 	tests := []struct{ name, plan, step string }{
-		{"hosts times observers", string(quoted(own)), `{"at":1,"in":[0,0,1000,0,0,1000,0],"strings":["a"]}`},
-		{"hosts", string(quoted(own)), `{"at":1,"in":[0,0,0,0,0,2000,0],"strings":["a"]}`},
-		{"list", string(quoted(own)), `{"at":1,"in":[0,0,16385,0,0,0,0]}`},
+		{"hosts times observers", string(mustJSON(own)), `{"at":1,"in":[0,0,1000,0,0,1000,0],"strings":["a"]}`},
+		{"hosts", string(mustJSON(own)), `{"at":1,"in":[0,0,0,0,0,2000,0],"strings":["a"]}`},
+		{"list", string(mustJSON(own)), `{"at":1,"in":[0,0,16385,0,0,0,0]}`},
 		{"numbers", `{"lists":[{"name":"Hosts","of":` + wide + `}]}`, `{"at":1,"in":[0,0,16384,0]}`},
-		{"marks", string(quoted(own)), `{"at":1,"strings":["a"],"in":[0,0,0,0,0,0,0],"out":[` + strings.Repeat(`{"host":"a"},`, 3000) + `{"host":"b"}]}`},
+		{"marks", string(mustJSON(own)), `{"at":1,"strings":["a"],"in":[0,0,0,0,0,0,0],"out":[` + strings.Repeat(`{"host":"a"},`, 3000) + `{"host":"b"}]}`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			text := `{"haven_flight":{"format":1,"judge":` + string(quoted(detector.Normal())) + `,"input":` + tt.plan + "}}\n" + `{"block":{"first":1,"state":{}}}` + "\n" + tt.step + "\n"
+			text := `{"haven_flight":{"format":1,"judge":` + string(mustJSON(detector.Normal())) + `,"input":` + tt.plan + "}}\n" + `{"block":{"first":1,"state":{}}}` + "\n" + tt.step + "\n"
 			r, err := NewReader(bytes.NewReader(packText(text)))
 			if err != nil {
 				t.Fatal(err)

@@ -16,27 +16,27 @@ type plan struct {
 	Lists  []list `json:"lists,omitempty"`
 }
 
-// leaf is one number, or one string by its place in a table.
+// leaf describes a scalar field. A string is stored as its index in a table.
 type leaf struct {
 	Name  string `json:"name"` // fields of inner structs as Outer.Inner
 	Kind  string `json:"kind"` // bool, int, uint, float or string
 	index []int  // nil: this version does not know it
 }
 
-// list is a slice.
+// list describes a slice field.
 type list struct {
 	Name  string `json:"name"`
 	Elem  *plan  `json:"of"`
 	index []int
 }
 
-// node is one value that was taken apart by a plan.
+// node is a value in flattened form.
 type node struct {
 	vals  []int64
 	lists [][]node
 }
 
-// planOf makes the plan of a type. It fails for what cannot be put together again.
+// planOf derives the plan of a type. It fails if values of the type could not be restored.
 func planOf(t reflect.Type) (*plan, error) {
 	p := &plan{}
 	if t.Kind() != reflect.Struct {
@@ -92,8 +92,8 @@ func (p *plan) add(name string, t reflect.Type, index []int) error {
 	return nil
 }
 
-// bind makes the plan of a recording fit this version's type. It returns what of
-// the recording this version does not know.
+// bind matches the fields of a recording's plan to those of this version, by name. It returns the
+// fields that this version does not have.
 func (p *plan) bind(own *plan, path string) (unknown []string) {
 	for i := range p.Leaves {
 		l := &p.Leaves[i]
@@ -123,7 +123,7 @@ func (p *plan) bind(own *plan, path string) (unknown []string) {
 	return unknown
 }
 
-// check bounds a plan that came from a file.
+// check validates a plan that was read from a file, and limits its size.
 func (p *plan) check(depth int) error {
 	if depth > 8 || len(p.Leaves) > 1000 || len(p.Lists) > 100 {
 		return errors.New("the description of the evidence is larger than any")
@@ -139,7 +139,7 @@ func (p *plan) check(depth int) error {
 	return nil
 }
 
-// fill takes v apart into n, whose memory is used again.
+// fill flattens v into n, reusing the memory of n.
 func (p *plan) fill(v reflect.Value, n *node, intern func(string) int64) {
 	n.vals = resize(n.vals, len(p.Leaves))
 	for i := range p.Leaves {
@@ -185,7 +185,7 @@ func resize[T any](s []T, n int) []T {
 	return append(s[:cap(s)], make([]T, n-cap(s))...)
 }
 
-// build puts a value together again.
+// build is the reverse of fill.
 func (p *plan) build(n *node, v reflect.Value, table []string) error {
 	for i := range p.Leaves {
 		l := &p.Leaves[i]
@@ -265,11 +265,13 @@ func (n *node) list(i int) []node {
 	return n.lists[i]
 }
 
-// diff appends what makes old into cur: the number of leaves that differ, for
-// each the distance from the one before and the difference; then for each list
-// how many fall off its front, its new length, the number of entries that differ
-// and for each the distance and its own diff. Evidence is mostly appended at one
-// end and dropped at the other, and mostly differs by a little time.
+// diff appends the difference from old to cur. First comes the number of changed leaves and, for each,
+// its offset from the previous one and the change in value. Then, for each list: the number of entries
+// dropped from its front, its new length, the number of changed entries and, for each, its offset and
+// its own diff.
+//
+// This is compact because evidence is mostly appended at one end and dropped at the other, and mostly
+// changes by a small time.
 func (p *plan) diff(old, cur *node, out []byte) []byte {
 	changed := int64(0)
 	for i, x := range cur.vals {
@@ -331,22 +333,22 @@ func number(out []byte, x int64) []byte {
 	return strconv.AppendInt(out, x, 10)
 }
 
-// Bounds of one input in a file that may be damaged: 1000 hosts with all their
-// evidence are half of it.
+// Limits on one decoded input, in case the file is damaged. 1000 hosts with all their evidence need
+// half of that.
 const (
 	maxList  = 1 << 14
 	maxNodes = 1 << 18
 	maxCells = 1 << 22 // numbers and lists in all nodes
 )
 
-// numbers are read one by one.
+// numbers reads the numbers of a diff, and tracks the size of the decoded value.
 type numbers struct {
 	rest  []int64
 	nodes int
 	cells int
 }
 
-// count takes n more values of a plan, which may be of any width.
+// count accounts for n more nodes of a plan, and fails if the limits are exceeded.
 func (r *numbers) count(n int, p *plan) error {
 	r.nodes += n
 	r.cells += n * (len(p.Leaves) + len(p.Lists))

@@ -21,14 +21,13 @@ var (
 	// ErrNewer is returned when a recording has a later format than this version
 	// reads.
 	ErrNewer = errors.New("the recording is of a newer version of Haven")
-	// ErrCut is returned when a recording ends in the middle of something. What
-	// came before it is good.
+	// ErrCut is returned for a truncated recording. Everything read before it is valid.
 	ErrCut = errors.New("the recording ends in the middle: its writer was killed, its disk was full, or it is still being written")
 )
 
 // LineError is returned when a line of a recording cannot be read.
 type LineError struct {
-	Line int // from 1, of the text inside
+	Line int // in the uncompressed text, from 1
 	Err  error
 }
 
@@ -41,7 +40,7 @@ func (e *LineError) Unwrap() error { return e.Err }
 // Reader reads a recording, one event after the other, in bounded memory.
 type Reader struct {
 	Header Header
-	// Unknown is evidence that this version knows nothing of and leaves out.
+	// Unknown lists the recorded fields that this version does not have, and ignores.
 	Unknown []string
 
 	lines *bufio.Reader
@@ -50,7 +49,7 @@ type Reader struct {
 	inBlock bool
 	next    uint64 // number of the next step
 	wall    time.Time
-	zero    time.Duration // of the block's first step, once there was one
+	zero    time.Duration // time of the block's first step; valid once begun is set
 	begun   bool
 	prev    *node
 	table   []string
@@ -58,7 +57,7 @@ type Reader struct {
 	marks   map[string]mark
 }
 
-// Bounds of a file that may be damaged.
+// Limits that protect the reader from a damaged file.
 const (
 	maxLine  = 16 << 20
 	maxTable = 1 << 17
@@ -68,7 +67,7 @@ const (
 	maxPairs = 1 << 17
 )
 
-// Event is one thing in a recording: exactly one of its parts.
+// Event is one record of a recording. Exactly one of its pointers is set.
 type Event struct {
 	Line  int
 	Block *Start
@@ -95,13 +94,13 @@ type Step struct {
 	marks map[string]mark // of all hosts
 }
 
-// entry is a line as it is read.
+// entry can decode any kind of line.
 type entry struct {
 	line
 	stepLine
 }
 
-// NewReader reads the head of a recording.
+// NewReader reads the header of a recording.
 func NewReader(from io.Reader) (*Reader, error) {
 	zip, err := gzip.NewReader(from)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {

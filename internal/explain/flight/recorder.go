@@ -17,22 +17,21 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// What is recorded, and how much may wait.
+// The recording window, and the limits of the buffers.
 const (
 	// Around is how much is recorded before and after each change, and after the incident's end: a replay
 	// with other settings may reach its verdict later.
 	Around = time.Minute
-	// ringBytes is what the past may take in memory. A minute of 50 hosts at
-	// the pace of a suspicion takes about half of it.
+	// ringBytes limits the recent blocks kept in memory. One minute of 50 hosts, at the faster pace during
+	// a suspicion, takes about half of it.
 	ringBytes = 4 << 20
-	// maxOpen is how many incidents are recorded at a time. A file has all hosts
-	// in it, so that more of them say little more.
-	maxOpen    = 8
-	sealedWait = 16  // blocks on their way from the detector
-	diskWait   = 256 // jobs on their way to the disk
-	// diskBytes bounds what these may hold.
+	// maxOpen limits the concurrent recordings. Each covers all hosts, so more would add little.
+	maxOpen       = 8
+	blockQueueLen = 16  // blocks queued by the detector
+	jobQueueLen   = 256 // jobs queued for the writer
+	// diskBytes limits the total size of the queued jobs.
 	diskBytes = 8 << 20
-	// endWait is how long the end of a Recorder waits for a disk.
+	// endWait is how long Run waits for the writer at shutdown.
 	endWait = 3 * time.Second
 )
 
@@ -86,18 +85,18 @@ type run struct {
 	Subject
 	name    string
 	next    uint64        // first step that is not written yet
-	until   time.Duration // record until then, whatever happens
+	until   time.Duration // record at least until this time
 	started bool          // any block was written
 	calm    bool          // a block was left out because nothing happened in it
-	closed  bool          // the incident is, or this agent is not the master any more
+	closed  bool          // the incident is closed, or this agent is no longer the master
 	bytes   int64
 	ending  string // why it ends; nothing more is written
 }
 
-// NewRecorder makes a Recorder, or says why evidence cannot be recorded.
+// NewRecorder returns a Recorder. It fails if the detector's input has a type that cannot be recorded.
 func NewRecorder(cfg Config) (*Recorder, error) {
 	r := &Recorder{
-		cfg: cfg, sealed: make(chan *block, sealedWait), jobs: make(chan job, diskWait), reading: make(chan struct{}, 1),
+		cfg: cfg, sealed: make(chan *block, blockQueueLen), jobs: make(chan job, jobQueueLen), reading: make(chan struct{}, 1),
 		runs: map[haven.IncidentID]*run{}, files: map[haven.IncidentID]string{},
 	}
 	zip, err := gzip.NewWriterLevel(nil, gzip.BestSpeed)
@@ -109,11 +108,10 @@ func NewRecorder(cfg Config) (*Recorder, error) {
 	return r, err
 }
 
-// Tape is what the detector writes to.
+// Tape returns the tape to which the detector writes.
 func (r *Recorder) Tape() *Tape { return r.tape }
 
-// take takes a block from the detector, or drops it: the next has a greater number,
-// so that the gap shows.
+// take queues a block from the detector, or drops it if the queue is full. The step numbers then show the gap.
 func (r *Recorder) take(b *block) {
 	select {
 	case r.sealed <- b:
@@ -122,9 +120,8 @@ func (r *Recorder) take(b *block) {
 	}
 }
 
-// File returns where the newest recording of an incident is that this agent
-// wrote, or is writing, since it started or before. While it is being written its
-// name ends in .part.
+// File returns the path of this host's newest recording of an incident, which may be from an earlier
+// run of the agent. While it is being written, the file has the additional suffix .part.
 func (r *Recorder) File(id haven.IncidentID) (string, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -135,10 +132,9 @@ func (r *Recorder) File(id haven.IncidentID) (string, bool) {
 // PieceBytes is how much of a recording Read returns at most.
 const PieceBytes = 512 << 10
 
-// Read returns a piece of the recording that File names, and how long it is by
-// now. It returns an error that wraps fs.ErrNotExist when there is none, and
-// ErrBusy while another piece is being read. A disk that hangs keeps that one
-// read, and costs no more.
+// Read returns up to PieceBytes of the recording that File names, and its current size. The error
+// wraps fs.ErrNotExist if there is no recording, and is ErrBusy during another read. A hung disk thus
+// blocks only one read.
 func (r *Recorder) Read(ctx context.Context, id haven.IncidentID, off int64) (data []byte, size int64, err error) {
 	r.mu.Lock()
 	name, ok := r.files[id]
@@ -186,8 +182,7 @@ func readPiece(d Disk, name string, off int64) ([]byte, int64, error) {
 	return p[:n], size, nil
 }
 
-// Run records until the context ends. It returns when everything is written, or
-// when a disk that hangs has had its time.
+// Run records until the context ends. It then waits up to endWait for pending writes.
 func (r *Recorder) Run(ctx context.Context) {
 	written := make(chan struct{})
 	w := &writer{r: r, disk: r.cfg.Disk, log: r.cfg.Log, files: map[string]*openFile{}}
@@ -242,26 +237,26 @@ func (r *Recorder) record(b *block) {
 	}
 }
 
-// finishAll ends what is being recorded.
+// finishAll ends all recordings.
 func (r *Recorder) finishAll() {
 	for _, run := range r.runs {
 		r.finish(run, "the agent ended")
 	}
 }
 
-// pack makes a block a part of a file.
+// pack encodes a block as one gzip member.
 func (r *Recorder) pack(b *block) []byte {
 	head := line{Block: &blockLine{First: b.first, Wall: b.wall, State: b.state}}
 	if b.config != r.cfg.Judge {
 		head.Block.Judge = &b.config
 	}
-	return r.compress(append(append(quoted(head), '\n'), b.body...))
+	return r.compress(append(append(mustJSON(head), '\n'), b.body...))
 }
 
 func (r *Recorder) compress(text []byte) []byte {
 	var buf bytes.Buffer
 	r.zip.Reset(&buf)
-	_, _ = r.zip.Write(text) // a Buffer takes everything
+	_, _ = r.zip.Write(text) // writing to a Buffer cannot fail
 	_ = r.zip.Close()
 	return buf.Bytes()
 }
@@ -276,8 +271,8 @@ func (r *Recorder) remember(p packed) {
 	}
 }
 
-// follow records an incident as far as it is worth it: the minute before, and a
-// minute from each change on. What is left out shows as a gap.
+// follow records the relevant parts of an incident: the minute before it, and the minute after each
+// change. The rest is marked as a gap.
 func (r *Recorder) follow(s Subject, b *block) {
 	run := r.runs[s.Incident]
 	if run != nil && run.Term != s.Term {
@@ -297,7 +292,7 @@ func (r *Recorder) follow(s Subject, b *block) {
 	r.advance(run, b)
 }
 
-// advance writes what is in the ring and not in the file yet.
+// advance writes the blocks of the ring that are not in the file yet.
 func (r *Recorder) advance(run *run, b *block) {
 	if run.ending != "" {
 		return
@@ -313,8 +308,8 @@ func (r *Recorder) advance(run *run, b *block) {
 	}
 }
 
-// room makes room for one more recording, if one can be spared.
-func (r *Recorder) room() bool {
+// makeRoom reports whether another recording may begin. If necessary, it ends those of closed incidents.
+func (r *Recorder) makeRoom() bool {
 	for id, run := range r.runs {
 		if len(r.runs) < maxOpen {
 			break
@@ -329,7 +324,7 @@ func (r *Recorder) room() bool {
 // begin opens the recording of an incident.
 func (r *Recorder) begin(s Subject, b *block) *run {
 	name, err := fileName(s)
-	if err == nil && !r.room() {
+	if err == nil && !r.makeRoom() {
 		return nil
 	}
 	if err != nil {
@@ -340,7 +335,7 @@ func (r *Recorder) begin(s Subject, b *block) *run {
 		Format: Format, Version: r.cfg.Version, Cluster: r.cfg.Cluster, Host: r.cfg.Host, Subject: s, Begun: b.wall.Add(b.end - b.begin),
 		Judge: r.cfg.Judge, Output: shape(), Input: r.tape.plan,
 	}
-	data := r.compress(append(quoted(line{Header: &head}), '\n'))
+	data := r.compress(append(mustJSON(line{Header: &head}), '\n'))
 	if !r.send(job{do: doOpen, name: name, data: data}) {
 		return nil
 	}
@@ -358,7 +353,7 @@ func (r *Recorder) write(run *run, p packed) bool {
 		if run.calm {
 			why = "nothing changed for " + Around.String()
 		}
-		gap := quoted(line{Gap: &Gap{Steps: p.first - run.next, Why: why}})
+		gap := mustJSON(line{Gap: &Gap{Steps: p.first - run.next, Why: why}})
 		data = append(r.compress(append(gap, '\n')), data...)
 	}
 	if run.bytes+int64(len(data)) > r.cfg.MaxBytes/4 {
@@ -373,7 +368,7 @@ func (r *Recorder) write(run *run, p packed) bool {
 	return true
 }
 
-// finish ends a recording, and reports whether that is on its way.
+// finish ends a recording, and reports whether its end marker is queued.
 func (r *Recorder) finish(run *run, why string) bool {
 	if run.ending == "" {
 		run.ending = why
@@ -381,14 +376,14 @@ func (r *Recorder) finish(run *run, why string) bool {
 	if run.name == "" {
 		return true
 	}
-	if !r.send(job{do: doEnd, name: run.name, data: r.compress(append(quoted(line{End: &End{Why: run.ending}}), '\n'))}) {
+	if !r.send(job{do: doEnd, name: run.name, data: r.compress(append(mustJSON(line{End: &End{Why: run.ending}}), '\n'))}) {
 		return false
 	}
-	run.name = "" // once
+	run.name = "" // queue the end marker only once
 	return true
 }
 
-// send gives the disk something to do, unless too much waits for it already.
+// send queues a job for the writer. It returns false if the queue is full.
 func (r *Recorder) send(j job) bool {
 	if r.queued.Load()+int64(len(j.data)) > diskBytes {
 		return false
@@ -403,7 +398,7 @@ func (r *Recorder) send(j job) bool {
 	}
 }
 
-// found takes note of a recording that is on the disk.
+// found adds a recording on the disk to the index that File uses.
 func (r *Recorder) found(name string) {
 	if id, ok := incidentOf(name); ok {
 		r.mu.Lock()
@@ -412,7 +407,7 @@ func (r *Recorder) found(name string) {
 	}
 }
 
-// forget drops the names of recordings that are not there any more.
+// forget removes deleted recordings from that index.
 func (r *Recorder) forget(exists func(name string) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -423,7 +418,7 @@ func (r *Recorder) forget(exists func(name string) bool) {
 	}
 }
 
-// line is a line of a recording that is no step: it has one of these.
+// line is any line of a recording other than a step. Exactly one field is set.
 type line struct {
 	Header *Header    `json:"haven_flight,omitempty"`
 	Block  *blockLine `json:"block,omitempty"`
@@ -444,7 +439,7 @@ type Header struct {
 	Subject Subject         `json:"subject"`
 	Begun   time.Time       `json:"begun"` // when the incident was seen to be open
 	Judge   detector.Config `json:"judge"`
-	Output  string          `json:"output"` // shape of what the sums are of
+	Output  string          `json:"output"` // checksum of the output's type; see shape
 	Input   *plan           `json:"input"`
 }
 
@@ -456,20 +451,20 @@ type blockLine struct {
 	Judge *detector.Config `json:"judge,omitempty"`
 }
 
-// Gap is a stretch that was not recorded.
+// Gap marks steps that were not recorded.
 type Gap struct {
 	Steps uint64 `json:"steps"`
 	Why   string `json:"why"`
 }
 
-// Lost is a stretch that could not be written.
+// Lost marks steps that could not be written.
 type Lost struct {
 	Blocks int    `json:"blocks"`
 	Steps  int    `json:"steps"`
 	Why    string `json:"why"`
 }
 
-// End is the last line of a recording that ended in good order.
+// End is the last line of a recording that ended cleanly.
 type End struct {
 	Why string `json:"why"`
 }

@@ -17,7 +17,7 @@ type Round struct {
 	Output *detector.Output
 	// Other is what it concludes with other settings, if any were given.
 	Other *detector.Output
-	// Differs says where the output is not the recorded one; empty if it is.
+	// Differs describes how the output differs from the recorded one, or is empty.
 	Differs string
 }
 
@@ -35,14 +35,14 @@ type Summary struct {
 	Stopped error
 }
 
-// GapAt is a stretch that is missing before a line.
+// GapAt is a gap before a given line.
 type GapAt struct {
 	Line int
 	Gap
 }
 
-// Replay evaluates a recording again, with its own settings, and with others beside
-// if other is not nil. It calls visit with each step and stops when that fails.
+// Replay runs a recording through the detector with the recorded settings and, if other is not nil,
+// also with those. It calls visit for each step, and stops if that fails.
 func Replay(r *Reader, other *detector.Config, visit func(Round) error) (Summary, error) {
 	p := player{r: r, other: other, sum: Summary{Checked: r.Header.Output == shape() && len(r.Unknown) == 0}}
 	for {
@@ -87,7 +87,7 @@ func (p *player) take(ev Event, visit func(Round) error) error {
 	return nil
 }
 
-// maxGaps bounds what is remembered of a recording.
+// maxGaps limits the gaps listed in a Summary.
 const maxGaps = 1000
 
 func appendGap(all []GapAt, g GapAt) []GapAt {
@@ -124,8 +124,8 @@ func (p *player) start(ev Event) error {
 	return nil
 }
 
-// normal makes snapshots comparable. It drops the text of holds, and the difference between an
-// empty list and none, which a file does not keep.
+// normal makes snapshots comparable. It clears the text of holds, and the difference between empty and
+// nil lists, which a file does not preserve.
 func normal(s detector.Snapshot) detector.Snapshot {
 	m, err := detector.Restore(detector.Normal(), s)
 	if err != nil {
@@ -167,7 +167,7 @@ func (p *player) step(ev Event) Round {
 	return round
 }
 
-// compare says how an output differs from the recorded one.
+// compare describes how an output differs from the recorded one, or returns "".
 func compare(s *Step, out *detector.Output, whole bool) string {
 	for i := range out.Hosts {
 		got := markOf(&out.Hosts[i])

@@ -13,8 +13,7 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// Bounds of one block. A block is what can be lost at once, and what is kept or
-// left out as a whole.
+// Limits of one block. A block is written, skipped or lost as a whole.
 const (
 	blockTime    = 5 * time.Second
 	blockSteps   = 512
@@ -59,7 +58,7 @@ func markOf(j *detector.Judgement) mark {
 // Tape records the steps of one Machine. It belongs to the detection loop, and never blocks.
 type Tape struct {
 	plan   *plan
-	emit   func(*block) // takes a block that has ended; must not wait
+	emit   func(*block) // receives each finished block; must not block
 	budget int          // of bytes in a block, for tests
 
 	steps    uint64
@@ -91,8 +90,7 @@ func (t *Tape) Before(m *detector.Machine) {
 	t.old, t.table, t.marks = node{}, map[string]int64{}, nil
 }
 
-// After is called right after the step, with what went in and came out, and with
-// the incidents that are open. It keeps nothing of in and out.
+// After records a step's input and output, and the open incidents. It keeps no reference to in or out.
 func (t *Tape) After(at time.Duration, wall time.Time, in *detector.Input, out *detector.Output, open []Subject) {
 	if t == nil || t.cur == nil {
 		return
@@ -141,11 +139,11 @@ func (t *Tape) line(b *block, at time.Duration, in *detector.Input, out *detecto
 	body = append(t.plan.diff(old, &t.new, body), ']')
 	t.old, t.new = t.new, t.old
 	if len(t.added) > 0 {
-		body = append(append(body, `,"strings":`...), quoted(t.added)...)
+		body = append(append(body, `,"strings":`...), mustJSON(t.added)...)
 	}
 	changed := t.compare(out)
 	if len(changed) > 0 {
-		body = append(append(body, `,"out":`...), quoted(changed)...)
+		body = append(append(body, `,"out":`...), mustJSON(changed)...)
 	}
 	b.body = fmt.Appendf(body, `,"sum":"%016x"}`+"\n", sum(out))
 	return len(changed) > 0 && !first || slices.ContainsFunc(out.Hosts, func(j detector.Judgement) bool { return j.Changed })
@@ -180,8 +178,8 @@ func (t *Tape) intern(s string) int64 {
 	return id
 }
 
-// quoted is for what cannot fail to be encoded.
-func quoted(v any) []byte {
+// mustJSON encodes a value that cannot fail to encode.
+func mustJSON(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {
 		panic(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// job is something for the disk to do.
+// job is one operation for the writer.
 type job struct {
 	do    int
 	name  string
@@ -20,14 +20,14 @@ type job struct {
 	steps int
 }
 
-// What a job does.
+// The kinds of job.
 const (
 	doOpen = iota
 	doWrite
 	doEnd
 )
 
-// writer does everything that may hang. It has a goroutine to itself.
+// writer does all file writes in its own goroutine, because they may hang.
 type writer struct {
 	r     *Recorder
 	disk  Disk
@@ -37,9 +37,9 @@ type writer struct {
 
 type openFile struct {
 	file File
-	size int64 // of what was written whole
+	size int64 // up to the last complete write
 	lost Lost
-	bad  bool // what was written in part cannot be taken back
+	bad  bool // a partial write could not be truncated
 }
 
 func (w *writer) run() {
@@ -96,7 +96,7 @@ func (w *writer) do(j job) {
 		w.r.found(j.name)
 		f.write(w, j)
 		w.tidied()
-	case f == nil: // It could not be made.
+	case f == nil: // The file could not be created.
 	case j.do == doWrite:
 		f.write(w, j)
 	case j.do == doEnd:
@@ -139,7 +139,7 @@ func (f *openFile) write(w *writer, j job) {
 func gzipLine(l line) []byte {
 	var buf bytes.Buffer
 	zip := gzip.NewWriter(&buf)
-	_, _ = fmt.Fprintf(zip, "%s\n", quoted(l)) // a Buffer takes everything
+	_, _ = fmt.Fprintf(zip, "%s\n", mustJSON(l)) // writing to a Buffer cannot fail
 	_ = zip.Close()
 	return buf.Bytes()
 }
@@ -150,8 +150,8 @@ func (w *writer) tidied() {
 	}
 }
 
-// tidy keeps the bounds of all recordings together. What is being written may
-// grow to a quarter of the whole each before it is counted again.
+// tidy enforces the limits on all recordings together. Until the next call, each open recording may
+// grow to a quarter of MaxBytes.
 func (w *writer) tidy() error {
 	err := tidy(w.disk, w.r.cfg.Keep, w.r.cfg.MaxBytes, func(name string) bool {
 		return w.files[strings.TrimSuffix(name, part)] != nil

@@ -13,7 +13,7 @@ import (
 
 const startAgent = "systemctl start havend"
 
-// advice is the last third of a summary.
+// advice is the part of a summary that says what to do.
 type advice struct {
 	severity            client.Severity
 	next, command, step string
@@ -38,8 +38,8 @@ func (a advice) run(format string, args ...any) advice {
 	return a
 }
 
-// forHold returns the advice of the table. It leaves out a confirmation, because only an action
-// says for which host that is safe.
+// forHold returns the advice from package holds. It never suggests confirming a host as off, because
+// only a client.ActionRequired shows for which host that is safe.
 func forHold(severity client.Severity, reason string, host haven.HostID, vm string) advice {
 	a := plain.HoldAdvice(reason, host, vm)
 	switch {
@@ -83,7 +83,7 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	return f.withWorkingAdvice(out, a.Host)
 }
 
-// checkOff leads up to a command that declares a host off.
+// checkOff returns the warning that precedes a command that declares a host off.
 func checkOff(h client.Host, mayBoot bool) string {
 	const risk = "confirming a running host corrupts its VMs' disks. Then run:"
 	switch {
@@ -97,7 +97,7 @@ func checkOff(h client.Host, mayBoot bool) string {
 	return fmt.Sprintf("Check that %s is really off, or unplug it: %s", h.Host, risk)
 }
 
-// forVMHold returns the advice for a held VM about which no operator has been called.
+// forVMHold returns the advice for a held VM that has no client.ActionRequired.
 func (f Facts) forVMHold(hold haven.Hold, host haven.HostID, vm string) advice {
 	if hold.Reason == "" {
 		return waitFor("Haven is restarting the VMs.")
@@ -110,7 +110,7 @@ func kernelAnswers(e haven.Evidence) bool {
 	return e.Kind == haven.EvidenceProbeTCP && e.Value == haven.Yes && e.Age < 5*time.Second
 }
 
-// forSilentHost returns the advice for a silent host about which no operator has been called.
+// forSilentHost returns the advice for an unresponsive host that has no client.ActionRequired.
 func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	id := h.Host
 	if f.holds(haven.HoldGrace) && (hold.Reason == "" || hold.Reason == haven.HoldGrace) && h.Power.State != string(haven.PowerOn) && !showsLife(h) {
@@ -142,7 +142,7 @@ func (f Facts) forSilentHost(h client.Host, verdict haven.Verdict, hold haven.Ho
 	return waitFor("Haven is checking whether %s has failed.", id)
 }
 
-// forDeadHost returns the advice for a host that is proved down and whose VMs wait for nothing.
+// forDeadHost returns the advice for a host that is confirmed off and has no waiting VMs.
 func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	id := h.Host
 	switch {

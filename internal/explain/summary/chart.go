@@ -22,7 +22,7 @@ const (
 // leadIn is how much of the time before an incident its chart shows.
 const leadIn = 2 * time.Second
 
-// lane collects the changes of one lane.
+// lane builds one row of the chart from changes of state.
 type lane struct {
 	client.Lane
 	from, to time.Time
@@ -54,7 +54,7 @@ func (l *lane) set(at time.Time, state, text string) {
 	l.Spans = append(l.Spans, client.Span{From: at, To: l.to, State: state, Text: text})
 }
 
-// chart is a client.Chart in the making.
+// chart builds a client.Chart.
 type chart struct {
 	from, to time.Time
 	// paths are keyed by kind and store.

@@ -59,7 +59,7 @@ func (f Facts) urgency(s client.Summary) int {
 
 // ofHosts summarises incidents, actions and hosts in trouble, and names no host twice.
 func (f Facts) ofHosts(incidents []client.Incident, hosts []haven.HostID) (all []client.Summary) {
-	// What holds the whole cluster also explains hosts that only seem to be in trouble.
+	// A cluster-wide hold also explains hosts that only appear to have a problem.
 	outage, vague := f.holds(haven.HoldStorageOutage), len(f.Holds) > 0
 	listed := map[haven.HostID]bool{}
 	for _, in := range incidents {
@@ -132,7 +132,7 @@ func ofReadiness(st client.Status) []client.Summary {
 	}}
 }
 
-// clusterTrouble is the wording of a hold of the whole cluster. In happened, %s is how long ago it began.
+// clusterTrouble holds the texts for a cluster-wide hold. In happened, %s is how long ago it began.
 type clusterTrouble struct {
 	title, happened, affected string
 	advice

@@ -48,8 +48,8 @@ func (f Facts) conditionOf(host haven.HostID, name string) VMCondition {
 	return Unknown
 }
 
-// about returns what is said of one VM, and of many, that are on a host in trouble.
-func (t trouble) about(c VMCondition) (one, many string) {
+// about returns the singular and plural predicate for VMs in a condition, on a host with this verdict.
+func (t verdictText) about(c VMCondition) (one, many string) {
 	switch {
 	case !t.hostRuns || c == Running:
 		return t.one, t.many
@@ -62,7 +62,7 @@ func (t trouble) about(c VMCondition) (one, many string) {
 }
 
 // onHost describes the VMs that are still assigned to a host in trouble.
-func (f Facts) onHost(host haven.HostID, names []string, t trouble) string {
+func (f Facts) onHost(host haven.HostID, names []string, t verdictText) string {
 	var order [][2]string
 	groups := map[[2]string][]string{}
 	for _, name := range names {

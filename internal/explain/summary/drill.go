@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// DescribeWalk fills in the fields of a drill's walk that are in plain words.
+// DescribeWalk fills in the human-readable fields of a drill's simulated recovery.
 func DescribeWalk(d *client.Drill, w *client.DrillWalk) {
 	byID := map[haven.VMID]string{}
 	for _, vm := range w.VMs {

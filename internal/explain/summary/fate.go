@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// fate is what became of a VM in an incident. The most urgent comes first.
+// fate is the outcome for a VM in an incident. The most urgent comes first.
 type fate int
 
 const (
@@ -43,7 +43,7 @@ func fateOf(in client.Incident, v client.IncidentVM) fate {
 	return fateWaiting
 }
 
-// Begin is the moment from which the times of an incident count.
+// Begin returns the start of an incident, from which its times are measured.
 func Begin(in client.Incident) time.Time {
 	zero := in.OpenedAt
 	if !in.SuspectedAt.IsZero() && in.SuspectedAt.Before(zero) {
@@ -55,7 +55,7 @@ func Begin(in client.Incident) time.Time {
 	return zero
 }
 
-// failedAt is the moment from which the downtime of an incident's VMs counts.
+// failedAt returns the time from which the downtime of an incident's VMs is measured.
 func failedAt(in client.Incident) time.Time {
 	at := cmp.Or(in.FailedAt, Begin(in))
 	var last time.Time
@@ -75,7 +75,7 @@ func downFor(in client.Incident, v client.IncidentVM) time.Duration {
 	return v.ReportedAt.Sub(cmp.Or(v.DownSince, failedAt(in)))
 }
 
-// VMState says what became of a VM in an incident.
+// VMState describes the outcome for a VM in an incident.
 func VMState(in client.Incident, v client.IncidentVM) string {
 	target := cmp.Or(v.Target, v.Owner)
 	switch fateOf(in, v) {
@@ -97,7 +97,7 @@ func VMState(in client.Incident, v client.IncidentVM) string {
 	return "changed since"
 }
 
-// byFate sorts the VMs of an incident.
+// byFate groups the VMs of an incident by their outcome.
 func byFate(in client.Incident) (groups [fates][]client.IncidentVM) {
 	for _, v := range in.VMs {
 		k := fateOf(in, v)
@@ -106,8 +106,8 @@ func byFate(in client.Incident) (groups [fates][]client.IncidentVM) {
 	return groups
 }
 
-// affected says what became of an incident's VMs. t words those that are still on the host.
-func (f Facts) affected(in client.Incident, t trouble) string {
+// affected describes the outcome for an incident's VMs. t has the texts for those still on the host.
+func (f Facts) affected(in client.Incident, t verdictText) string {
 	var parts []string
 	for k, vms := range byFate(in) {
 		if len(vms) == 0 {

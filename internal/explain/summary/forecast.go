@@ -30,7 +30,7 @@ func Condition(host haven.HostID, cause string) string {
 	}[cause], "If %s failed now"), host)
 }
 
-// Tally counts what would become of a host's VMs.
+// Tally counts the predicted outcomes for the VMs of a host, if it failed.
 type Tally struct {
 	// Restart is how many Haven restarts, and Last when the last of them runs.
 	Restart int
@@ -40,7 +40,7 @@ type Tally struct {
 	Manager haven.Manager
 	// Stuck is how many should restart and would not; Unprotected how many are not meant to.
 	Stuck, Unprotected int
-	// Hold is the reason of the hold that most concerns the stuck ones.
+	// Hold is the main reason why the stuck VMs would not restart.
 	Hold string
 	// UnknownLocks means that a wait for disk locks of unknown length comes on top.
 	UnknownLocks bool
@@ -66,7 +66,7 @@ func Count(vms []client.WhatIfVM, locks []client.LockWait) Tally {
 	return t
 }
 
-// Outcome sums the tally up in one word.
+// Outcome returns the overall result.
 func (t Tally) Outcome() client.Outcome {
 	switch recovered := t.Restart + t.Managed; {
 	case recovered+t.Stuck == 0:
@@ -79,7 +79,7 @@ func (t Tally) Outcome() client.Outcome {
 	return client.OutcomePartial
 }
 
-// Clause sums the tally up in words, as in "all 5 VMs would restart in about 12 s".
+// Clause describes the tally, as in "all 5 VMs would restart in about 12 s".
 func (t Tally) Clause() string {
 	var parts []string
 	if t.Restart > 0 {
@@ -142,7 +142,7 @@ func Fix(reason string, host haven.HostID, vm string) string {
 	return "To see what would prevent a failover, run: haven status"
 }
 
-// About words an estimate in whole seconds, as in "about 12 s".
+// About formats an estimate in whole seconds, as in "about 12 s".
 func About(ms client.Millis) string { return "about " + plain.Duration(max(ms, 1000).Duration()) }
 
 // Proof says how Haven would know that the host's VMs can be restarted. An empty kind means that

@@ -10,21 +10,24 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// trouble is the wording of a verdict. In the sentences, %[1]s is the host and %[2]s how long ago it began.
-type trouble struct {
+// verdictText holds the texts that describe a verdict. In them, %[1]s is the host and %[2]s how long
+// ago the problem began.
+type verdictText struct {
 	title, began, means string
-	// one and many say what it means for the VMs. next is empty if that depends on more than the verdict.
+	// one and many are the singular and plural predicate for the host's VMs. next is the advice, or empty
+	// if that depends on more than the verdict.
 	one, many, next, command string
 	// hostRuns is set if one and many are true only of a VM that is seen to run.
 	hostRuns bool
 }
 
-// troubleNow is troubleOf for a present verdict. A master that reaches no other host cannot tell
-// whose network has failed, and one that has another store cannot tell whose mount is wrong.
-func (f Facts) troubleNow(id haven.HostID, v haven.Verdict) trouble {
-	t := troubleOf(v)
+// currentVerdictText is like verdictTextOf, but does not blame the host if the master may be at fault.
+// A master that reaches no other host cannot tell whose network has failed, and one that uses a
+// different store cannot tell whose mount is wrong.
+func (f Facts) currentVerdictText(id haven.HostID, v haven.Verdict) verdictText {
+	t := verdictTextOf(v)
 	if v == haven.VerdictStorageLost && f.otherStore(id) != "" {
-		t = troubleOf(haven.VerdictHealthy)
+		t = verdictTextOf(haven.VerdictHealthy)
 		t.title, t.began = "%s and the master use different heartbeat stores", "The master stopped seeing the storage heartbeat of %[1]s%[2]s"
 		t.means = "that host writes it to a store with the same name and another ID"
 		t.next = "Leave %s on, and mount the same storage on all hosts. To compare the IDs, run on each host:"
@@ -37,9 +40,9 @@ func (f Facts) troubleNow(id haven.HostID, v haven.Verdict) trouble {
 	return t
 }
 
-func troubleOf(v haven.Verdict) trouble {
+func verdictTextOf(v haven.Verdict) verdictText {
 	const runs, run = "is left running there", "are left running there"
-	t := trouble{one: runs, many: run, hostRuns: responds(v) || v == haven.VerdictStopped}
+	t := verdictText{one: runs, many: run, hostRuns: responds(v) || v == haven.VerdictStopped}
 	switch v {
 	case haven.VerdictAgentDown:
 		t.title, t.began, t.means = "The agent on %s is down", "The agent on %[1]s stopped responding%[2]s", "the host itself is up"
@@ -78,7 +81,7 @@ func troubleOf(v haven.Verdict) trouble {
 	return t
 }
 
-func (t trouble) happened(id haven.HostID, ago string) string {
+func (t verdictText) happened(id haven.HostID, ago string) string {
 	text := fmt.Sprintf(t.began, id, ago)
 	if t.means != "" {
 		text += ", but " + t.means
@@ -88,12 +91,12 @@ func (t trouble) happened(id haven.HostID, ago string) string {
 
 func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e.Value == haven.Yes }
 
-// adviceFor returns the advice for a host that is not proved down.
+// adviceFor returns the advice for a host that is not confirmed off.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	if u, found := f.unmountedStore(h.Host); found && verdict == haven.VerdictStorageLost {
 		return f.forUnmounted(u)
 	}
-	t := f.troubleNow(h.Host, verdict)
+	t := f.currentVerdictText(h.Host, verdict)
 	switch {
 	case verdict == haven.VerdictHealthy && h.StorageCut != nil:
 		return waitFor("Haven stops any stale copies of VMs on %s, and then restores its storage access.", h.Host)
@@ -127,7 +130,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 		return s
 	}
 	s := client.Summary{Of: "host", Host: h.Host, Affected: "It runs no protected VMs."}
-	t, ago := f.troubleNow(h.Host, h.Verdict), ""
+	t, ago := f.currentVerdictText(h.Host, h.Verdict), ""
 	if h.VerdictAge > 0 {
 		ago = f.ago(f.Now.Add(-h.VerdictAge.Duration()))
 	}
@@ -200,8 +203,8 @@ func (f Facts) healthyHost(h client.Host) (title, happened string, a advice) {
 	return fmt.Sprintf("%s is healthy", id), fmt.Sprintf("%s responds normally.", id), advise(client.SeverityOK, "Nothing.")
 }
 
-// contradicted reports whether a host that is proved down shows signs of life in the same boot.
-// A host that was only cut off from its storage is expected to.
+// contradicted reports whether a host that is confirmed off shows signs of life in the same boot. That
+// is normal for a host that was only cut off from its storage.
 func contradicted(h client.Host) bool {
 	return h.Proof != nil && h.Proof.Kind != haven.ProofDevice && h.Hold.Reason == haven.HoldContradiction
 }
@@ -212,7 +215,7 @@ func MayStillRun(h client.Host) bool {
 	return contradicted(h) || h.Proof != nil && h.Proof.Kind == haven.ProofDevice && h.Power.State != string(haven.PowerOff)
 }
 
-// stillDown reports whether the host of a proved incident has not rejoined.
+// stillDown reports whether an incident's host is confirmed off and has not rejoined.
 func stillDown(in client.Incident, h client.Host) bool {
 	return in.Proof != nil && h.Proof != nil && h.Boot == in.Boot
 }
@@ -225,7 +228,8 @@ func OnAgain(h client.Host) bool {
 	return h.Power.State == string(haven.PowerOn) || h.Helper.State == "alive" || h.Proof.Kind == haven.ProofReboot || h.Proof.Kind == haven.ProofKdump
 }
 
-// Explanation returns the reason for a host's verdict. That of the detector is the same for every proof.
+// Explanation returns the reason for a host's verdict. It refines the detector's text, which is the
+// same for every kind of proof.
 func Explanation(h client.Host) string {
 	switch {
 	case h.Verdict != haven.VerdictDead || h.Proof == nil || contradicted(h):

@@ -22,9 +22,9 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		return f.ofImpostor(s, h)
 	}
 	verdict := currentVerdict(in, h)
-	t := f.troubleNow(in.Host, verdict)
+	t := f.currentVerdictText(in.Host, verdict)
 	if verdict == haven.VerdictFailed && in.Hold.Reason == haven.HoldAfterOutage {
-		t = troubleOf(haven.VerdictSuspect) // It is probably healthy.
+		t = verdictTextOf(haven.VerdictSuspect) // It is probably healthy.
 	}
 	s.Affected = f.affected(in, t)
 	var a advice
@@ -37,7 +37,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		s.Title, s.Happened, a = f.ended(in)
 	case verdict == haven.VerdictUnknown && h.Connected:
 		s.Title, s.Happened, a = unknownHost(in.Host)
-		s.Affected = f.affected(in, troubleOf(haven.VerdictHealthy))
+		s.Affected = f.affected(in, verdictTextOf(haven.VerdictHealthy))
 	default:
 		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.unproved(in, h, verdict)
 		a = f.adviceFor(h, verdict, in.Hold)
@@ -85,9 +85,9 @@ func currentVerdict(in client.Incident, h client.Host) haven.Verdict {
 	return in.Verdict
 }
 
-// unproved says what happened to a host that is not proved down.
+// unproved describes what happened to a host that is not confirmed off.
 func (f Facts) unproved(in client.Incident, h client.Host, verdict haven.Verdict) string {
-	t, ago := f.troubleNow(in.Host, verdict), f.ago(failedAt(in))
+	t, ago := f.currentVerdictText(in.Host, verdict), f.ago(failedAt(in))
 	began := fmt.Sprintf(t.began, in.Host, ago)
 	reason := in.Hold.Reason
 	for _, a := range f.Actions {
@@ -134,12 +134,12 @@ func obstacle(reason string, h client.Host) string {
 	return "fencing has failed so far"
 }
 
-// proved says what happened to a host that is proved down.
+// proved describes what happened to a host that is confirmed off.
 func (f Facts) proved(in client.Incident) (title, happened string) {
 	id, p, ago := in.Host, in.Proof, f.ago(failedAt(in))
 	began := fmt.Sprintf("%s stopped responding%s", id, ago)
 	if responds(in.Verdict) || in.Verdict == haven.VerdictShutdown || in.Verdict == haven.VerdictStopped {
-		began = fmt.Sprintf(troubleOf(in.Verdict).began, id, ago)
+		began = fmt.Sprintf(verdictTextOf(in.Verdict).began, id, ago)
 	}
 	title = fmt.Sprintf("%s failed", id)
 	fenced := slices.ContainsFunc(in.Attempts, func(a client.FenceAttempt) bool { return !a.NothingSent })
@@ -213,7 +213,7 @@ func (f Facts) ended(in client.Incident) (title, happened string, a advice) {
 	if verdict == haven.VerdictHealthy {
 		verdict = haven.VerdictSuspect
 	}
-	began := fmt.Sprintf(troubleOf(verdict).began, in.Host, f.ago(Begin(in)))
+	began := fmt.Sprintf(verdictTextOf(verdict).began, in.Host, f.ago(Begin(in)))
 	took := plain.Duration(in.ClosedAt.Sub(Begin(in)))
 	if !returned(in) {
 		return fmt.Sprintf("%s had a problem", in.Host), fmt.Sprintf("%s; the incident ended after %s: %s.", began, took, in.Outcome),
@@ -230,7 +230,7 @@ func returned(in client.Incident) bool {
 	return in.Proof == nil && end >= 0 && in.Timeline[end].By != ""
 }
 
-// Response describes what was begun on an incident's host, as configured.
+// Response describes the configured action that was begun on an incident's host.
 func Response(response string) string {
 	switch response {
 	case "isolation":

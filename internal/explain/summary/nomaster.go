@@ -15,7 +15,7 @@ type OwnHost struct {
 	// Running are the names of the VMs that run on it, if Listed is set.
 	Running []string
 	Listed  bool
-	// OtherLeads is set if the store of two hosts votes for the other one.
+	// OtherLeads is set if, in a cluster of two hosts, the store votes for the other host.
 	OtherLeads bool
 	// FailedStore is the name of that store if this host cannot use it.
 	FailedStore string
@@ -53,7 +53,7 @@ func (f Facts) headlineWithoutMaster(st client.Status) string {
 	return text + "."
 }
 
-// withoutMaster summarises the cluster as an agent sees it that reaches no master.
+// withoutMaster summarises the cluster from the view of an agent that cannot reach a master.
 func (f Facts) withoutMaster(st client.Status) client.Summary {
 	s := client.Summary{
 		Of: "cluster", Title: "No master can be reached", Happened: fmt.Sprintf("%s cannot reach a master, so what it shows may be out of date.", st.Self),

@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// Downtime words how long a VM was down.
+// Downtime formats how long a VM was down.
 func Downtime(d time.Duration, atLeast bool) string {
 	switch {
 	case atLeast && d < time.Second:
@@ -29,7 +29,7 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	if !in.SuspectedAt.IsZero() {
 		s.Happened = fmt.Sprintf("The whole cluster went down%s, and had a master again after %s.", f.ago(in.SuspectedAt), plain.Duration(in.OpenedAt.Sub(in.SuspectedAt)))
 	}
-	s.Affected = f.affected(in, trouble{one: "is on a host that has not returned", many: "are on hosts that have not returned"})
+	s.Affected = f.affected(in, verdictText{one: "is on a host that has not returned", many: "are on hosts that have not returned"})
 	var away, stayed []haven.HostID
 	for _, id := range in.Missing {
 		if f.host(id).Connected {

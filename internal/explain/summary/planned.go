@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// OfPlanned is the Of of a summary about a maintenance, a roll or a cluster shutdown.
+// OfPlanned is the value of Summary.Of for a maintenance, a roll or a cluster shutdown.
 const OfPlanned = "planned"
 
 // Work is the roll or cluster shutdown that is in progress.

@@ -71,8 +71,8 @@ func (s State) Next(r Round) State {
 	return next
 }
 
-// byCarrier evaluates the links. It leaves out hosts on which the network is not meant to lead anywhere.
-// A network that had a card on a host is meant to, however many other hosts have lost theirs.
+// byCarrier evaluates the links. It omits hosts on which the network is not meant to have an uplink. A
+// host that once had a network card there is meant to, however many other hosts have lost theirs.
 func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
 	count, physical := map[Carrier]int{}, 0
 	for _, o := range seen {

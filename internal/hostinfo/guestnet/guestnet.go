@@ -30,7 +30,7 @@ type Link struct {
 	Physical bool `json:"physical,omitempty"`
 }
 
-// Question asks a host about one network.
+// Question is the master's request for a host's observation of one network.
 type Question struct {
 	Network haven.GuestNetwork `json:"network"`
 	// Send makes the host one of those that send probes on it.
@@ -71,7 +71,8 @@ type Probe struct {
 	Heard []Stamp `json:"heard,omitempty"`
 	// Gateway is set if a configured gateway answers.
 	Gateway bool `json:"gateway,omitempty"`
-	// Failed is what a master last told the host. The next master may be left with too few hosts to find it out.
+	// Failed is the last probe result that a master sent to the host. The host keeps it for the next
+	// master, which may have too few hosts left to determine it again.
 	Failed bool `json:"failed,omitempty"`
 }
 
@@ -120,7 +121,7 @@ type Network struct {
 	senders []haven.HostID
 }
 
-// State is the result of one round of questions. It is immutable, and the zero value knows nothing.
+// State is the result of one round of questions. It is immutable. In the zero value, every status is unknown.
 type State struct {
 	Networks map[haven.GuestNetwork]Network
 	// Asked has the hosts that were asked, whether or not they answered.

@@ -30,7 +30,7 @@ func newChildren(config storagebeat.ChildConfig) *children {
 	return &children{config: config, idle: make(chan *storagebeat.Child, 2*maxProbes)}
 }
 
-// use calls probe with a child that nobody else is using.
+// use calls probe with exclusive use of a child.
 func (c *children) use(probe func(*storagebeat.Child) error) (err error) {
 	begun := time.Now()
 	var child *storagebeat.Child
@@ -43,7 +43,7 @@ func (c *children) use(probe func(*storagebeat.Child) error) (err error) {
 	}
 	err = probe(child)
 	if !c.keep(child, time.Since(begun)) {
-		_ = child.Close() // One that is blocked ends when its storage answers.
+		_ = child.Close() // A blocked child exits when its storage answers.
 	}
 	return err
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// StartTimeout is the most that a check before a VM's start on another host waits, whatever the configured timeout.
+// StartTimeout caps the configured timeout of a storage check before a VM starts on another host.
 const StartTimeout = 5 * time.Second
 
 const (
@@ -19,7 +19,8 @@ const (
 	answerWithin = 800 * time.Millisecond
 	// hungAfter is how long a probe may take. Storage that was slow before gets up to twice as long.
 	hungAfter = 4 * time.Second
-	// slowProbes is how many probes in a row must exceed the timeout. One is no fault: starts are retried.
+	// slowProbes is how many probes in a row must exceed the timeout for a storage to be Slow. A single
+	// one is harmless, because starts are retried.
 	slowProbes = 2
 	// forgetAfter is how long the latest result of a storage is kept.
 	forgetAfter = 5 * time.Minute
@@ -53,7 +54,7 @@ const (
 // Storage is a mount or a block device.
 type Storage struct {
 	Name string `json:"name"` // the mount point, or the device's path
-	// Mount tells apart mounts with one name. It is empty for a device.
+	// Mount distinguishes mounts on the same point. It is empty for a device.
 	Mount string `json:"mount,omitempty"`
 }
 
@@ -62,7 +63,7 @@ type Result struct {
 	Storage
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"` // if it is Failing
-	// Disks are the indexes of its disks in the question. They are left out if it is OK.
+	// Disks are the indexes of its disks in the argument of Check. They are omitted if it is OK.
 	Disks []int `json:"disks,omitempty"`
 }
 

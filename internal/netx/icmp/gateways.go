@@ -52,11 +52,9 @@ const (
 	routeReject  = 0x200
 )
 
-// route4 finds the gateway in a line of /proc/net/route, whose addresses are
-// words as a little-endian machine writes them, the only kind that Haven is
-// built for:
-//
-//	Iface Destination Gateway Flags RefCnt Use Metric Mask …
+// route4 returns the default gateway in a line of /proc/net/route. The addresses are in host byte
+// order, and Haven is built only for little-endian machines. The columns are: Iface Destination
+// Gateway Flags RefCnt Use Metric Mask …
 func route4(f []string) (netip.Addr, bool) {
 	if len(f) < 8 || f[1] != "00000000" || f[7] != "00000000" || !usable(f[3]) {
 		return netip.Addr{}, false
@@ -70,9 +68,8 @@ func route4(f []string) (netip.Addr, bool) {
 	return addr, ok && !addr.IsUnspecified()
 }
 
-// route6 does so in a line of /proc/net/ipv6_route:
-//
-//	destination length source length gateway metric refcnt use flags iface
+// route6 is like route4 for /proc/net/ipv6_route, whose columns are: destination length source length
+// gateway metric refcnt use flags iface.
 func route6(f []string) (netip.Addr, bool) {
 	if len(f) < 10 || f[0] != strings.Repeat("0", 32) || f[1] != "00" || !usable(f[8]) {
 		return netip.Addr{}, false

@@ -1,5 +1,5 @@
-// Package icmp pings addresses and finds this host's gateways. It is for one
-// question: does anything on this host's network answer? Linux only.
+// Package icmp pings addresses and finds this host's gateways, to find out whether the host is cut off
+// from its network. Linux only.
 package icmp
 
 import (
@@ -27,10 +27,9 @@ const (
 	nonceLen                 = 8
 )
 
-// Ping asks addr for an echo until the context ends, which must have a deadline.
-// Yes: it answered. No: it did not, or nothing can be sent there, as with a link
-// that is down. Unknown: this process may not ask, or the question itself
-// failed. The words are for people.
+// Ping sends an echo request and waits for the reply. The context must have a deadline. It returns Yes
+// if addr answered, No if it did not or is unreachable, and Unknown if the ping was not permitted or
+// failed locally. The string explains the result.
 func (Pinger) Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -42,12 +41,12 @@ func (Pinger) Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string) {
 		return outcome(err), err.Error()
 	}
 	defer func() { _ = conn.Close() }()
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // A read ends at once then.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // This interrupts a read.
 	defer stop()
 	if err := conn.SetDeadline(deadline); err != nil {
 		return haven.Unknown, err.Error()
 	}
-	var key [2 + nonceLen]byte // id, and what tells our echo from another's
+	var key [2 + nonceLen]byte // the ICMP ID, and a nonce that identifies the reply
 	_, _ = rand.Read(key[:])   // It never fails.
 	begun := time.Now()
 	if _, err := conn.Write(request(addr, key)); err != nil {
@@ -68,8 +67,8 @@ func (Pinger) Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string) {
 	}
 }
 
-// outcome says what a failure tells: that nothing gets through, or only that
-// this process could not ask (P5).
+// outcome returns No for an error that shows the address to be unreachable, and Unknown for a local
+// failure (P5).
 func outcome(err error) haven.Tri {
 	for _, cut := range []error{syscall.ENETUNREACH, syscall.EHOSTUNREACH, syscall.ENETDOWN, syscall.EHOSTDOWN, syscall.ECONNREFUSED} {
 		if errors.Is(err, cut) {
@@ -98,7 +97,7 @@ func forbidden(err error) bool {
 
 func socket(addr netip.Addr, kind int) (net.Conn, error) {
 	family, proto := syscall.AF_INET, syscall.IPPROTO_ICMP
-	var to syscall.Sockaddr = &syscall.SockaddrInet4{Addr: four(addr)}
+	var to syscall.Sockaddr = &syscall.SockaddrInet4{Addr: ipv4Bytes(addr)}
 	if addr.Is6() {
 		family, proto = syscall.AF_INET6, syscall.IPPROTO_ICMPV6
 		to6 := &syscall.SockaddrInet6{Addr: addr.As16()}
@@ -127,21 +126,21 @@ func socket(addr netip.Addr, kind int) (net.Conn, error) {
 	return conn, nil
 }
 
-// four is an IPv4 address, or zero for one that is none.
-func four(addr netip.Addr) [4]byte {
+// ipv4Bytes returns the bytes of an IPv4 address, or zeros for any other.
+func ipv4Bytes(addr netip.Addr) [4]byte {
 	if !addr.Is4() {
 		return [4]byte{}
 	}
 	return addr.As4()
 }
 
-// request is an echo request. The id is the kernel's business on an unprivileged
-// socket, so replies are known by the nonce.
+// request builds an echo request. On an unprivileged socket the kernel replaces the ID, so replies are
+// matched by the nonce.
 func request(addr netip.Addr, key [2 + nonceLen]byte) []byte {
 	b := make([]byte, headerLen, headerLen+nonceLen)
 	b[0] = echoRequest4
 	if addr.Is6() {
-		b[0] = echoRequest6 // The kernel sets its checksum: it is over addresses too.
+		b[0] = echoRequest6 // The kernel computes the checksum, which also covers the addresses.
 	}
 	copy(b[4:6], key[:2])
 	b[7] = 1

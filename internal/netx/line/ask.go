@@ -10,27 +10,27 @@ import (
 )
 
 const (
-	// giveUpAfter is how long a connection is kept that owes an answer. It is kept at all because
-	// who is slow to answer is not helped by a handshake with each of a thousand hosts.
+	// giveUpAfter is how long a connection is kept while an answer is overdue. It is not closed at once,
+	// because new handshakes from a thousand hosts would slow an overloaded master further.
 	giveUpAfter = 7 * time.Second
-	// maxDials bounds the dials that are under way. There are several because a new one gets
-	// through sooner than an old one that has backed off.
+	// maxDials limits the concurrent dials. Several are allowed because a new dial succeeds sooner than an
+	// old one whose retransmissions have backed off.
 	maxDials = 6
 )
 
-// Line is the asking end. It is not safe for concurrent use.
+// Line is the client end of a connection. It is not safe for concurrent use.
 type Line struct {
 	dial  func(context.Context) (net.Conn, error)
 	limit int
 
-	conn   net.Conn // nil: there is none
-	in     reader
-	number uint32
-	owed   time.Time // since when the connection has owed an answer; zero when it does not
+	conn         net.Conn // nil if not connected
+	in           reader
+	number       uint32
+	waitingSince time.Time // since when an answer is outstanding; zero if none is
 
-	// Dials outlast the question that began them: a handshake may take longer than that waits.
-	dials     int // of which the end was not taken yet
-	newest    int // its number
+	// A dial outlasts the call of Ask that began it, because a handshake may take longer than that call's deadline.
+	dials     int // dials whose result has not been received yet
+	newest    int // number of the latest dial
 	dialed    chan dialed
 	dialing   context.Context //nolint:containedctx // see above; nil when there are none
 	stopDials context.CancelFunc
@@ -42,21 +42,21 @@ type dialed struct {
 	err  error
 }
 
-// New returns a line that connects when it is first asked. Dial must end by itself in seconds,
-// and at once with its context. Answers have limit octets at most.
+// New returns a Line that connects on first use. dial must time out within seconds, and return at once
+// when its context ends. limit is the largest answer, in bytes.
 func New(dial func(context.Context) (net.Conn, error), limit int) *Line {
 	return &Line{dial: dial, limit: limit, dialed: make(chan dialed, maxDials)}
 }
 
-// Ask returns the answer to this very question, good until the next call; answers to earlier ones
-// that were given up are passed over. The question may arrive twice, or after Ask has failed.
-// The errors of dial are returned wrapped.
+// Ask sends a request and returns its answer, which is valid until the next call. Late answers to
+// earlier requests are skipped. The server may receive the request twice, or after Ask has failed.
+// Errors from dial are wrapped.
 func (l *Line) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	for l.conn == nil && len(l.dialed) > 0 {
-		_ = l.take(<-l.dialed) // Why it failed is old news.
+		_ = l.take(<-l.dialed) // The error of an earlier dial no longer matters.
 	}
 	if l.conn != nil {
-		// That it has ended meanwhile shows only now, and is no reason to fail.
+		// If the connection turns out to have closed meanwhile, reconnect instead of failing.
 		if answer, err := l.exchange(ctx, question); l.conn != nil || ctx.Err() != nil {
 			return answer, err
 		}
@@ -67,7 +67,7 @@ func (l *Line) Ask(ctx context.Context, question []byte) ([]byte, error) {
 	return l.exchange(ctx, question)
 }
 
-// Close ends the connection and all dials. The next question opens the line again.
+// Close ends the connection and all dials. The next call of Ask connects again.
 func (l *Line) Close() {
 	l.hangUp()
 	l.endDials()
@@ -75,9 +75,9 @@ func (l *Line) Close() {
 
 func (l *Line) hangUp() {
 	if l.conn != nil {
-		cut(l.conn)
+		closeRaw(l.conn)
 	}
-	l.conn, l.in, l.owed = nil, reader{}, time.Time{}
+	l.conn, l.in, l.waitingSince = nil, reader{}, time.Time{}
 }
 
 // connect begins one more dial, and waits until one has succeeded or the newest has failed.
@@ -104,7 +104,7 @@ func (l *Line) connect(ctx context.Context) error {
 	}
 }
 
-// take takes the end of a dial. After a good one the others are ended.
+// take handles the result of a dial. A success cancels the other dials.
 func (l *Line) take(d dialed) error {
 	if l.dials--; d.err == nil {
 		l.conn, l.in = d.conn, reader{from: d.conn, limit: l.limit}
@@ -120,39 +120,39 @@ func (l *Line) endDials() {
 	l.stopDials()
 	for l.dialing = nil; l.dials > 0; l.dials-- {
 		if d := <-l.dialed; d.err == nil {
-			cut(d.conn)
+			closeRaw(d.conn)
 		}
 	}
 }
 
-// exchange asks once. It hangs up after any error but that the answer was not waited for,
-// and after that one when the connection has been silent for too long.
+// exchange sends one request and reads its answer. It closes the connection after an error. If the
+// caller only stopped waiting, it does so once the answer is overdue by giveUpAfter.
 func (l *Line) exchange(ctx context.Context, question []byte) ([]byte, error) {
 	defer interruptBy(ctx, l.conn)()
-	if l.number++; l.owed.IsZero() {
-		l.owed = time.Now()
+	if l.number++; l.waitingSince.IsZero() {
+		l.waitingSince = time.Now()
 	}
 	if err := write(l.conn, l.number, question); err != nil {
-		l.hangUp() // A part of it may have left.
+		l.hangUp() // Part of the message may have been sent.
 		return nil, fmt.Errorf("send question: %w", cause(ctx, err))
 	}
 	for {
 		number, answer, err := l.in.next()
 		switch {
 		case err != nil:
-			if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(l.owed) >= giveUpAfter {
+			if !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(l.waitingSince) >= giveUpAfter {
 				l.hangUp()
 			}
 			return nil, fmt.Errorf("wait for answer: %w", cause(ctx, err))
 		case number == l.number:
-			l.owed = time.Time{}
+			l.waitingSince = time.Time{}
 			return answer, nil
 		}
-		l.owed = time.Now() // It is slow, not dead.
+		l.waitingSince = time.Now() // A late answer shows that the server is alive.
 	}
 }
 
-// interruptBy has reads and writes fail once the context has ended, until done is called.
+// interruptBy makes reads and writes fail when the context ends, until done is called.
 func interruptBy(ctx context.Context, conn net.Conn) (done func()) {
 	set := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -167,7 +167,7 @@ func interruptBy(ctx context.Context, conn net.Conn) (done func()) {
 	}
 }
 
-// cause is the context's error where it ended what failed.
+// cause returns the context's error if the end of the context caused err, and otherwise err.
 func cause(ctx context.Context, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() != nil {
 		return ctx.Err()

@@ -1,9 +1,9 @@
-// Package line asks one question after the other on a connection that is kept. It is for the
-// one thing that every host says all the time, its report: a request of HTTP/2 costs more than
-// the report itself (docs/dev/decisions/0030-a-line-for-reports.md).
+// Package line is a minimal request-response protocol over a persistent connection, with one request
+// at a time. It carries the reports that every host sends to the master continuously, for which HTTP/2
+// would cost more than the report itself (docs/dev/decisions/0030-a-line-for-reports.md).
 //
-// A message is its length and its number, four octets each and big-endian, and then so many
-// octets. An answer has the number of its question.
+// A message consists of the body's length and a sequence number, each four bytes and big-endian,
+// followed by the body. An answer has the number of its request.
 package line
 
 import (
@@ -17,12 +17,12 @@ import (
 
 const (
 	headSize = 8
-	// step is by how much a buffer grows at least, and kept how large it may stay.
-	step = 4 << 10
-	kept = 64 << 10
+	// growBytes is the least by which a buffer grows, and maxKeptBytes the largest buffer that is reused.
+	growBytes    = 4 << 10
+	maxKeptBytes = 64 << 10
 )
 
-// ErrTooLong is returned for a message of more octets than its reader takes.
+// ErrTooLong is returned for a message that exceeds the reader's limit.
 var ErrTooLong = errors.New("message is too long")
 
 func write(w io.Writer, number uint32, body []byte) error {
@@ -33,18 +33,18 @@ func write(w io.Writer, number uint32, body []byte) error {
 	return err
 }
 
-// reader reads messages. After a timeout it goes on where it was.
+// reader reads messages. After a timeout it resumes a partly read message.
 type reader struct {
 	from  io.Reader
 	limit int
 	got   []byte
-	taken int // of got: the message that was returned last
+	taken int // bytes at the start of got that belong to the last returned message
 }
 
-// next returns a message, which is good until the next call. The buffer grows with what
-// arrives, not with what is announced.
+// next returns the next message, which is valid until the next call. The buffer grows as data arrives,
+// not by the announced length.
 func (r *reader) next() (number uint32, body []byte, err error) {
-	if rest := r.got[r.taken:]; r.taken > 0 && cap(r.got) > kept {
+	if rest := r.got[r.taken:]; r.taken > 0 && cap(r.got) > maxKeptBytes {
 		r.got = append([]byte(nil), rest...)
 	} else {
 		r.got = append(r.got[:0], rest...)
@@ -65,7 +65,7 @@ func (r *reader) next() (number uint32, body []byte, err error) {
 			return 0, nil, err
 		}
 		if len(r.got) == cap(r.got) {
-			r.got = slices.Grow(r.got, step)
+			r.got = slices.Grow(r.got, growBytes)
 		}
 		var n int
 		n, err = r.from.Read(r.got[len(r.got):cap(r.got)])
@@ -73,9 +73,9 @@ func (r *reader) next() (number uint32, body []byte, err error) {
 	}
 }
 
-// cut closes a connection without the goodbye of TLS, which may wait for seconds. A message
-// that is cut short shows by its length.
-func cut(conn net.Conn) {
+// closeRaw closes a connection without TLS's close_notify, which can block for seconds. The peer
+// detects a truncated message by its length.
+func closeRaw(conn net.Conn) {
 	if secured, ok := conn.(interface{ NetConn() net.Conn }); ok {
 		conn = secured.NetConn()
 	}

@@ -31,9 +31,9 @@ func (s *stutter) Read(b []byte) (n int, err error) {
 
 // FuzzReader holds the reader, however its input is cut up, against one that has it whole.
 func FuzzReader(f *testing.F) {
-	const limit = kept + step
+	const limit = maxKeptBytes + growBytes
 	var stream bytes.Buffer
-	for n, size := range []int{3, 0, limit, 1, step, limit + 1} {
+	for n, size := range []int{3, 0, limit, 1, growBytes, limit + 1} {
 		if err := write(&stream, uint32(n), bytes.Repeat([]byte{byte(n)}, size)); err != nil {
 			f.Fatal(err)
 		}

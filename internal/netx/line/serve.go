@@ -13,35 +13,35 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// quietFor bounds the wait for a whole question, and for its answer to leave.
-const quietFor = 30 * time.Second
+// messageTimeout bounds the wait for a complete request, and for writing its answer.
+const messageTimeout = 30 * time.Second
 
-// ErrPanicked is told when Answer panicked. That ends its line, and nothing else.
+// ErrPanicked is passed to Server.Ended if Answer panicked. Only that connection is closed.
 var ErrPanicked = errors.New("panic")
 
-// Peer is who asks.
+// Peer identifies a client.
 type Peer struct {
 	Host haven.HostID
 	Addr net.Addr
 }
 
-// Server is the answering end of the lines of all hosts.
+// Server answers the requests of all hosts.
 type Server struct {
-	// Accept waits for a connection, and tells which host has proved to be at its other end.
+	// Accept waits for a connection, and returns it with the authenticated host at its other end.
 	Accept func() (net.Conn, haven.HostID, error)
-	// Limit is the most octets of a question.
+	// Limit is the largest request, in bytes.
 	Limit int
-	// Answer is called for one question of a line at a time, and for none that a newer one has
-	// overtaken meanwhile: its asker has given it up.
+	// Answer handles one request of a connection at a time. A waiting request is dropped when a newer one
+	// arrives, because the client has given up on it.
 	Answer func(ctx context.Context, from Peer, question []byte) []byte
-	// Ended tells why a line did.
+	// Ended is called with the reason when a connection ends.
 	Ended func(from Peer, why error)
 
 	mu    sync.Mutex
 	inUse map[haven.HostID]net.Conn
 }
 
-// Run answers until Accept fails, which it must when the context ends; then it ends all lines.
+// Run serves until Accept fails, and then closes all connections. Accept must fail when the context ends.
 func (s *Server) Run(ctx context.Context) error {
 	var lines sync.WaitGroup
 	defer lines.Wait()
@@ -65,14 +65,14 @@ type question struct {
 	body   []byte
 }
 
-// serve returns why the line has ended.
+// serve handles one connection, and returns why it ended.
 func (s *Server) serve(ctx context.Context, from Peer, conn net.Conn) error {
 	defer s.leave(from.Host, conn)
-	defer context.AfterFunc(ctx, func() { cut(conn) })()
+	defer context.AfterFunc(ctx, func() { closeRaw(conn) })()
 	newest, answered := make(chan question, 1), make(chan error, 1)
 	go func() {
 		answered <- s.answer(ctx, from, conn, newest)
-		cut(conn)
+		closeRaw(conn)
 	}()
 	err := s.listen(from, conn, newest)
 	close(newest)
@@ -82,19 +82,20 @@ func (s *Server) serve(ctx context.Context, from Peer, conn net.Conn) error {
 	return err
 }
 
-// listen keeps the newest question ready. Were all kept, a slow master would hear a host long after its death.
+// listen reads requests, and keeps only the newest. With a queue, a slow master would still process a
+// host's reports long after that host has died.
 func (s *Server) listen(from Peer, conn net.Conn, newest chan question) error {
 	in := reader{from: conn, limit: s.Limit}
 	for first := true; ; first = false {
-		_ = conn.SetReadDeadline(time.Now().Add(quietFor))
+		_ = conn.SetReadDeadline(time.Now().Add(messageTimeout))
 		number, body, err := in.next()
 		if err != nil {
 			return fmt.Errorf("read question: %w", err)
 		}
-		if first { // Not sooner: of the connections that a host opens side by side it uses one.
+		if first { // A host may open several connections at once. The first request shows which one it uses.
 			s.use(from.Host, conn)
 		}
-		select { // Nobody else sends, so there is room after this.
+		select { // This is the only sender, so the channel has room afterwards.
 		case <-newest:
 		default:
 		}
@@ -104,13 +105,13 @@ func (s *Server) listen(from Peer, conn net.Conn, newest chan question) error {
 
 func (s *Server) answer(ctx context.Context, from Peer, conn net.Conn, newest <-chan question) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // As in net/http: else one report could end one master after the other.
+		if p := recover(); p != nil { // As in net/http. Otherwise one bad report could crash one master after another.
 			err = fmt.Errorf("%w: %v\n%s", ErrPanicked, p, debug.Stack())
 		}
 	}()
 	for q := range newest {
 		answer := s.Answer(ctx, from, q.body)
-		_ = conn.SetWriteDeadline(time.Now().Add(quietFor))
+		_ = conn.SetWriteDeadline(time.Now().Add(messageTimeout))
 		if err := write(conn, q.number, answer); err != nil {
 			return fmt.Errorf("send answer: %w", err)
 		}
@@ -118,14 +119,14 @@ func (s *Server) answer(ctx context.Context, from Peer, conn net.Conn, newest <-
 	return nil
 }
 
-// use ends the line that a host had before.
+// use makes conn a host's current connection, and closes its previous one.
 func (s *Server) use(host haven.HostID, conn net.Conn) {
 	s.mu.Lock()
 	old := s.inUse[host]
 	s.inUse[host] = conn
 	s.mu.Unlock()
 	if old != nil {
-		cut(old)
+		closeRaw(old)
 	}
 }
 
@@ -135,5 +136,5 @@ func (s *Server) leave(host haven.HostID, conn net.Conn) {
 		delete(s.inUse, host)
 	}
 	s.mu.Unlock()
-	cut(conn)
+	closeRaw(conn)
 }

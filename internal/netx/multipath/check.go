@@ -15,9 +15,9 @@ import (
 
 // Counts of Config.Interval.
 const (
-	// patience is the wait for an answer on a connection before its host's paths are checked, and
-	// for a dial before the next address is tried.
-	patience = 2
+	// stallAfter is the wait for an answer on a connection before its host's paths are checked, and for a
+	// dial before the next address is tried.
+	stallAfter = 2
 	// lostAfter is how much longer than another a path must be silent to have failed. Counting from
 	// the other's answer keeps a stalled host from looking like a dead path.
 	lostAfter = 4

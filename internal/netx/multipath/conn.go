@@ -69,7 +69,7 @@ func (c *conn) setWaiting(waiting bool) {
 
 // setTimer starts or stops the timer. The caller holds c.mu.
 func (c *conn) setTimer(waiting bool) {
-	switch wait := patience * c.stack.cfg.Interval; {
+	switch wait := stallAfter * c.stack.cfg.Interval; {
 	case waiting == c.waiting:
 	case !waiting:
 		c.timer.Stop()

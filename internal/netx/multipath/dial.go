@@ -22,7 +22,7 @@ func (s *Stack) DialContext(ctx context.Context, network, addr string) (net.Conn
 	}
 	s.mu.Lock()
 	p := s.peer(to.Addr())
-	d := dialer{net: s.cfg.Net, addresses: p.ordered(time.Now()), foreign: p.foreign(), port: to.Port(), delay: patience * s.cfg.Interval}
+	d := dialer{net: s.cfg.Net, addresses: p.ordered(time.Now()), foreign: p.foreign(), port: to.Port(), delay: stallAfter * s.cfg.Interval}
 	s.dropUnused(p)
 	s.mu.Unlock()
 	won := d.dial(ctx)

@@ -1,4 +1,4 @@
-// Package ratelimit bounds how often one address may do something.
+// Package ratelimit limits the rate of requests from each client address.
 package ratelimit
 
 import (
@@ -9,61 +9,61 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// ByAddress counts by address, and of IPv6 by its first 64 bits: a machine chooses the
-// others itself. Its methods may be called at the same time.
+// ByAddress keeps a token bucket for each IPv4 address and each IPv6 /64, within which a machine can
+// choose its address freely. It is safe for concurrent use.
 type ByAddress struct {
-	every time.Duration
-	burst int
-	most  int
+	every        time.Duration
+	burst        int
+	maxAddresses int
 
 	mu  sync.Mutex
 	all map[netip.Prefix]*rate.Limiter
 }
 
-// New allows burst times at once, after a pause, and one more each time that every has
-// passed. It remembers most addresses. Those that have all their times left are forgotten
-// first; when none has, Take refuses new ones, of which Left knows nothing bad.
-func New(every time.Duration, burst, most int) *ByAddress {
-	return &ByAddress{every: every, burst: burst, most: most, all: map[netip.Prefix]*rate.Limiter{}}
+// New returns a limiter whose buckets hold burst tokens, and gain one token per interval every. It
+// tracks up to maxAddresses addresses, and drops full buckets to make room. If none is full, Take
+// refuses new addresses, although Left still returns true for them.
+func New(every time.Duration, burst, maxAddresses int) *ByAddress {
+	return &ByAddress{every: every, burst: burst, maxAddresses: maxAddresses, all: map[netip.Prefix]*rate.Limiter{}}
 }
 
-// Take takes n times of what an address has left. One that has less than one left is
-// refused; one that has less than n owes the rest. All that is no IP address is one.
+// Take removes n tokens from an address's bucket. It returns false if the bucket has less than one. A
+// bucket with fewer than n goes into debt. All strings that are not IP addresses share one bucket.
 func (l *ByAddress) Take(ip string, n int, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	who := network(ip)
-	one := l.all[who]
-	if one == nil {
-		if len(l.all) >= l.most {
+	prefix := network(ip)
+	bucket := l.all[prefix]
+	if bucket == nil {
+		if len(l.all) >= l.maxAddresses {
 			l.forget(now)
 		}
-		if len(l.all) >= l.most {
+		if len(l.all) >= l.maxAddresses {
 			return false
 		}
-		one = rate.NewLimiter(rate.Every(l.every), l.burst)
-		l.all[who] = one
+		bucket = rate.NewLimiter(rate.Every(l.every), l.burst)
+		l.all[prefix] = bucket
 	}
-	if one.TokensAt(now) < 1 {
+	if bucket.TokensAt(now) < 1 {
 		return false
 	}
-	one.ReserveN(now, n)
+	bucket.ReserveN(now, n)
 	return true
 }
 
-// Left says whether an address has a time left, and takes none.
+// Left reports whether an address has a token, without taking it.
 func (l *ByAddress) Left(ip string, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	one := l.all[network(ip)]
-	return one == nil || one.TokensAt(now) >= 1
+	bucket := l.all[network(ip)]
+	return bucket == nil || bucket.TokensAt(now) >= 1
 }
 
-// forget drops the addresses that have all their times left: a new count is the same.
+// forget drops the full buckets, which are the same as new ones.
 func (l *ByAddress) forget(now time.Time) {
-	for who, one := range l.all {
-		if one.TokensAt(now) >= float64(l.burst) {
-			delete(l.all, who)
+	for prefix, bucket := range l.all {
+		if bucket.TokensAt(now) >= float64(l.burst) {
+			delete(l.all, prefix)
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// allow keeps everybody but hosts off the streams, and hosts that are none of the
-// cluster's off the port. It is part of the handshake, so that the peer learns of it.
-// An operator's revoked certificate is refused by the API instead, which can say why.
+// allow rejects hosts that are not members, and clients other than hosts on the hosts' protocols. It
+// runs during the handshake, so that the peer gets an error. An operator's revoked certificate is
+// refused by the API instead, which can give the reason.
 func (m *Mux) allow(state tls.ConnectionState, peer pki.Identity) error {
 	proto := state.NegotiatedProtocol
 	if peer.IsHost() && proto != ProtoStanding && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
@@ -35,8 +35,8 @@ func (m *Mux) SetHosts(hosts int) {
 	m.CutLapsed()
 }
 
-// CutLapsed ends the connections whose certificate counts no more. Else whoever has a
-// lost key would keep its rights for as long as he keeps a connection open.
+// CutLapsed closes the connections whose certificate is no longer valid. Otherwise a stolen key would
+// keep its access for as long as a connection stays open.
 func (m *Mux) CutLapsed() {
 	m.mu.Lock()
 	proved := maps.Clone(m.proved)

@@ -1,9 +1,8 @@
-// Package blockio reads and writes small, fixed blocks of files and block
-// devices past the page cache, so that a reader sees what the storage holds
-// and not what its own kernel remembers.
+// Package blockio reads and writes small, aligned blocks of files and block devices. It bypasses the
+// page cache, so that a reader sees what other hosts have written.
 //
-// Every call may block for as long as the storage does, without a way to stop
-// it. It belongs in a process that may be left behind.
+// Every call can block uninterruptibly while the storage hangs, so it should run in a child process
+// that can be abandoned.
 package blockio
 
 import (
@@ -20,8 +19,8 @@ import (
 // every sector size in use (512 and 4096).
 const Align = 4096
 
-// ErrNotPlain is returned when a path is neither a regular file nor a block
-// device: reading a FIFO or a terminal would wait for somebody else.
+// ErrNotPlain is returned for a path that is neither a regular file nor a block device. Reading a FIFO
+// or a terminal could block indefinitely.
 var ErrNotPlain = errors.New("neither a regular file nor a block device")
 
 // Buffer returns n zero bytes that start at a multiple of Align.
@@ -41,7 +40,7 @@ type Mode int
 const (
 	Read   Mode = iota // read only
 	Write              // read and write
-	Create             // read and write; made when it is not there
+	Create             // read and write; created if it is missing
 )
 
 // File is an open regular file or block device. It is not safe for concurrent use.
@@ -50,9 +49,8 @@ type File struct {
 	direct bool
 }
 
-// Open opens path without following a symbolic link in its last element when
-// it is opened for writing. It asks for direct I/O, and takes buffered I/O with
-// synchronous writes where the file system refuses.
+// Open opens a file for direct I/O. If the file system refuses that, it falls back to buffered I/O
+// with synchronous writes. For writing, the last element of path must not be a symbolic link.
 func Open(path string, mode Mode) (*File, error) {
 	// O_NONBLOCK makes the open of a FIFO return, so that it can be refused; it
 	// means nothing for files and block devices.
@@ -87,8 +85,8 @@ func Open(path string, mode Mode) (*File, error) {
 	return &File{f: f, direct: direct}, nil
 }
 
-// Direct says whether the page cache is passed by. It can turn false at the
-// first transfer, when a file system accepts the flag and refuses its use.
+// Direct reports whether the page cache is bypassed. It can become false at the first transfer,
+// because some file systems accept O_DIRECT and then reject the I/O.
 func (f *File) Direct() bool { return f.direct }
 
 // ReadAt fills p from off, and returns fewer bytes than len(p), without an
@@ -98,14 +96,14 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	if !f.direct {
-		f.forget(off, int64(len(p)))
+		f.dropCache(off, int64(len(p)))
 	}
 	n, err := f.f.ReadAt(p, off)
 	if errors.Is(err, unix.EINVAL) && f.direct {
 		if err := f.buffered(); err != nil {
 			return 0, err
 		}
-		f.forget(off, int64(len(p)))
+		f.dropCache(off, int64(len(p)))
 		n, err = f.f.ReadAt(p, off)
 	}
 	if errors.Is(err, io.EOF) {
@@ -114,7 +112,7 @@ func (f *File) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// WriteAt writes all of p at off and returns when the storage says that it has it.
+// WriteAt writes all of p at off, and returns once the storage has acknowledged it.
 func (f *File) WriteAt(p []byte, off int64) error {
 	if err := check(p, off); err != nil {
 		return err
@@ -144,8 +142,8 @@ func (f *File) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-// Is says whether path still names the open file. One that was deleted,
-// replaced or mounted over is read by nobody else.
+// Is reports whether path still names the open file. Other hosts no longer read a file that was
+// deleted, replaced or mounted over.
 func (f *File) Is(path string) bool {
 	here, err := f.f.Stat()
 	if err != nil {
@@ -155,12 +153,11 @@ func (f *File) Is(path string) bool {
 	return err == nil && os.SameFile(here, there)
 }
 
-// Close closes the file. Nothing is lost: every write was waited for.
+// Close closes the file. There is nothing to flush, because all writes are synchronous.
 func (f *File) Close() error { return f.f.Close() }
 
-// FileSystem names the type of the file system that holds path, and says
-// whether it is of a kind that only one host can mount. The name is a number
-// in hex when the type is not known.
+// FileSystem returns the type of the file system that holds path, and whether only one host can mount
+// that type. An unknown type is returned as its magic number in hex.
 func FileSystem(path string) (name string, local bool, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
@@ -206,7 +203,7 @@ func check(p []byte, off int64) error {
 	return nil
 }
 
-// buffered takes direct I/O back.
+// buffered turns direct I/O off.
 func (f *File) buffered() error {
 	f.direct = false
 	err := f.control(func(fd int) error {
@@ -223,9 +220,9 @@ func (f *File) buffered() error {
 	return nil
 }
 
-// forget asks the kernel to drop what it remembers of a range. It is advice: a
-// failure leaves the reader with the cache rules of the file system.
-func (f *File) forget(off, n int64) {
+// dropCache asks the kernel to evict a range from the page cache. If that fails, the file system's
+// usual caching applies.
+func (f *File) dropCache(off, n int64) {
 	_ = f.control(func(fd int) error { return unix.Fadvise(fd, off, n, unix.FADV_DONTNEED) })
 }
 

@@ -12,12 +12,12 @@ import (
 
 // Reasons why a device cannot be used.
 var (
-	// ErrNotDevice is returned when a path is no block device.
+	// ErrNotDevice is returned for a path that is not a block device.
 	ErrNotDevice = errors.New("not a block device")
 	// ErrReadOnly is returned when a device that should be written is read-only.
 	ErrReadOnly = errors.New("the device is read-only")
-	// ErrNoDirect is returned when transfers cannot pass the page cache by. What
-	// another host writes to a device is not seen through the cache of this one.
+	// ErrNoDirect is returned if direct I/O is not possible. The page cache would hide other hosts' writes
+	// to the device.
 	ErrNoDirect = errors.New("no direct I/O")
 	// ErrInUse is returned when this host uses the device for something else:
 	// it is mounted, or a part of a volume group, a RAID or a mapping.
@@ -27,31 +27,30 @@ var (
 // DeviceMode says how a device is opened.
 type DeviceMode struct {
 	Write bool
-	// Exclusive fails with ErrInUse while this host uses the device otherwise, or
-	// somebody else has it open so.
+	// Exclusive fails with ErrInUse if this host uses the device for something else, or it is already open
+	// exclusively.
 	Exclusive bool
-	// File takes a regular file for a device. It is for tests.
+	// File accepts a regular file in place of a device, for tests.
 	File bool
 }
 
-// Device is an open block device. All transfers pass the page cache by and are
-// durable when they return. It is not safe for concurrent use.
+// Device is an open block device. All I/O bypasses the page cache, and writes are durable when they
+// return. It is not safe for concurrent use.
 type Device struct {
 	f    *os.File
 	file bool
 	rdev uint64
 }
 
-// Geometry is what a device says of itself.
+// Geometry holds a device's size and sector sizes.
 type Geometry struct {
-	Size     int64 // in octets
-	Logical  int   // the smallest transfer, in octets
-	Physical int   // what is written at once without reading first, in octets
+	Size     int64 // in bytes
+	Logical  int   // the smallest transfer, in bytes
+	Physical int   // the smallest write that needs no read-modify-write, in bytes
 	ReadOnly bool
 }
 
-// OpenDevice opens a block device. Symbolic links are followed: that is how
-// stable names of devices are made.
+// OpenDevice opens a block device. It follows symbolic links, because stable device names are links.
 func OpenDevice(path string, mode DeviceMode) (*Device, error) {
 	flags := unix.O_CLOEXEC | unix.O_NONBLOCK | unix.O_DSYNC | unix.O_DIRECT
 	if mode.Write {
@@ -82,7 +81,7 @@ func OpenDevice(path string, mode DeviceMode) (*Device, error) {
 	return d, nil
 }
 
-// inspect checks that what was opened is what was meant.
+// inspect checks that the opened file is of the kind that mode requires.
 func (d *Device) inspect(mode DeviceMode) error {
 	st, err := d.f.Stat()
 	if err != nil {
@@ -112,13 +111,13 @@ func (d *Device) inspect(mode DeviceMode) error {
 	return err
 }
 
-// deviceOrFile says whether path leads to something that may have direct I/O.
+// deviceOrFile reports whether path is a block device or a regular file.
 func deviceOrFile(path string) bool {
 	st, err := os.Stat(path)
 	return err == nil && (st.Mode().IsRegular() || st.Mode()&os.ModeDevice != 0 && st.Mode()&os.ModeCharDevice == 0)
 }
 
-// readOnly says whether path is a device that says it is read-only.
+// readOnly reports whether path is a read-only device.
 func readOnly(path string) bool {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -129,7 +128,7 @@ func readOnly(path string) bool {
 	return err == nil && g.ReadOnly
 }
 
-// Geometry asks the device.
+// Geometry queries the device's geometry.
 func (d *Device) Geometry() (Geometry, error) {
 	size, err := d.f.Seek(0, io.SeekEnd)
 	if err != nil {
@@ -161,8 +160,7 @@ func (d *Device) Number() string {
 	return fmt.Sprintf("%d:%d", unix.Major(d.rdev), unix.Minor(d.rdev))
 }
 
-// Local says whether the device is of a kind that no other host can have: a loop
-// device or memory.
+// Local reports whether the device is a RAM disk or a loop device, which no other host can access.
 func (d *Device) Local() bool {
 	major := unix.Major(d.rdev)
 	return !d.file && (major == 1 || major == 7)
@@ -188,7 +186,7 @@ func rdevOf(st os.FileInfo) uint64 {
 	return 0
 }
 
-// ReadAt fills p from off. The end of the device in the middle is an error.
+// ReadAt fills p from off. Reading past the end of the device is an error.
 func (d *Device) ReadAt(p []byte, off int64) error {
 	if err := check(p, off); err != nil {
 		return err
@@ -200,7 +198,7 @@ func (d *Device) ReadAt(p []byte, off int64) error {
 	return err
 }
 
-// WriteAt writes all of p at off and returns when the device says that it has it.
+// WriteAt writes all of p at off, and returns once the device has acknowledged it.
 func (d *Device) WriteAt(p []byte, off int64) error {
 	if err := check(p, off); err != nil {
 		return err
@@ -209,7 +207,7 @@ func (d *Device) WriteAt(p []byte, off int64) error {
 	return err
 }
 
-// Close closes the device. Nothing is lost: every write was waited for.
+// Close closes the device. There is nothing to flush, because all writes are synchronous.
 func (d *Device) Close() error { return d.f.Close() }
 
 func (d *Device) control(fn func(fd int) error) error { return controlFile(d.f, fn) }

@@ -6,9 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Attr is what the storage tells of a file without its being opened. Two equal
-// values, some time apart, say that nobody wrote to the file in between, as far as
-// the storage's own clock and caches go.
+// Attr holds a file's attributes. Two equal readings mean that the file was not written in between,
+// within the limits of the storage's clock and caches.
 type Attr struct {
 	Dev    uint64 `json:"dev"`
 	Ino    uint64 `json:"ino"`
@@ -18,11 +17,10 @@ type Attr struct {
 	// They are compared with one another only, never with a clock of this host.
 	MTime int64 `json:"mtime_ns"`
 	CTime int64 `json:"ctime_ns"`
-	// Regular says that it is a regular file. Of a block device the kernel keeps
-	// no such times.
+	// Regular is set for a regular file. Writes to a block device do not update these times.
 	Regular bool `json:"regular"`
-	// FileSystem names the kind of file system, and Shared says that several hosts
-	// can mount it. A kind that is not known is not shared.
+	// FileSystem is the type of the file system. Shared is set if several hosts can mount that type, and
+	// false if it is unknown.
 	FileSystem string `json:"fs"`
 	Shared     bool   `json:"shared"`
 }
@@ -30,10 +28,9 @@ type Attr struct {
 // SameFile says whether two readings are of one file.
 func (a Attr) SameFile(b Attr) bool { return a.Dev == b.Dev && a.Ino == b.Ino }
 
-// Stat asks the storage itself for a file's attributes, past the attribute cache
-// of the kernel's file system. It follows symbolic links, as a VM manager does,
-// and opens nothing. A file system that caches in its server, or in a process of
-// its own, may still answer what was true a while ago.
+// Stat reads a file's attributes from the storage, bypassing the kernel's attribute cache. Like
+// libvirt it follows symbolic links, and it does not open the file. A file system that caches on its
+// server or in user space may still return old values.
 func Stat(path string) (Attr, error) {
 	var st unix.Statx_t
 	const want = unix.STATX_TYPE | unix.STATX_INO | unix.STATX_SIZE | unix.STATX_BLOCKS | unix.STATX_MTIME | unix.STATX_CTIME

@@ -1,8 +1,8 @@
-// Package fdhold keeps one open file beyond the life of the process that opened it. The agent
-// uses it for the watchdog device, whose last close counts as a pet.
+// Package fdhold keeps one file open after the process that opened it has exited. The agent uses it
+// for the watchdog device, because the last close of that restarts its countdown.
 //
-// A request is one byte on a new connection to a Unix socket. The reply is a status byte and,
-// after a failure, its text. A file travels with the first byte. A server keeps running through
+// A request is one byte on a new connection to a Unix socket. The reply is a status byte and, after a
+// failure, its text. A file descriptor is passed with the first byte. A server keeps running through
 // package upgrades, so this protocol must not change.
 package fdhold
 
@@ -31,7 +31,7 @@ const (
 	replyEmpty  = '0'
 	replyFailed = '-'
 
-	// exchangeTimeout bounds one request. It is short because the caller does not pet meanwhile.
+	// exchangeTimeout bounds one request. It is short because the caller does not feed the watchdog meanwhile.
 	exchangeTimeout = time.Second
 	noFile          = -1
 )

@@ -1,5 +1,5 @@
-// Package logind hears from systemd-logind when this host is about to shut
-// down, and delays the shutdown for a moment, so that the cluster can be told.
+// Package logind watches systemd-logind for a shutdown of this host, and delays the shutdown briefly
+// so that the cluster can be notified.
 package logind
 
 import (
@@ -16,16 +16,15 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// DefaultAddress is where the system's bus listens.
+// DefaultAddress is the address of the D-Bus system bus.
 const DefaultAddress = "unix:path=/run/dbus/system_bus_socket"
 
 // Watcher listens to logind. Its fields are set before Run.
 type Watcher struct {
 	Address string // of the bus; empty means DefaultAddress
-	// Told is called when a shutdown begins (true), or when one was called off
-	// (false), in order, one at a time. Its context ends after Limit. The
-	// shutdown waits until it returns, or until logind's own patience ends
-	// (InhibitDelayMaxSec, 5 s unless configured otherwise).
+	// Told is called when a shutdown begins (true) or is cancelled (false), in order and never
+	// concurrently. Its context ends after Limit. The shutdown waits until it returns, but at most for
+	// logind's InhibitDelayMaxSec, which defaults to 5 s.
 	Told  func(ctx context.Context, coming bool)
 	Limit time.Duration // the zero value means 4 s
 	// Retry is how long to wait before the bus is tried again; the zero value
@@ -40,12 +39,11 @@ const (
 	manager   = "org.freedesktop.login1.Manager"
 	signal    = manager + ".PrepareForShutdown"
 	ownerless = "org.freedesktop.DBus.NameOwnerChanged"
-	// callLimit bounds one question to the bus.
+	// callLimit bounds one D-Bus call.
 	callLimit = 5 * time.Second
 )
 
-// Run listens until ctx ends. Without a bus, or without logind on it, it goes
-// on trying and logs that once.
+// Run listens until ctx ends. If the bus or logind is unavailable, it logs that once and keeps retrying.
 func (w *Watcher) Run(ctx context.Context) {
 	var failing string
 	coming := false
@@ -67,7 +65,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// cause tells kinds of failures apart, not their details.
+// cause returns the kind of a failure, without its details.
 func cause(err error) string {
 	for _, known := range []error{errBus, errService, errEnded} {
 		if errors.Is(err, known) {
@@ -87,14 +85,13 @@ var (
 type session struct {
 	w       *Watcher
 	conn    *dbus.Conn
-	owner   string // logind's own name on the bus
+	owner   string // logind's unique name on the bus
 	lock    *os.File
 	coming  *bool // the last value reported
 	refused bool  // a lock was refused, and that was logged
 }
 
-// listen connects and listens until the connection or ctx ends. It calls up
-// once logind is heard.
+// listen connects and handles signals until the connection or ctx ends. It calls up once logind has answered.
 func (w *Watcher) listen(ctx context.Context, coming *bool, up func()) error {
 	conn, err := dial(ctx, cmp.Or(w.Address, DefaultAddress))
 	if err != nil {
@@ -137,13 +134,13 @@ func (w *Watcher) listen(ctx context.Context, coming *bool, up func()) error {
 	}
 }
 
-// dial connects and says hello, within callLimit.
+// dial connects to the bus and authenticates, within callLimit.
 func dial(ctx context.Context, address string) (*dbus.Conn, error) {
 	conn, err := dbus.Dial(address, dbus.WithContext(ctx), dbus.WithSignalHandler(dbus.NewSequentialSignalHandler()))
 	if err != nil {
 		return nil, fmt.Errorf("connect to the bus: %w", err)
 	}
-	// Neither of the two takes a context; to close the connection ends them.
+	// Auth and Hello take no context, so close the connection to interrupt them.
 	stop := time.AfterFunc(callLimit, func() { _ = conn.Close() })
 	err = conn.Auth(nil)
 	if err == nil {
@@ -158,18 +155,18 @@ func dial(ctx context.Context, address string) (*dbus.Conn, error) {
 	return conn, nil
 }
 
-// begin finds logind, takes the lock, and asks whether a shutdown is under way: the
-// signal may have come while nobody listened.
+// begin finds logind and takes the inhibitor lock. It also checks whether a shutdown is in progress,
+// because the signal may have been missed while disconnected.
 func (s *session) begin(ctx context.Context) error {
 	limited, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	bus := s.conn.BusObject()
-	// It may be started by being asked for. If not, it is there or it is not.
+	// logind may need to be activated. If it is not running afterwards, the next call fails.
 	_ = bus.CallWithContext(limited, "org.freedesktop.DBus.StartServiceByName", 0, service, uint32(0)).Err
 	if err := bus.CallWithContext(limited, "org.freedesktop.DBus.GetNameOwner", 0, service).Store(&s.owner); err != nil {
 		return fmt.Errorf("find logind: %w", err)
 	}
-	s.hold(limited)
+	s.inhibit(limited)
 	var v dbus.Variant
 	err := s.conn.Object(service, object).CallWithContext(limited, "org.freedesktop.DBus.Properties.Get", 0, manager, "PreparingForShutdown").Store(&v)
 	if err != nil {
@@ -179,32 +176,32 @@ func (s *session) begin(ctx context.Context) error {
 	if !ok {
 		return fmt.Errorf("ask whether a shutdown is under way: logind answered with %s", v.Signature())
 	}
-	s.tell(ctx, coming)
+	s.notify(ctx, coming)
 	return nil
 }
 
-// hold takes the lock that delays a shutdown. Without it shutdowns are heard all
-// the same, and the cluster is told in a race with the end.
-func (s *session) hold(ctx context.Context) {
+// inhibit takes the lock that delays a shutdown. Without it the signal still arrives, but notifying
+// the cluster races with the shutdown.
+func (s *session) inhibit(ctx context.Context) {
 	s.release()
 	var fd dbus.UnixFD
 	err := s.conn.Object(service, object).CallWithContext(ctx, manager+".Inhibit", 0,
 		"shutdown", "havend", "Notifying the cluster that this host is shutting down", "delay").Store(&fd)
 	if err != nil {
-		var said dbus.Error // Anything else is the end of the connection.
-		if errors.As(err, &said) && !s.refused {
+		var busErr dbus.Error // Any other error means that the connection has ended.
+		if errors.As(err, &busErr) && !s.refused {
 			s.w.Log.Warn("logind refused an inhibitor lock: a shutdown will not wait until the cluster is notified", "error", err)
 		}
-		s.refused = s.refused || said.Name != ""
+		s.refused = s.refused || busErr.Name != ""
 		return
 	}
 	s.lock = os.NewFile(uintptr(fd), "logind lock")
 }
 
-// release lets a shutdown go on.
+// release drops the inhibitor lock, so that a shutdown can proceed.
 func (s *session) release() {
 	if s.lock != nil {
-		_ = s.lock.Close() // To close it is all that it is for.
+		_ = s.lock.Close() // Closing the descriptor releases the lock.
 		s.lock = nil
 	}
 }
@@ -212,16 +209,16 @@ func (s *session) release() {
 func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 	switch sig.Name {
 	case signal:
-		// Anybody on the bus may send a signal of that name straight to us.
+		// Check the sender, because any client of the bus can send such a signal.
 		var coming bool
 		if sig.Sender != s.owner || dbus.Store(sig.Body, &coming) != nil {
 			return nil
 		}
-		s.tell(ctx, coming)
+		s.notify(ctx, coming)
 		if !coming {
 			limited, cancel := context.WithTimeout(ctx, callLimit)
 			defer cancel()
-			s.hold(limited)
+			s.inhibit(limited)
 		}
 	case ownerless:
 		var name, old, owner string
@@ -230,7 +227,7 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 		}
 		if owner == "" {
 			s.release()
-			return nil // It is being restarted, and comes back under another name.
+			return nil // logind is restarting, and will get a new unique name.
 		}
 		if err := s.begin(ctx); err != nil {
 			return errors.Join(errService, err)
@@ -239,8 +236,8 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 	return nil
 }
 
-// tell passes news on, and lets a shutdown go on afterwards.
-func (s *session) tell(ctx context.Context, coming bool) {
+// notify reports a change to Watcher.Told, and then lets a shutdown proceed.
+func (s *session) notify(ctx context.Context, coming bool) {
 	if coming != *s.coming {
 		*s.coming = coming
 		s.w.Log.Info("logind reported a change of this host's shutdown state", "coming", coming)

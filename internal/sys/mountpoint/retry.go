@@ -13,7 +13,7 @@ import (
 // enoughRetryMinutes is the least that mount.nfs must try for. Its default is 2.
 const enoughRetryMinutes = 24 * 60
 
-// Fragile is a network mount that stays away if the host boots before its server.
+// Fragile is a network mount that stays unmounted if the host boots before its server.
 type Fragile struct {
 	Point string `json:"point"`
 	NFS   bool   `json:"nfs,omitempty"`
