@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// actFlags are what every act of an operator can carry.
+// actionFlags holds the flags of every command that changes the cluster: which agent to use, and the operator's
+// name and reason for the audit log.
 type actFlags struct {
 	*target
 	by, reason string
@@ -21,12 +22,12 @@ func (a *app) act(cmd *cobra.Command, reason string) *actFlags {
 	return f
 }
 
-// do asks for the act and says that it is done.
+// do posts an action, and prints the message done if it succeeds.
 func (f *actFlags) do(ctx context.Context, path string, act client.Act, done string) error {
 	return f.submit(ctx, path, f.signed(act), func(client.Done) { f.a.wrapped("", done) })
 }
 
-// submit posts a signed request, and prints the answer as JSON or with render.
+// submit posts a request that already has the operator's name, and prints the answer as JSON or with render.
 func (f *actFlags) submit(ctx context.Context, path string, request any, render func(client.Done)) error {
 	s, err := f.dial(ctx)
 	if err != nil {
@@ -48,7 +49,7 @@ func (f *actFlags) submit(ctx context.Context, path string, request any, render 
 	return err
 }
 
-// signed puts the name and the reason of who acts under an act.
+// signed returns the action with the operator's name and reason filled in. The name defaults to $SUDO_USER.
 func (f *actFlags) signed(act client.Act) client.Act {
 	if act.By = f.by; act.By == "" {
 		act.By = f.a.Getenv("SUDO_USER")
@@ -96,8 +97,8 @@ its next step.`,
 	return cmd
 }
 
-// showPending says what is finished before a disarm takes effect. The disarm
-// itself is done; when this cannot be told, 'haven status' will.
+// showPending prints the work that must finish before a disarm takes effect. It ignores errors, because the disarm
+// has been accepted and 'haven status' shows the same information.
 func (a *app) showPending(ctx context.Context, to *target) {
 	if a.json() {
 		return

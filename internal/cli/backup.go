@@ -171,8 +171,8 @@ docs/reference/disaster-recovery.md.`,
 	return cmd
 }
 
-// askToRestore shows what a restore changes, and wants the cluster's name. It writes to
-// the error output, which stays on the terminal.
+// askToRestore describes what a restore changes, and asks for the cluster's name as confirmation. It writes to
+// standard error, which stays on the terminal when the output is redirected.
 func (a *app) askToRestore(h backup.Header) error {
 	writeWrapped(a.Stderr, "", fmt.Sprintf("The backup has cluster %s as it was %s ago, with %s and %s. Its VM policies and incidents replace the present ones. "+
 		"Later changes to which VMs are protected, VM definitions, maintenance, settings, tokens and revocations are kept. "+
@@ -181,7 +181,7 @@ func (a *app) askToRestore(h backup.Header) error {
 	return a.askFor("cluster", h.Cluster)
 }
 
-// askFor wants a name to be typed before something is done that cannot be undone.
+// askFor returns an error unless the operator types name. It guards actions that cannot be undone.
 func (a *app) askFor(what, name string) error {
 	fmt.Fprintf(a.Stderr, "Type the %s's name to continue: ", what)
 	line, err := bufio.NewReader(io.LimitReader(a.Stdin, 256)).ReadString('\n')

@@ -1,6 +1,5 @@
-// Package cli is the operator's tool: one file for each verb. It is a client of
-// the agents' API and a maker of files; it holds no logic of the cluster, so that
-// it can be trusted to say what the agents say and nothing else.
+// Package cli implements the haven command, with roughly one file per subcommand. It calls the agents' API and
+// creates local files. It makes no decisions for the cluster, so its output reflects what the agents report.
 package cli
 
 import (
@@ -24,18 +23,18 @@ import (
 	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
-// Exit codes. They are part of what programs may rely on; docs/reference/cli.md lists them.
+// Exit codes. Scripts may rely on them; docs/reference/cli.md lists them.
 const (
 	ExitOK          = 0
-	ExitFailed      = 1 // what was asked for could not be done
+	ExitFailed      = 1 // the command failed
 	ExitUsage       = 2 // the command line is wrong
 	ExitUnreachable = 3 // no agent answered, or the agent reached no master
 	ExitRefused     = 4 // the cluster refused: not allowed, or not now
 	ExitUnhealthy   = 5 // status --check, doctor: the cluster is not healthy
-	ExitDiffers     = 6 // replay: the outcome is not what was recorded
+	ExitDiffers     = 6 // replay: the result differs from the recording
 )
 
-// Env is all that the tool has of the process it runs in.
+// Env is the process environment of a command. Tests supply their own.
 type Env struct {
 	Args           []string
 	Stdin          io.Reader
@@ -46,26 +45,26 @@ type Env struct {
 	Version        string
 	// StoreChild starts a store's child process; see storagebeat.ChildMain.
 	StoreChild []string
-	// ConfigOptions are how havend reads its configuration, so that a check here and
-	// there says the same.
+	// ConfigOptions are the options with which havend loads its configuration, so that both programs validate it
+	// alike.
 	ConfigOptions []config.Option
-	// Agent is the program havend, which looks at this host when it does not run.
+	// Agent is the path of havend, which is run to examine this host without a running agent.
 	Agent string
-	// Terminal is nil unless the standard input is one.
+	// Terminal is nil unless standard input is a terminal.
 	Terminal Terminal
 	// Width is the number of columns of the standard output, or 0 unless that is a terminal.
 	Width int
-	// Dial connects to the local agent's socket. If it is nil, the operating system does.
+	// Dial connects to the local agent's socket. It defaults to the real network.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// app is one run of the tool.
+// app holds the state of one invocation.
 type app struct {
 	Env
 	output     string // table, json or yaml
 	wide       bool
 	configPath string
-	ran        bool // a verb began: from here on an error is not one of usage
+	ran        bool // the command has started, so errors no longer default to usage errors
 
 	configReported bool // the errors of the configuration were printed
 
@@ -141,7 +140,7 @@ Exit codes: 0 success; 1 failure; 2 wrong usage; 3 no agent or master reachable;
 4 refused by the cluster; 5 not healthy (status --check, doctor); 6 result
 differs from the recording (replay).`
 
-// tree makes all verbs.
+// tree builds the command tree.
 func (a *app) tree() *cobra.Command {
 	root := &cobra.Command{
 		Use: "haven", Short: "Operate a Haven cluster", Long: about, SilenceErrors: true, SilenceUsage: true,
@@ -169,14 +168,14 @@ func addTo(root *cobra.Command, group string, cmds ...*cobra.Command) {
 	}
 }
 
-// must is for what can only fail by a mistake in this package.
+// must panics on an error that only a bug in this package can cause.
 func must(err error) {
 	if err != nil {
 		panic(err)
 	}
 }
 
-// group makes a verb that only holds others.
+// group returns a command that only has subcommands.
 func group(use, short, example string, verbs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Example: example}
 	c.AddCommand(verbs...)
@@ -195,15 +194,15 @@ func outputFormats() []string { return []string{"table", "json", "yaml"} }
 // json reports whether the command should write JSON. With -o yaml, a.Stdout converts it.
 func (a *app) json() bool { return a.output != "table" }
 
-// printf writes to the standard output. Nothing can be done when that fails.
+// printf writes to standard output, ignoring errors.
 func (a *app) printf(format string, args ...any) { fmt.Fprintf(a.Stdout, format, args...) }
 
-// warnf writes a remark that does not belong to the output.
+// warnf writes a message to standard error.
 func (a *app) warnf(format string, args ...any) {
 	fmt.Fprintf(a.Stderr, "haven: %s\n", clean(fmt.Sprintf(format, args...)))
 }
 
-// printJSON writes a document of this tool, for programs.
+// printJSON prints v as indented JSON.
 func (a *app) printJSON(v any) error {
 	data, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
@@ -213,12 +212,12 @@ func (a *app) printJSON(v any) error {
 	return nil
 }
 
-// printRaw writes a document of the API exactly as it came.
+// printRaw prints an API response unchanged.
 func (a *app) printRaw(doc json.RawMessage) { a.printf("%s\n", bytes.TrimSpace(doc)) }
 
-// readConfig loads the configuration, or prints why it cannot and returns nil. The tool
-// works without one: an operator's own machine has none, and a file that is being edited
-// must not take the tool away. So a file that is missing or for root only is not reported.
+// readConfig loads the configuration, or prints why it cannot and returns nil. Commands must work without it: an
+// operator's workstation has none, and the file may be invalid while it is being edited. A file that is missing or
+// readable only by root is not reported.
 func (a *app) readConfig() *config.Config {
 	c, err := config.Load(a.configPath)
 	if err != nil {
@@ -239,7 +238,7 @@ func (a *app) reportConfig(err error) {
 	}
 }
 
-// decode reads an answer of the API.
+// decode unmarshals an API response.
 func decode[T any](doc json.RawMessage) (T, error) {
 	var v T
 	if err := json.Unmarshal(doc, &v); err != nil {
@@ -248,7 +247,7 @@ func decode[T any](doc json.RawMessage) (T, error) {
 	return v, nil
 }
 
-// view asks for one document and shows it as it is or as the function renders it.
+// view fetches an API document, and prints it as JSON or with render.
 func view[T any](a *app, cmd *cobra.Command, to *target, path string, render func(T)) error {
 	s, err := to.dial(cmd.Context())
 	if err != nil {
@@ -273,14 +272,14 @@ func view[T any](a *app, cmd *cobra.Command, to *target, path string, render fun
 
 const staleWarning = "this agent cannot reach the master, so this information may be out of date"
 
-// warnStale says that what was shown comes from an agent without a master.
+// warnStale warns if the agent has no master, so that the output may be outdated, or if recovery is disarmed.
 func (a *app) warnStale(s *session) {
 	if a.json() {
 		return
 	}
 	doc, err := s.get("/v1/status")
 	if err != nil {
-		return // What was asked for is there; this was only about its age.
+		return // The command has succeeded; the warning is optional.
 	}
 	st, err := decode[client.Status](doc)
 	switch {
@@ -303,7 +302,7 @@ func nameOf(entry any) string {
 	return ""
 }
 
-// listed shows a list of the API, or the one entry of it that is asked for.
+// listed fetches an API list and prints it. If the filter is not nil, it prints only the matching entry.
 func listed[T any](a *app, cmd *cobra.Command, to *target, path, noun string, is func(T) bool, table func([]T), one func(T)) error {
 	s, err := to.dial(cmd.Context())
 	if err != nil {

@@ -25,7 +25,7 @@ func (a *app) config() *cobra.Command {
 		a.configAdopt(), a.configCheck())
 }
 
-// configProblem is a problem for programs.
+// configProblem is the JSON form of an error or warning in the configuration.
 type configProblem struct {
 	Severity string `json:"severity"` // error or warning
 	File     string `json:"file"`

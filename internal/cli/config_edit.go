@@ -68,7 +68,7 @@ type settingsEdit struct {
 	*changeFlags
 	secrets      *[]string
 	editor, path string
-	// base is what the file was made from.
+	// base holds the settings from which the file was generated.
 	base config.Settings
 }
 
@@ -198,7 +198,8 @@ func (e *settingsEdit) apply(ctx context.Context, text []byte) error {
 	})
 }
 
-// conflict brings the others' changes into the file, and returns the refusal.
+// conflict merges concurrent changes by other operators into the file, and returns an error that lists the
+// conflicts.
 func (e *settingsEdit) conflict(current, merged config.Settings, conflicts []config.Change) error {
 	lines := []string{"Somebody else changed the same keys meanwhile, so nothing was applied:"}
 	for _, c := range conflicts {

@@ -28,10 +28,10 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fileform"
 )
 
-// defaultTimeout is a little more than an agent takes at most for an answer.
+// defaultTimeout is slightly longer than an agent's own time limit for a request.
 const defaultTimeout = 20 * time.Second
 
-// target says which agent a verb talks to.
+// target holds the flags that select the agent to connect to.
 type target struct {
 	a             *app
 	socket        string
@@ -41,7 +41,7 @@ type target struct {
 	timeout       time.Duration
 }
 
-// target gives a verb the flags that say which agent it talks to.
+// target adds the connection flags to a command.
 func (a *app) target(cmd *cobra.Command) *target {
 	t := &target{a: a}
 	if a.targets == nil {
@@ -59,12 +59,12 @@ func (a *app) target(cmd *cobra.Command) *target {
 	return t
 }
 
-// session is one conversation with one agent, within the timeout.
+// session is a client for one agent. All its requests share one timeout.
 type session struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	client *client.Client
-	host   haven.HostID // for messages when local
+	host   haven.HostID // used only in messages if local is set
 	local  bool
 	addr   string // the socket's path, or address and port
 	hint   string // suggests a configured host if --server names none
@@ -78,7 +78,7 @@ func (s *session) close() {
 	s.idle()
 }
 
-// dial prepares the conversation; nothing is sent yet.
+// dial returns a session and starts its timeout. It sends nothing.
 func (t *target) dial(ctx context.Context) (*session, error) {
 	if t.timeout <= 0 {
 		return nil, usagef("--timeout must be positive, not %s", t.timeout)
@@ -114,9 +114,8 @@ func (t *target) choose(s *session) error {
 	return nil
 }
 
-// remote connects with the operator's certificate or token. The cluster is the one that
-// the certificate, or the CA, is for, and the server must prove to be the host that is
-// named.
+// remote sets up a TLS client with the operator's certificate or token. The cluster's name comes from the
+// certificate or the CA, and the server's certificate must match the named host.
 func (t *target) remote(s *session) error {
 	host, addr, err := t.a.parseServer(t.server)
 	if err != nil {
@@ -145,7 +144,7 @@ func (t *target) remote(s *session) error {
 	return nil
 }
 
-// credentials reads what proves who the operator is: the certificate when there is one.
+// credentials loads the operator's certificate if hasCert is set, and otherwise the bearer token.
 func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, token string, err error) {
 	if !hasCert {
 		data, err := os.ReadFile(t.token)
@@ -174,7 +173,7 @@ func (t *target) credentials(ca []byte, hasCert bool) (creds *pki.Credentials, t
 	return creds, "", err
 }
 
-// bearer shows a token with each request, if there is one.
+// bearer adds the bearer token, if any, to each request.
 type bearer struct {
 	next  http.RoundTripper
 	token string
@@ -188,8 +187,8 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// parseServer tells the host's name, which its certificate must bear, and where it
-// is: as given, else as the configuration says, else under its name.
+// parseServer parses --server into the host name that the server's certificate must have, and the address to dial.
+// Without an explicit address it uses the configured one, or else the name.
 func (a *app) parseServer(server string) (haven.HostID, string, error) {
 	c := a.readConfig()
 	port := config.Default(config.ProfileNormal).API.Port
@@ -253,7 +252,7 @@ func (s *session) get(path string) (json.RawMessage, error) {
 	return doc, nil
 }
 
-// post asks for an act.
+// post sends an action to the API. If the request may have arrived but got no answer, the error warns of that.
 func (s *session) post(path string, act any) (json.RawMessage, error) {
 	var doc json.RawMessage
 	if err := s.client.Post(s.ctx, s.host, path, act, &doc); err != nil {

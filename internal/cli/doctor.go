@@ -70,7 +70,7 @@ Exits with 5 if a check fails, and with 0 if there are only warnings.`,
 	return cmd
 }
 
-// examine asks the agent, or looks at this host alone when none answers here.
+// examine fetches the doctor's report from the agent. If the local agent is down, it examines only this host.
 func (a *app) examine(ctx context.Context, to *target, hosts []haven.HostID) (doctor.Report, error) {
 	s, err := to.dial(ctx)
 	if err != nil {
@@ -104,7 +104,7 @@ func (s *session) localAgentIsDown(err error) bool {
 	return !answered && s.local && !s.unconfigured && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, context.Canceled)
 }
 
-// examineAlone has the agent's program look at this host.
+// examineAlone runs "havend --examine", which needs no running agent.
 func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Duration) (doctor.Seen, error) {
 	return askProgram[doctor.Seen](ctx, a, limit, "--examine", "--config", configPath)
 }
@@ -149,7 +149,7 @@ func (a *app) showReport(r doctor.Report) {
 	a.wrapped("", fmt.Sprintf("%s checked: %s, %s.", plain.Count(len(r.Hosts), "host"), plain.Count(counts[doctor.Fail], "failure"), plain.Count(counts[doctor.Warn], "warning")))
 }
 
-// found says on which hosts it is so, and what.
+// findingText returns the text of a finding, preceded by the affected hosts.
 func found(f doctor.Finding) string {
 	if len(f.Hosts) == 0 {
 		return f.Found
@@ -157,8 +157,8 @@ func found(f doctor.Finding) string {
 	return plain.Join(f.Hosts) + ": " + f.Found
 }
 
-// advice is hanging for a text with commands that change settings. Each quoted argument gets
-// a line of its own, because it could not be pasted if it were wrapped.
+// advice prints like hanging, but puts each quoted fencing setting on a line of its own, because it could not be
+// pasted if it were wrapped.
 func (a *app) advice(prefix, text string) {
 	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))
 	for _, command := range regexp.MustCompile(`(haven config set )?'(fencing|hosts\.HOST\.fencing)=\{.*?\}'`).FindAllString(text, -1) {

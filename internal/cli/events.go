@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// comeBack is how long to wait before a lost stream of events is opened again.
+// reconnectDelay is the pause before a lost event stream is reopened.
 const comeBack = time.Second
 
 func (a *app) events() *cobra.Command {
@@ -48,7 +48,7 @@ With -o json, each event is one line.`,
 	return cmd
 }
 
-// explained is explain for what may have gone well.
+// explained is like explain, but accepts a nil error.
 func (s *session) explained(err error) error {
 	if err == nil {
 		return nil
@@ -56,13 +56,13 @@ func (s *session) explained(err error) error {
 	return s.explain(err)
 }
 
-// follow gives events to each until the context ends. A stream that was there and is lost
-// is opened again; one that never was is an error.
+// follow calls each for every event until ctx ends. It reconnects if the stream is lost, but fails if the agent
+// refuses the request or the stream has never worked.
 func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each func(client.Event) error) error {
 	for heard := false; ; {
 		last, err := s.client.Events(ctx, s.host, q, each)
 		_, refused := errors.AsType[*client.Error](err)
-		lost := err != nil && last != q.After // news: it was there until now
+		lost := err != nil && last != q.After // This attempt received events, so the loss is new.
 		heard = heard || last != q.After
 		switch {
 		case ctx.Err() != nil:

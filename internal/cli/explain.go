@@ -76,7 +76,8 @@ func (a *app) completeSubjects(to *target) cobra.CompletionFunc {
 	}
 }
 
-// explainer is one run of explain. Each method returns haven.ErrNotFound if the name is not of its kind.
+// explainer holds the state of 'haven explain'. Its methods incident, host and vm return haven.ErrNotFound if
+// nothing of that kind has the name.
 type explainer struct {
 	a       *app
 	s       *session
@@ -167,7 +168,7 @@ func (e explainer) vm() error {
 	})
 }
 
-// unknown returns the error for a name that is none of the three.
+// unknown returns the error for a name that matches no incident, host or VM.
 func (e explainer) unknown() error {
 	var names []string
 	for _, h := range listOf[client.Host](e.s, "/v1/hosts") {
@@ -183,7 +184,7 @@ func (e explainer) unknown() error {
 		cmp.Or(suggest.Hint(e.name, names), "; 'haven incidents', 'haven hosts' and 'haven vms' list them"))
 }
 
-// listOf returns a list of the API, or nothing if that cannot be had.
+// listOf fetches an API list. It returns nil if the request fails.
 func listOf[T any](s *session, path string) []T {
 	doc, err := s.get(path)
 	if err != nil {

@@ -69,7 +69,7 @@ func (a *app) showIncident(in client.Incident) {
 	}
 }
 
-// evidenceIndent puts evidence a little to the right of what rests on it.
+// evidenceIndent is the column of the evidence below a timeline entry.
 const evidenceIndent = 25
 
 func (a *app) showFencing(in client.Incident, zero time.Time) {

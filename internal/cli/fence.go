@@ -114,8 +114,8 @@ func (a *app) showActs(all []client.FenceAct) {
 	a.show(t)
 }
 
-// askToConfirm shows what the cluster knows and what will follow, and wants the
-// host's name. It writes to the error output, which stays on the terminal.
+// askToConfirm describes the host's state and the effect of confirming it off, and asks for the host's name. It
+// writes to standard error, which stays on the terminal when the output is redirected.
 func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force bool) error {
 	h, err := f.hostNow(cmd, name)
 	if errors.Is(err, haven.ErrNotFound) && f.onlyInLedger(cmd, name) {
@@ -145,7 +145,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 	return a.askFor("host", name)
 }
 
-// hostNow asks what the master knows of a host.
+// fetchHost fetches the current state of a host.
 func (f *actFlags) hostNow(cmd *cobra.Command, name string) (client.Host, error) {
 	hosts, err := fetch[[]client.Host](cmd.Context(), f.target, "/v1/hosts")
 	if err != nil {

@@ -37,7 +37,8 @@ while the host may still run stale copies of VMs.`,
 	return cmd
 }
 
-// devicePlace names where a device stands in the configuration, and what its state is about.
+// devicePlace returns a device's fencing level and power state or, for a storage device, "storage" and its access
+// state.
 func devicePlace(d client.DeviceWord) (place, state string) {
 	if d.Storage {
 		return "storage", "access " + string(d.Power)

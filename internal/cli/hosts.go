@@ -64,7 +64,7 @@ func (a *app) showHosts(hosts []client.Host) {
 	a.show(t)
 }
 
-// watchdogCell is the state and the timeout of a host's watchdog.
+// watchdogCell formats the state and the timeout of a host's watchdog.
 func watchdogCell(w *client.HostWatchdog) string {
 	if w == nil {
 		return "-"
@@ -91,7 +91,7 @@ func explanation(h client.Host) string {
 	return plain.Capital(h.Explanation)
 }
 
-// hostNotes are what is worth a line under a host: nothing, when all is well.
+// hostNotes returns the notes to print below a host's row. A host without problems usually has none.
 func (a *app) hostNotes(h client.Host) []string {
 	var notes []string
 	if !h.Registered {
@@ -119,8 +119,8 @@ func (a *app) hostNotes(h client.Host) []string {
 	return notes
 }
 
-// deviceNotes are the latest tests of a host's fence devices: of those that failed,
-// or with --wide of all of them.
+// deviceNotes describes the failed tests of a host's fence devices or, with --wide, the latest test of each
+// device.
 func (a *app) deviceNotes(h client.Host) []string {
 	var notes []string
 	for _, d := range h.Devices {
@@ -134,7 +134,7 @@ func (a *app) deviceNotes(h client.Host) []string {
 	return notes
 }
 
-// deviceText says how the latest test of a fence device ended.
+// deviceText describes the result of a fence device's latest test.
 func deviceText(d client.DeviceWord) string {
 	text := d.Device
 	switch {
@@ -167,7 +167,7 @@ func deviceFailure(d client.DeviceWord) string {
 	return d.Failed + ": " + d.Detail
 }
 
-// proofText says whether a fence device can confirm that its host is off.
+// proofText describes whether a fence device can confirm that its host is off.
 func proofText(d client.DeviceWord) string {
 	text := "; cannot confirm a power-off"
 	switch {
@@ -182,7 +182,8 @@ func proofText(d client.DeviceWord) string {
 	return text
 }
 
-// hold says why something waits, with the hold's name and age. text is the agent's rendering, if any.
+// hold formats a hold (the reason why recovery waits) with its name and age. text is the agent's description, if
+// any.
 func (a *app) hold(h haven.Hold, text string) string {
 	if h.Reason == "" {
 		return ""
@@ -283,7 +284,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 	}
 }
 
-// maintenanceText says who has a host in maintenance, and what of its VMs.
+// maintenanceText describes who put a host in maintenance, and the state of its VMs.
 func (a *app) maintenanceText(m client.Maintenance) string {
 	text := fmt.Sprintf("in maintenance by %s, for %s", m.By, ago(a.Now().Sub(m.At)))
 	if m.Reason != "" {
@@ -301,7 +302,7 @@ func (a *app) maintenanceText(m client.Maintenance) string {
 	return text
 }
 
-// leftNames names a few of the VMs that are to leave a host.
+// leftNames lists up to five of the VMs that have yet to leave a host.
 func leftNames(m *client.Maintenance) string {
 	left := m.Left
 	var names []string
@@ -315,7 +316,7 @@ func leftNames(m *client.Maintenance) string {
 	return strings.Join(names, ", ")
 }
 
-// endText says when a certificate ends.
+// expiryText describes when a certificate expires.
 func endText(end time.Time, left time.Duration) string {
 	if left <= 0 {
 		return "expired on " + end.UTC().Format(time.DateOnly)
@@ -346,11 +347,11 @@ func (a *app) completeHosts(to *target) cobra.CompletionFunc {
 	return complete(to, "/v1/hosts", func(h client.Host) (string, string) { return string(h.Host), string(h.Verdict) })
 }
 
-// completeTimeout is how long a person waits for a shell without wondering.
+// completeTimeout bounds the request for a shell completion.
 const completeTimeout = 2 * time.Second
 
-// complete offers what a list of the API holds. A shell waits for it, so it gives
-// up soon and offers nothing rather than an error.
+// complete returns a completion function that offers the entries of an API list. The shell blocks meanwhile, so
+// the timeout is short, and an error results in no completions.
 func complete[T any](to *target, path string, word func(T) (word, help string)) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) > 0 {

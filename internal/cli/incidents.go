@@ -37,7 +37,7 @@ func (a *app) showIncidents(all []client.Incident) {
 	a.show(t)
 }
 
-// proofKind is what a proof of death rests on.
+// proofKind returns how an incident's host was confirmed off, or "" if it was not.
 func proofKind(in client.Incident) string {
 	if in.Proof == nil {
 		return ""
@@ -45,7 +45,7 @@ func proofKind(in client.Incident) string {
 	return string(in.Proof.Kind)
 }
 
-// recorded says where an incident's recording is, with --wide.
+// recordingNote returns the location of an incident's recording with --wide, and otherwise "".
 func recorded(a *app, in client.Incident) string {
 	if in.Recording == nil || !a.wide {
 		return ""
@@ -53,7 +53,8 @@ func recorded(a *app, in client.Incident) string {
 	return fmt.Sprintf("recorded on %s: %s", in.Recording.Host, in.Recording.Path)
 }
 
-// took says how long a closed incident took, from the first suspicion.
+// incidentDuration formats the time from the first suspicion to the close of an incident, or returns "" if it is
+// open.
 func took(in client.Incident) string {
 	if in.Step != haven.StepClosed || in.ClosedAt.IsZero() {
 		return ""

@@ -59,7 +59,7 @@ type keyFile struct {
 	Keys []keyInfo `json:"keys"`
 }
 
-// keyInfo is what may be seen of a key.
+// keyInfo describes a key without revealing it.
 type keyInfo struct {
 	Number      int    `json:"number"`
 	Bits        int    `json:"bits"`

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// maxKeySteps is more than a rotation ever takes: what was left of another one first.
+// maxKeySteps bounds the steps of a rotation. It leaves room for finishing an interrupted rotation first.
 const maxKeySteps = 10
 
 func (a *app) keysRotate() *cobra.Command {
@@ -37,8 +37,8 @@ copy the new key file to them before their agents start. Needs the admin role.`,
 	return cmd
 }
 
-// nextKeyStep has the cluster take one step, each with a time limit of its own, and says
-// whether that ended the rotation.
+// nextKeyStep performs the next step of a rotation, with its own timeout, and reports whether the rotation is
+// complete.
 func (a *app) nextKeyStep(cmd *cobra.Command, f *actFlags) (ended bool, err error) {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
@@ -76,7 +76,7 @@ func (a *app) nextKeyStep(cmd *cobra.Command, f *actFlags) (ended bool, err erro
 		return false, err
 	}
 	if all, err = decode[client.Keys](doc); err != nil || all.Next.Do == client.KeyStepRemove {
-		return false, err // more than one was replaced
+		return false, err // There may be more old keys to remove.
 	}
 	if a.json() {
 		a.printRaw(doc)

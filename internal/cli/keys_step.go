@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-// The steps of a rotation one by one, for keys that are made elsewhere and for what a
-// rotation does not decide by itself.
+// These commands perform single steps of a key rotation. They are for keys generated elsewhere, and for cases that
+// 'haven keys rotate' leaves to the operator.
 
 func (a *app) keysInstall() *cobra.Command {
 	cmd := &cobra.Command{

@@ -101,20 +101,20 @@ lost power in the meantime, its VMs start elsewhere.`,
 	return cmd
 }
 
-// shutdownPatience is how long --wait gives guests to shut down. They are asked on and on.
+// guestShutdownWait is how long --wait gives guests to shut down. The agent keeps asking them after that.
 const shutdownPatience = 5 * time.Minute
 
-// waitEvery is how often it is asked how a host is emptied.
+// waitEvery is the polling interval of commands that wait for a result.
 const waitEvery = time.Second
 
-// waitEmpty shows how a host is emptied, line by line, until no VM is on it or none of
-// those that are left will go by itself. With whenPossible it also waits for obstacles to be fixed.
+// waitEmpty prints the progress of draining a host, until it has no VMs or all remaining ones need an operator.
+// With whenPossible it also waits for obstacles to be fixed.
 func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossible bool) error {
 	told := map[haven.VMID]string{}
 	for {
 		hosts, err := to.allHosts(ctx)
 		if err != nil {
-			return err // each question may take --timeout
+			return err // --timeout applies to each request, not to the whole wait.
 		}
 		i := slices.IndexFunc(hosts, func(h client.Host) bool { return string(h.Host) == host })
 		if i < 0 || hosts[i].Maintenance == nil {
@@ -147,7 +147,7 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 	}
 }
 
-// allHosts asks for all hosts, in a conversation of its own.
+// allHosts fetches the host list in a new session.
 func (t *target) allHosts(ctx context.Context) ([]client.Host, error) {
 	s, err := t.dial(ctx)
 	if err != nil {
@@ -161,8 +161,8 @@ func (t *target) allHosts(ctx context.Context) ([]client.Host, error) {
 	return decode[[]client.Host](doc)
 }
 
-// leftLine gives the state of a VM that is still on a host in maintenance, and whether
-// nothing more happens by itself.
+// leftLine describes a VM that is still on a host in maintenance. ends is true if the VM will not leave without an
+// operator.
 func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends bool) {
 	m := vm.Migration
 	switch {
@@ -182,5 +182,5 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	return fmt.Sprintf("%s, attempt %d: %s", m.Result, m.Tries, migrationDetail(m)), m.Tries >= 3
 }
 
-// decisionsPath is where the latest changes of a host's verdict are.
+// decisionsPath returns the API path of a host's recent verdict changes.
 func decisionsPath(host string) string { return "/v1/hosts/" + url.PathEscape(host) + "/decisions" }

@@ -7,27 +7,27 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Verb is what a manual tells of one verb.
+// Verb describes one command, for generating the reference and the manual pages.
 type Verb struct {
 	Path    string // such as "haven fence off"
-	Use     string // the whole command line
+	Use     string // the usage line
 	Short   string
-	Long    string // paragraphs, and blocks that are indented; empty when Short says it all
+	Long    string // paragraphs and indented blocks; may be empty
 	Example string
-	Flags   []Flag // its own
-	Common  []Flag // those that every verb has; of "haven" itself only
-	Verbs   []Verb // those below it
+	Flags   []Flag // the command's own flags
+	Common  []Flag // the global flags; set only for the root command
+	Verbs   []Verb // subcommands
 }
 
-// Flag is one option of a verb.
+// Flag describes one option of a command.
 type Flag struct {
 	Name, Short string // without dashes; Short may be empty
-	Value       string // what follows it; empty for a switch
+	Value       string // the name of its argument; empty for a boolean flag
 	Usage       string
-	Default     string // empty when there is none worth telling
+	Default     string // empty if the default is not shown
 }
 
-// Manual describes the whole tool: "haven", with all verbs below it.
+// Manual returns the description of the root command and all its subcommands.
 func Manual() Verb {
 	a := &app{Env: Env{Getenv: func(string) string { return "" }, Now: time.Now}}
 	root := a.tree()
@@ -40,7 +40,7 @@ func Manual() Verb {
 func verbOf(c *cobra.Command) Verb {
 	v := Verb{Path: c.CommandPath(), Use: c.UseLine(), Short: c.Short, Long: c.Long, Example: c.Example, Flags: flagsOf(c.LocalNonPersistentFlags())}
 	for _, sub := range c.Commands() {
-		// The shells of "completion" are arguments rather than verbs.
+		// The shells below "completion" are documented as arguments, not as subcommands.
 		if !sub.Hidden && sub.Name() != "help" && c.Name() != "completion" {
 			v.Verbs = append(v.Verbs, verbOf(sub))
 		}

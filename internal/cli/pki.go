@@ -27,7 +27,7 @@ func (a *app) pki() *cobra.Command {
   haven pki show maria.pem`, a.pkiInit(), a.pkiHost(), a.pkiClient(), a.pkiRenew(), a.pkiRevoke(), a.pkiShow(), a.pkiSigner())
 }
 
-// pkiFlags say where certificates are and how they are made.
+// pkiFlags holds the flags of the commands that create certificates.
 type pkiFlags struct {
 	dir     string
 	days    int
@@ -121,7 +121,7 @@ configuration.`,
 		}
 		for _, h := range hosts {
 			if err := p.free(string(h.id)); err != nil {
-				return err // before any is made
+				return err // Fail before any certificate is issued.
 			}
 		}
 		for _, h := range hosts {
@@ -218,9 +218,8 @@ appears in the audit log.`,
 	return cmd
 }
 
-// free says whether files of that name may be written. Whatever --replace says,
-// the CA's are not those of a host, and a certificate is replaced by one of the
-// same kind for the same subject only.
+// checkOverwrite returns an error if the named certificate or key exists and --replace is not set. sameSubject
+// restricts what --replace may overwrite.
 func (p *pkiFlags) free(name string) error {
 	cert, key := p.paths(name)
 	if !p.replace {

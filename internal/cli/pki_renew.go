@@ -39,7 +39,7 @@ If the command is interrupted, run it again.`,
 			return err
 		}
 		var all []renewed
-		for _, path := range args { // before any is written
+		for _, path := range args { // Renew all in memory before writing any.
 			r, err := renew(ca, path, time.Duration(days)*24*time.Hour, newKey)
 			if err != nil {
 				return fmt.Errorf("%s: %w", path, err)
@@ -56,9 +56,9 @@ If the command is interrupted, run it again.`,
 	return cmd
 }
 
-// renewed is a certificate that is to take the place of an old one.
+// renewed is a new certificate that will replace an existing one.
 type renewed struct {
-	cert, key string // the files; key is empty when it stays
+	cert, key string // file paths; key is empty if the key is unchanged
 	pair      pki.Pair
 	info      pki.Info
 }
@@ -129,7 +129,7 @@ func (a *app) showRenewed(all []renewed) error {
 	return nil
 }
 
-// renewHint says how a certificate that ends is made to last.
+// renewHint returns advice for an expiring certificate, or "" for the CA's.
 func renewHint(kind string) string {
 	if kind == "ca" {
 		return ""

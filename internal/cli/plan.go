@@ -135,7 +135,7 @@ func planSentence(p client.FailurePlan) string {
 	return say
 }
 
-// roughly rounds an estimate to what it is worth.
+// roughly formats an estimate, rounded to 100 ms or, from 10 s, to whole seconds.
 func roughly(ms client.Millis) string {
 	d := ms.Duration()
 	if d >= 10*time.Second {

@@ -18,12 +18,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// powerVerb is an action on a host's power.
+// powerVerb describes a subcommand of 'haven fence' that uses a host's fence devices.
 type powerVerb struct {
 	action            haven.FenceAction
 	short, long, mark string
-	reason            bool // is asked for
-	force, all, light bool // are offered
+	reason            bool // the command asks for a reason
+	force, all, light bool // the command has --force; --all; --for and --off
 }
 
 func (a *app) fencePower(v powerVerb) *cobra.Command {
@@ -74,7 +74,7 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	return cmd
 }
 
-// lightSeconds is what is asked of a light, in seconds; 0 puts it out.
+// lightSeconds returns for how many seconds the identify light should be on. 0 switches it off.
 func lightSeconds(length time.Duration, timed, dark bool) (int, error) {
 	switch {
 	case timed && dark:
@@ -87,7 +87,8 @@ func lightSeconds(length time.Duration, timed, dark bool) (int, error) {
 	return int(length / time.Second), nil
 }
 
-// askPower asks for the action of each host, and shows what came of it.
+// askPower requests the action for each host, and prints the results. An empty list means all hosts that have a
+// fence device.
 func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) error {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
@@ -152,24 +153,23 @@ func (a *app) awaitPower(ctx context.Context, to *target, answer client.FenceAns
 	}
 }
 
-// powerAnswer is what came of an action on one host.
+// powerAnswer is the result of an action on one host.
 type powerAnswer struct {
 	client.FenceAnswer
 	doc json.RawMessage
 	err error
 }
 
-// good says whether it went well.
+// succeeded reports whether the action did not fail and, for a test, whether all devices passed.
 func (p powerAnswer) good() bool {
 	return p.err == nil && p.Status != "failed" && (p.Action != haven.ActionTest || sound(p.Devices))
 }
 
-// askedAtOnce is how many hosts are asked at once: BMCs that are dead take
-// seconds each, and all together have one time limit.
+// maxPowerRequests is the number of concurrent requests. An unreachable BMC takes seconds to fail, and all
+// requests share one timeout.
 const askedAtOnce = 16
 
-// askAll asks for the action of several hosts at once. Each answer comes on the
-// channel of its host.
+// askAll requests the action for several hosts concurrently. It returns one result channel per host, in order.
 func askAll(s *session, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) []chan powerAnswer {
 	answers := make([]chan powerAnswer, len(hosts))
 	slots := make(chan struct{}, askedAtOnce)
@@ -184,7 +184,7 @@ func askAll(s *session, f *actFlags, action haven.FenceAction, hosts []string, a
 	return answers
 }
 
-// askPowerOf asks for the action of one host.
+// askPowerOf requests the action for one host.
 func askPowerOf(s *session, f *actFlags, action haven.FenceAction, name string, act client.Act) powerAnswer {
 	host, err := hostArg(name)
 	if err != nil {
@@ -198,7 +198,7 @@ func askPowerOf(s *session, f *actFlags, action haven.FenceAction, name string, 
 	return powerAnswer{answer, doc, err}
 }
 
-// sound says whether each device answered, and would prove a host off.
+// devicesPassed reports whether there are devices, and each has answered and is trusted to confirm a power-off.
 func sound(devices []client.DeviceWord) bool {
 	for _, d := range devices {
 		if d.Failed != "" || !d.Trusted {
@@ -234,7 +234,7 @@ func (a *app) showPower(answer client.FenceAnswer) {
 	}
 }
 
-// powerOutcome says in a sentence how a power command ended.
+// powerOutcome returns a sentence that describes the result of a power command.
 func powerOutcome(answer client.FenceAnswer) string {
 	command := map[haven.FenceAction]string{
 		haven.ActionOff: "Powering off", haven.ActionOn: "Powering on", haven.ActionBlink: "Switching the identify light of",
@@ -266,7 +266,7 @@ func (s *session) fencedHosts() ([]string, error) {
 	return names, nil
 }
 
-// powerVerbs are the actions on a host's power.
+// powerVerbs returns the subcommands that use a host's fence devices.
 func powerVerbs() []powerVerb {
 	return []powerVerb{
 		{

@@ -9,7 +9,7 @@ import (
 )
 
 func (a *app) raft() *cobra.Command {
-	// Without a further verb it shows the voters, which is what one wants mostly.
+	// Without a subcommand it lists the voters, which is the most common use.
 	cmd := a.raftView(&cobra.Command{
 		Use: "raft", Short: "Manage Raft voters and ledger backups",
 		Example: "  haven raft\n  haven raft transfer kvm-02",

@@ -7,11 +7,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// askKey is the annotation of a flag that a terminal asks for. Its value is the question.
+// askKey is the annotation of a flag whose value is prompted for on a terminal. The annotation holds the prompt.
 const askKey = "haven-ask"
 
-// actAsking is act for a command that asks for the reason on a terminal. Without one, a command
-// that is not risky runs with no reason, so that advice works as printed.
+// actAsking is like act, but the command prompts for the reason on a terminal. Without a terminal only a risky
+// command requires --reason, so that suggested commands work as printed.
 func (a *app) actAsking(cmd *cobra.Command, question string, risky bool) *actFlags {
 	f := a.act(cmd, "the reason, for the audit log (asked for on a terminal)")
 	must(cmd.Flags().SetAnnotation("reason", askKey, []string{question}))
@@ -22,7 +22,7 @@ func (a *app) actAsking(cmd *cobra.Command, question string, risky bool) *actFla
 	return f
 }
 
-// completeAct asks for a missing reason, and refuses a reason or name that says nothing.
+// completeAct prompts for a missing --reason. It rejects an empty reason, and placeholders in --reason and --by.
 func (a *app) completeAct(c *cobra.Command) error {
 	reason, by := c.Flag("reason"), c.Flag("by")
 	if reason == nil || by == nil {
@@ -44,7 +44,7 @@ func (a *app) completeAct(c *cobra.Command) error {
 	return refusePlaceholder("by", by.Value.String())
 }
 
-// refusePlaceholder refuses what usage lines, and the advice of older agents, have in place of a value.
+// refusePlaceholder rejects a placeholder that was copied from a usage line or from an older agent's advice.
 func refusePlaceholder(flag, value string) error {
 	if slices.Contains([]string{"why", "how you know", "what you found", "what you checked", "name", "your name", "text", "...", "…"},
 		strings.ToLower(strings.Trim(value, " <>"))) || value == "REASON" {
@@ -53,7 +53,7 @@ func refusePlaceholder(flag, value string) error {
 	return nil
 }
 
-// askName asks root for a name, before an action that the cluster records only under a person's.
+// askName prompts a local root user for a name, for actions that must be recorded under a person's name.
 func (f *actFlags) askName(c *cobra.Command) error {
 	if f.a.Terminal == nil || f.server != "" || f.a.Getenv("SUDO_USER") != "" {
 		return nil

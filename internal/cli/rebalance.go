@@ -67,7 +67,7 @@ makes one migration at a time, and checks each again just before it begins.`,
 	return cmd
 }
 
-// rebalancer is one use of the command.
+// rebalancer implements 'haven rebalance'.
 type rebalancer struct{ *actFlags }
 
 // ask returns the state, after starting a run if start is set.

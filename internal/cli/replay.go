@@ -22,7 +22,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// replayFlags are what a replay can be asked for.
+// replayFlags holds the flags of 'haven replay'.
 type replayFlags struct {
 	host    string
 	all     bool
@@ -85,7 +85,8 @@ func (a *app) runReplay(ctx context.Context, to *target, path string, f *replayF
 	return v.end(path, sum)
 }
 
-// findRecording opens a file, or asks for the recording of an incident.
+// findRecording opens arg as a file. If there is no such file and arg does not look like a path, it fetches the
+// recording of the incident with that ID.
 func findRecording(ctx context.Context, to *target, arg string) (io.ReadCloser, error) {
 	f, err := openRecording(arg)
 	if err == nil {
@@ -98,8 +99,7 @@ func findRecording(ctx context.Context, to *target, arg string) (io.ReadCloser, 
 	return got, got.next()
 }
 
-// fetched is a recording that is fetched piece by piece, as it is read. Each piece
-// has the time of one question.
+// remoteRecording downloads a recording from an agent in pieces, as it is read. The timeout applies to each piece.
 type fetched struct {
 	ctx  context.Context //nolint:containedctx // a Reader is given none
 	to   *target
@@ -124,7 +124,7 @@ func (f *fetched) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next fetches a piece; it is empty at the end.
+// next downloads the next piece into f.rest, which is empty at the end of the recording.
 func (f *fetched) next() error {
 	s, err := f.to.dial(f.ctx)
 	if err != nil {
@@ -152,7 +152,7 @@ func (f *fetched) next() error {
 // Close implements io.Closer.
 func (f *fetched) Close() error { return nil }
 
-// openRecording opens a file, or the same while it is being written.
+// openRecording opens a recording, or its ".part" file if it is still being written.
 func openRecording(path string) (*os.File, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -163,7 +163,8 @@ func openRecording(path string) (*os.File, error) {
 	return f, err
 }
 
-// other is what the judge is asked to judge by besides, or nil.
+// alternativeConfig returns the recorded detector settings with --profile and --set applied, or nil if neither
+// flag was given.
 func (f *replayFlags) other(was detector.Config) (*detector.Config, error) {
 	if f.profile == "" && len(f.sets) == 0 {
 		return nil, nil //nolint:nilnil // no other settings is what nil says
@@ -187,7 +188,7 @@ func (f *replayFlags) other(was detector.Config) (*detector.Config, error) {
 	return &c, nil
 }
 
-// replayView shows a replay while it goes on.
+// replayView prints a replay step by step.
 type replayView struct {
 	a     *app
 	f     *replayFlags
@@ -196,11 +197,11 @@ type replayView struct {
 	diff  *difference
 
 	begun bool
-	zero  time.Duration // of the first change that was shown
+	zero  time.Duration // time of the first printed change; offsets count from it
 	last  map[haven.HostID]shown
 }
 
-// shown is what was shown of a host last.
+// replayHostState holds the parts of a host's result whose changes are printed.
 type shown struct {
 	verdict   haven.Verdict
 	hold      string
@@ -226,7 +227,7 @@ func (v *replayView) begin(r *flight.Reader) {
 
 func (v *replayView) wanted(id haven.HostID) bool { return v.f.host == "" || v.f.host == string(id) }
 
-// step shows one round.
+// step prints one step of the detector.
 func (v *replayView) step(r flight.Round) error {
 	if v.other != nil {
 		v.diff.take(r, v.wanted)
@@ -258,7 +259,7 @@ func (v *replayView) step(r flight.Round) error {
 	return nil
 }
 
-// show is one judgement for people.
+// show prints the detector's result for one host as text.
 func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 	a, at := v.a, r.At
 	what := string(j.Verdict)
@@ -290,7 +291,7 @@ func (v *replayView) show(r flight.Round, j *detector.Judgement) {
 	}
 }
 
-// stepDoc is a step for programs.
+// stepDoc is the JSON output for one step.
 type stepDoc struct {
 	Step    uint64                `json:"step"`
 	Time    time.Time             `json:"time"`
@@ -322,7 +323,7 @@ func (v *replayView) line(doc any) error {
 	return nil
 }
 
-// summaryDoc is the last line for programs.
+// summaryDoc is the last line of the JSON output.
 type summaryDoc struct {
 	Incident haven.IncidentID `json:"incident"`
 	Steps    uint64           `json:"steps"`
@@ -343,7 +344,8 @@ type changeDoc struct {
 	Other    *time.Duration `json:"other_at,omitempty"`
 }
 
-// end shows what came of it, and is an error if it is not what was recorded.
+// end prints the summary. It returns an error if the recording is damaged or the replay differs from it. A
+// truncated recording is not an error.
 func (v *replayView) end(path string, sum flight.Summary) error {
 	if v.a.json() {
 		if err := v.line(v.summary(sum)); err != nil {

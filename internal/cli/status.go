@@ -188,7 +188,7 @@ func (a *app) showCounts(st client.Status) {
 	switch {
 	case st.Stale:
 		hosts, vms = fmt.Sprintf("%d, health unknown without a master", st.Hosts), fmt.Sprintf("%d protected, state unknown without a master", st.VMs)
-		if st.VMs == 0 { // After a restart it has no ledger to count in.
+		if st.VMs == 0 { // After a restart, the agent has no ledger until there is a master.
 			vms = "unknown without a master"
 		}
 	case st.VMs == 0:
@@ -200,8 +200,7 @@ func (a *app) showCounts(st client.Status) {
 	a.field("VMs", vms)
 }
 
-// disarmedText says that recovery is switched off, by whom, why, and what is
-// finished before.
+// disarmedText describes who switched recovery off and why, and any work that must finish first.
 func disarmedText(st client.Status) string {
 	text := "DISARMED by " + st.DisarmedBy
 	if st.DisarmReason != "" {
@@ -213,7 +212,7 @@ func disarmedText(st client.Status) string {
 	return text + ": nothing is fenced or started ('haven arm')"
 }
 
-// heldOf lists what is held. An older agent reports the cluster's holds only.
+// heldOf returns the holds in a status. An older agent reports only the cluster-wide ones.
 func heldOf(st client.Status) []client.Held {
 	if len(st.Held) > 0 {
 		return st.Held
@@ -225,7 +224,8 @@ func heldOf(st client.Status) []client.Held {
 	return all
 }
 
-// held says what is held, why and for how long. If a summary has explained the hold, it is only named.
+// held describes what a hold applies to, its reason and its age. If a summary has explained the hold, it is only
+// named.
 func (a *app) held(h client.Held, summarised bool) string {
 	what := ""
 	switch {

@@ -28,7 +28,7 @@ func (a *app) store() *cobra.Command {
 		"  haven store add /mnt/nfs2\n  haven store check nfs2", a.storeAdd(), a.storeRemove(), a.storeDelete(), a.storeInit(), a.storeCheck(), a.storeDump())
 }
 
-// storeFlags say how a store is reached.
+// storeFlags holds the flags that the store commands share.
 type storeFlags struct {
 	a       *app
 	cluster string
@@ -56,14 +56,14 @@ func (a *app) completeStores(*cobra.Command, []string, string) ([]cobra.Completi
 	return names, cobra.ShellCompDirectiveDefault
 }
 
-// place is one store as the command line names it.
+// storeLocation identifies the store that the command line names.
 type place struct {
 	kind, path string
 	options    map[string]string
-	cluster    string // empty when nobody says which one
+	cluster    string // empty if neither --cluster nor the configuration names one
 }
 
-// find tells where a store is from its name or its path.
+// find resolves a store's name, path or RADOS pool to its location.
 func (f *storeFlags) find(arg string) (place, error) {
 	c, err := config.Load(f.a.configPath)
 	if err != nil {
@@ -79,7 +79,7 @@ func (f *storeFlags) find(arg string) (place, error) {
 	}
 	byPath := filepath.IsAbs(arg)
 	for _, s := range known {
-		// A name has no slash; a pool of the configuration is known by its namespace.
+		// Store names contain no slash, so an argument with one can match a configured POOL/NAMESPACE.
 		if s.Name == arg || byPath && s.Path == filepath.Clean(arg) || strings.Contains(arg, "/") && s.Place() == arg {
 			p.kind, p.path, p.options = s.Type, s.Place(), s.Options()
 			break
@@ -119,7 +119,7 @@ func storeNames(stores []config.Store) (names []string) {
 	return names
 }
 
-// kindOf says what kind of store a path means.
+// kindOf returns the store type for a path: --type if given, block for a path below /dev, and otherwise dir.
 func (f *storeFlags) kindOf(path string) (string, error) {
 	switch {
 	case f.kind == storagebeat.TypeDir || f.kind == storagebeat.TypeBlock:
@@ -132,8 +132,8 @@ func (f *storeFlags) kindOf(path string) (string, error) {
 	return storagebeat.TypeDir, nil
 }
 
-// with does something to a store in a child process, so that a store that hangs
-// does not hang this one.
+// withChild calls do with a child process that performs the store's I/O, so that a hung store cannot hang the
+// command.
 func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(context.Context, *storagebeat.Child) error) error {
 	if f.timeout <= 0 {
 		return usagef("--timeout must be positive, not %s", f.timeout)
@@ -270,11 +270,11 @@ func (a *app) storeCheck() *cobra.Command {
 	return cmd
 }
 
-// storeDump is what a store holds, for programs.
+// storeDump is the JSON output of 'haven store dump'.
 type storeDump struct {
 	Identity storagebeat.Identity `json:"identity"`
 	Records  []storagebeat.Entry  `json:"records"`
-	// Mailboxes are those that were used; NoMailbox says why there are none at all.
+	// Mailboxes lists the poison pill mailboxes that have been used. NoMailbox is the reason if the store has none.
 	Mailboxes []storagebeat.PillEntry `json:"mailboxes,omitempty"`
 	NoMailbox string                  `json:"no_mailbox,omitempty"`
 }
@@ -341,7 +341,7 @@ func (a *app) showDump(d storeDump) {
 	a.showPills(d)
 }
 
-// leftOf is what the beat says about the end of its writer.
+// leaveReasonOf returns why the writer of a heartbeat stopped, or "" if it announced no stop.
 func leftOf(b *storagebeat.Beat) string {
 	if b.Resetting {
 		return "resetting"
@@ -374,7 +374,7 @@ func (a *app) showPills(d storeDump) {
 	a.show(t)
 }
 
-// slotTitle is the column of slots, on a store that has such.
+// slotTitle returns the heading of the slot column, or nil if the store has no numbered slots.
 func slotTitle(numbered bool) []string {
 	if numbered {
 		return []string{"SLOT"}

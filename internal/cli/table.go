@@ -13,11 +13,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
-// lineWidth is what every terminal shows.
+// lineWidth is the minimum terminal width that the output assumes.
 const lineWidth = 80
 
-// table lines up columns. What does not fit is cut, the widest column first;
-// remarks stand under their row and are wrapped.
+// table prints aligned columns. If they do not fit, the widest column is truncated first. A row's notes are
+// printed below it, wrapped.
 type table struct {
 	head []string
 	rows []tableRow
@@ -30,7 +30,7 @@ type tableRow struct {
 
 func newTable(head ...string) *table { return &table{head: head} }
 
-// row adds a row with remarks; empty remarks are dropped.
+// row adds a row with notes. Empty notes are dropped.
 func (t *table) row(cells []string, notes ...string) {
 	r := tableRow{}
 	for _, c := range cells {
@@ -55,10 +55,10 @@ func (t *table) byName() *table {
 
 const (
 	columnGap = "  "
-	leastCut  = 4 // no column is cut to less
+	leastCut  = 4 // no column is truncated below this width
 )
 
-// widths fits the columns into the limit; 0 means that there is none.
+// widths returns the column widths for lines of at most limit characters. A limit of 0 means unlimited.
 func (t *table) widths(limit int) []int {
 	w := make([]int, len(t.head))
 	for i, h := range t.head {
@@ -112,7 +112,7 @@ func (t *table) write(to io.Writer, limit int) {
 	}
 }
 
-// show writes the table as the operator wants it.
+// show prints a table, fitted to the terminal unless --wide is set.
 func (a *app) show(t *table) { t.write(a.Stdout, a.limit()) }
 
 // limit returns the longest line to write, or 0 for no limit, as in a pipe.
@@ -123,11 +123,10 @@ func (a *app) limit() int {
 	return max(a.Width, lineWidth)
 }
 
-// wrapped writes a paragraph with every line behind the indent.
+// wrapped prints a wrapped paragraph, with every line indented.
 func (a *app) wrapped(indent, text string) { writeWrapped(a.Stdout, indent, oneLine(text), a.limit()) }
 
-// progress is wrapped for what happens while a person waits. It stays out of the way of a
-// document.
+// progress prints a progress message. With JSON or YAML output, the message goes to standard error.
 func (a *app) progress(text string) {
 	if a.json() {
 		a.warnf("%s", text)
@@ -141,7 +140,7 @@ func (a *app) field(label, text string) {
 	a.hanging(fmt.Sprintf("%-*s", fieldIndent, "  "+label), text)
 }
 
-// hanging writes a prefix and a text, whose further lines begin below its first.
+// hanging prints a prefix and a wrapped text with a hanging indent.
 func (a *app) hanging(prefix, text string) {
 	prefix = clean(prefix)
 	indent := strings.Repeat(" ", utf8.RuneCountInString(prefix))
@@ -205,7 +204,7 @@ func wrapWords(text string, n int) []string {
 	return words
 }
 
-// cut shortens a text to n characters, with an ellipsis for what is lost.
+// cut truncates a text to n characters, ending it with an ellipsis if it was longer.
 func cut(s string, n int) string {
 	if utf8.RuneCountInString(s) <= n {
 		return s
@@ -213,8 +212,8 @@ func cut(s string, n int) string {
 	return string([]rune(s)[:n-1]) + "…"
 }
 
-// clean takes out what would steer a terminal: names and reasons come from other
-// people and machines.
+// clean replaces control and format characters, except newlines and tabs, with '?'. Names and reasons come from
+// other users and hosts, and must not control the terminal.
 func clean(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch {
@@ -227,10 +226,10 @@ func clean(s string) string {
 	}, s)
 }
 
-// oneLine is clean for a text that stands in a table.
+// oneLine is like clean, but also collapses each run of white space into one space.
 func oneLine(s string) string { return clean(strings.Join(strings.Fields(s), " ")) }
 
-// age says a duration in at most four characters or so.
+// age formats a duration in its short form, such as 45s or 3d.
 func age(ms client.Millis) string { return ago(ms.Duration()) }
 
 func ago(d time.Duration) string {
@@ -250,7 +249,7 @@ func ago(d time.Duration) string {
 	return fmt.Sprintf("%dd", d/day)
 }
 
-// memory says MiB for people.
+// memory formats a size in MiB or GiB.
 func memory(mib uint64) string {
 	switch {
 	case mib < 1024:
@@ -266,7 +265,7 @@ func yesNo(b bool) string {
 	return "no"
 }
 
-// labelled puts a label before a text, and says nothing without one.
+// labelled returns "label: text", or "" if text is empty.
 func labelled(label, text string) string {
 	if text == "" {
 		return ""

@@ -171,7 +171,7 @@ func completeVMs(to *target) cobra.CompletionFunc {
 	return complete(to, "/v1/vms", func(v client.VM) (string, string) { return v.Name, string(v.Owner) })
 }
 
-// sayOfVM sends an operator's word on a VM and shows what counts then.
+// changePolicy sends a change of a VM's policy or protection, and prints the effective policy.
 func (a *app) sayOfVM(cmd *cobra.Command, f *actFlags, vm string, act client.VMAct) error {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
@@ -221,7 +221,7 @@ func (a *app) showTreatment(v client.VMDetail) {
 	}
 }
 
-// policyWords are the fields of a policy as 'haven vm set' takes them.
+// policyFields returns the names and values of a policy's fields in the syntax of 'haven vm set'.
 func policyWords(p haven.Policy) [][2]string {
 	var groups, after []string
 	for _, g := range p.Groups {

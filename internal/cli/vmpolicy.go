@@ -13,10 +13,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
-// fieldName takes the names of fields as in JSON, and as in XML too.
+// fieldName converts the XML spelling of a field (io-error) to the JSON spelling (io_error), so that both are
+// accepted.
 func fieldName(s string) string { return strings.ReplaceAll(s, "-", "_") }
 
-// parsePolicy reads FIELD=VALUE words.
+// parsePolicy parses FIELD=VALUE arguments.
 func parsePolicy(words []string) (haven.Policy, error) {
 	var p haven.Policy
 	seen := map[string]bool{}
@@ -98,8 +99,8 @@ func unknownField(name string) error {
 	return fmt.Errorf("unknown field%s", cmp.Or(suggest.Hint(name, fields), "; the fields are "+strings.Join(fields, ", ")))
 }
 
-// parseList reads JSON, or entries between commas. Nothing is an empty list, which
-// says "none".
+// parseList parses a JSON array or a comma-separated list. An empty value gives an empty, non-nil list, which
+// means "none" rather than "unset".
 func parseList[T any](value string, one func(string) (T, error)) ([]T, error) {
 	list := []T{}
 	if strings.HasPrefix(value, "[") {

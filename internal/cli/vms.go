@@ -52,7 +52,8 @@ Without a master, it shows what this host last knew of the protected VMs.`,
 	return cmd
 }
 
-// withoutRepeats leaves a VM that cannot start with its hold, which has the cause and the fix.
+// withoutRepeats clears the other explanations of a VM that cannot start, because its hold gives the cause and the
+// fix.
 func withoutRepeats(v client.VM) client.VM {
 	if v.Phase != "owned" && slices.Contains([]string{haven.HoldStartFailed, haven.HoldNoHost, haven.HoldLocked}, v.Hold.Reason) {
 		v.Why, v.FailoverProblems, v.Obstacles, v.Readiness = "", nil, nil, nil
@@ -80,7 +81,7 @@ func (a *app) showVMs(vms []client.VM) {
 	a.show(t)
 }
 
-// protectedBy is yes, no, or the cloud manager that Haven would ask to recover the VM.
+// protectedBy returns "yes", "no", "ending", or the cloud manager that Haven would ask to recover the VM.
 func protectedBy(v client.VM) string {
 	if v.RecoveredBy != "" {
 		return "by " + string(v.RecoveredBy)
@@ -91,7 +92,7 @@ func protectedBy(v client.VM) string {
 	return yesNo(v.Protected)
 }
 
-// vmState is a VM's state, with the reason where that says more.
+// vmState formats a VM's state, with the reason if that is informative.
 func vmState(v client.VM) string {
 	if v.Starting {
 		return "starting"
@@ -115,7 +116,7 @@ func phase(v client.VM) string {
 	return phaseWord(v.Phase)
 }
 
-// phaseWord replaces the ledger's names for the phases of a VM.
+// phaseWord translates the ledger's name of a VM's phase into the one shown to operators.
 func phaseWord(phase string) string {
 	if word, known := map[string]string{"owned": "placed", "freed": "waiting", "ordered": "starting"}[phase]; known {
 		return word
@@ -163,7 +164,7 @@ func targetsNote(t client.MigrationTargets) string {
 	return strings.TrimSuffix(answer+plain.JoinSome(t.Hosts, 8)+": "+t.Detail, ": ")
 }
 
-// storageNote says why a VM cannot use its disks, if that is so.
+// storageNote describes why a VM cannot use its disks, or returns "".
 func storageNote(v client.VM) string {
 	if v.StorageProblem == "" {
 		return ""

@@ -14,16 +14,16 @@ import (
 )
 
 const (
-	// watchEvery is how old what a watch shows may be when no event says that there is
-	// something new, and watchRest how long it rests at least.
+	// watchEvery is the refresh interval while no events arrive. watchDebounce is the delay between an event and the
+	// refresh.
 	watchEvery = 3 * time.Second
 	watchRest  = 200 * time.Millisecond
 	// watchEvents is how many of the latest events a watch shows.
 	watchEvents = 5
 )
 
-// watch shows the status again and again until the context ends. Only the first answer
-// must come: later ones may fail, and that is shown.
+// watch prints the status repeatedly until ctx ends. It fails if the first request fails; later errors are only
+// displayed.
 func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 	s, err := to.dial(ctx)
 	if err != nil {
@@ -52,7 +52,7 @@ func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 	return nil
 }
 
-// again is the same conversation with a new timeout. It need not be closed.
+// withTimeout returns a copy of the session with a new timeout. The copy need not be closed.
 func (s *session) again(ctx context.Context, timeout time.Duration) *session {
 	next := *s
 	next.ctx, next.cancel = context.WithTimeout(ctx, timeout)
@@ -60,11 +60,12 @@ func (s *session) again(ctx context.Context, timeout time.Duration) *session {
 	return &next
 }
 
-// listen passes events on. What has no room is dropped: one is enough to look again.
+// listen sends events to the channel until ctx ends. It drops them if the channel is full, because one is enough
+// to trigger a refresh.
 func listen(ctx context.Context, s *session, news chan<- client.Event) {
 	q := client.EventQuery{Latest: watchEvents, Follow: true}
 	for ctx.Err() == nil {
-		// Without a stream the watch looks every few seconds all the same.
+		// The error is ignored: without events, the status is still refreshed every few seconds.
 		last, _ := s.client.Events(ctx, s.host, q, func(e client.Event) error {
 			select {
 			case news <- e:
@@ -77,7 +78,7 @@ func listen(ctx context.Context, s *session, news chan<- client.Event) {
 	}
 }
 
-// watchView is what a watch has shown.
+// watchView is the display state of a watch.
 type watchView struct {
 	a       *app
 	screen  bool
@@ -86,7 +87,7 @@ type watchView struct {
 	said    string
 }
 
-// wait returns when there may be something new.
+// wait collects events until the next refresh is due.
 func (v *watchView) wait(ctx context.Context, news <-chan client.Event) {
 	timer := time.NewTimer(watchEvery)
 	defer timer.Stop()
@@ -103,14 +104,14 @@ func (v *watchView) wait(ctx context.Context, news <-chan client.Event) {
 			}
 			if !soon {
 				soon = true
-				timer.Reset(watchRest) // events come in flocks
+				timer.Reset(watchRest) // Events arrive in bursts.
 			}
 		}
 	}
 }
 
-// show redraws the screen. Where there is none it writes a line when something is
-// different, or every document for programs.
+// show redraws the screen. Without a terminal it prints a line for each change, and with JSON output every
+// document.
 func (v *watchView) show(doc json.RawMessage, failed error) error {
 	if v.a.json() {
 		if failed != nil {
@@ -156,12 +157,12 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 		}
 	}
 	on.printf("\n%s, until you press Ctrl-C\n", now)
-	// From the top, each line to its end, and nothing of before below: it does not flicker.
+	// Overwrite from the top, clearing the rest of each line and of the screen. Clearing first would flicker.
 	v.a.printf("\x1b[H%s\x1b[J", strings.ReplaceAll(page.String(), "\n", "\x1b[K\n"))
 	return nil
 }
 
-// terminal says whether the output is a screen on which something can be redrawn.
+// terminal reports whether standard output is a terminal that supports redrawing.
 func (a *app) terminal() bool {
 	f, ok := a.Stdout.(*os.File)
 	if !ok || a.Getenv("TERM") == "" || a.Getenv("TERM") == "dumb" {

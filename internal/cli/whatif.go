@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/flight"
 )
 
-// set takes one key=value of the command line.
+// applySetting applies one --set KEY=VALUE to the detector's settings.
 func set(c *detector.Config, arg string) error {
 	key, text, ok := strings.Cut(arg, "=")
 	known := detectorcfg.Keys(c)
@@ -41,7 +41,7 @@ func set(c *detector.Config, arg string) error {
 	return nil
 }
 
-// profiled is what the judge would have had with another profile.
+// withProfile returns the detector's settings under the named timing profile.
 func profiled(was detector.Config, name string) (detector.Config, error) {
 	switch p := config.Profile(name); p {
 	case config.ProfileFast, config.ProfileNormal, config.ProfileCalm:
@@ -50,7 +50,7 @@ func profiled(was detector.Config, name string) (detector.Config, error) {
 	return was, usagef("--profile %s: want fast, normal or calm", name)
 }
 
-// changedSettings says in words what is different.
+// changedSettings describes each setting that differs between two configurations.
 func changedSettings(was, is detector.Config) []string {
 	var out []string
 	a, b := detectorcfg.Keys(&was), detectorcfg.Keys(&is)
@@ -76,13 +76,13 @@ func settingText(p any) string {
 	return ""
 }
 
-// difference compares when each verdict comes with two settings.
+// difference compares when each verdict is reached under the recorded and the alternative settings.
 type difference struct {
 	limit int
 	rows  []*differenceRow
 	last  map[diffHost]string
 	nth   map[diffKey]int
-	more  bool // there are more rows than are kept
+	more  bool // rows were dropped because of the limit
 }
 
 type diffHost struct {
@@ -99,17 +99,17 @@ type differenceRow struct {
 	host  haven.HostID
 	what  string
 	n     int
-	times [2]*time.Duration // with the recorded settings, and with the others
+	times [2]*time.Duration // with the recorded settings, and with the alternative ones
 }
 
-// maxDifferences bounds what is remembered of a recording of a flapping host.
+// maxDifferences bounds the rows, because a flapping host changes its verdict many times.
 const maxDifferences = 2000
 
 func newDifference() *difference {
 	return &difference{limit: maxDifferences, last: map[diffHost]string{}, nth: map[diffKey]int{}}
 }
 
-// fencePermit is shown like a verdict: it is what a host is shot for.
+// fencePermit is appended to a verdict once the detector allows the host to be fenced.
 const fencePermit = "to be fenced"
 
 func (d *difference) take(r flight.Round, wanted func(haven.HostID) bool) {
@@ -150,7 +150,7 @@ func (d *difference) note(at diffHost, what string, which int, when time.Duratio
 	d.rows = append(d.rows, row)
 }
 
-// table shows the rows in the order of the recorded times.
+// table returns the rows as a table, sorted by time.
 func (d *difference) table(zero time.Duration) *table {
 	slices.SortStableFunc(d.rows, func(a, b *differenceRow) int { return cmp.Compare(a.first(), b.first()) })
 	t := newTable("HOST", "BECOMES", "RECORDED", "OTHER", "DIFFERENCE")
@@ -182,7 +182,7 @@ func (r *differenceRow) says() string {
 	return "none"
 }
 
-// offset says an instant as a distance from another.
+// offset formats at as seconds since zero. It returns "" for nil.
 func offset(zero time.Duration, at *time.Duration) string {
 	if at == nil {
 		return ""

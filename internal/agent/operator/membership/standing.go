@@ -29,10 +29,11 @@ const (
 	// askAfter is how long the master must have been silent before other hosts are asked, and
 	// askEvery the time between two questions.
 	askAfter, askEvery = 2 * time.Second, time.Second
-	// fileAskEvery replaces both on a host that runs its file, whose cluster may have no settings to give.
+	// fileAskEvery replaces both on a host whose settings come from its own file, because its cluster may have none in
+	// the ledger.
 	fileAskEvery = 10 * time.Second
 	askTimeout   = 2 * time.Second
-	maxAnswers   = 16 // that are written at once
+	maxAnswers   = 16 // concurrent answers
 	// linger is how long a removed agent still answers, for a command that waits on this host.
 	linger       = 5 * time.Second
 	leaveTimeout = 10 * time.Second
@@ -41,7 +42,8 @@ const (
 	drainedFor = 20 * time.Second
 )
 
-// standing tells a host whether it is in the newest settings that another host has.
+// standing is the answer to a membership query: whether the caller is listed in the answering host's newest
+// settings.
 type standing struct {
 	Settings ledger.Stamp `json:"settings"`
 	Listed   bool         `json:"listed"`
@@ -133,7 +135,7 @@ func (k *Keeper) pull(ctx context.Context, from haven.HostID) {
 
 func (k *Keeper) stamp() ledger.Stamp { return k.d.Settings.State().Runs.Stamp }
 
-// hostAfter returns the next other host by name: one that gossip has alive, if there is any.
+// hostAfter returns the next other host in name order, preferring hosts that are alive in gossip.
 func (k *Keeper) hostAfter(last haven.HostID) haven.HostID {
 	hosts := members.Without(k.d.Consensus.Gossip.Live(), k.d.Host)
 	if len(hosts) == 0 {

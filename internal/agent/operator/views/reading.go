@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// reading is one look at the cluster, for one answer. It is valid only inside read.
+// reading is a view of the cluster's state for answering one request. It is valid only inside read.
 type reading struct {
 	vw     *Views
 	s      *ledger.State

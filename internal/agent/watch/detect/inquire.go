@@ -45,8 +45,8 @@ const inquiriesPerSecond = 48
 // nothing is concluded without probes, and it counts towards the safety limit (P5, P6).
 type inquiries struct {
 	Open   map[haven.HostID]bool
-	second time.Time // when the present one began
-	opened int       // in it
+	second time.Time // start of the current one-second window
+	opened int       // hosts admitted in that window
 }
 
 // Admit reports whether to collect evidence about a host now. Once admitted, a host stays so until it

@@ -79,7 +79,7 @@ type askedNeighbours struct {
 	missed map[haven.HostID]misses
 }
 
-// took records the neighbours of a new round.
+// recordRound records the neighbours that are asked in a new round.
 func (q *askedNeighbours) took(ids []haven.HostID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -16,7 +16,7 @@ type Echo interface {
 	// Ping sends one ping and waits until ctx ends. It returns Yes for an answer, No for none and
 	// Unknown if it could not be sent, with a detail for operators.
 	Ping(ctx context.Context, addr netip.Addr) (haven.Tri, string)
-	// Gateways are those of the default routes.
+	// Gateways returns the gateways of the default routes.
 	Gateways() ([]netip.Addr, error)
 }
 
@@ -29,20 +29,20 @@ const (
 	// goes down takes its routes with it.
 	gatewaysEvery = 30 * time.Second
 	maxAddresses  = 8
-	// QuorumPatience is how long an agent may know no master before the side that it
-	// is on counts as one without quorum: elections take a second or two.
+	// QuorumPatience is how long an agent may be without a master before it reports a loss of quorum. An election
+	// takes a second or two.
 	QuorumPatience = 10 * time.Second
 )
 
-// SelfView is what an agent knows about itself at one moment.
+// SelfView is an agent's view of its own connectivity.
 type SelfView struct {
 	isolation.Output
 	Reached, Hosts int
-	// NoQuorum is since when this agent has known no master although it sees half
-	// of the hosts or more; zero when that is not so.
+	// NoQuorum is when this agent lost its master, if that counts as a loss of quorum (see SelfWatch.Quorum).
+	// Otherwise it is zero.
 	NoQuorum time.Time
-	votes    string // how many voters it sees, for people
-	master   bool   // this agent is the master, as one of two hosts can be alone
+	votes    string // the number of reachable voters, as text for messages
+	master   bool   // this agent is the master, which in a two-host cluster it can be alone
 }
 
 // RunSelfCheck updates this agent's SelfView until ctx ends.
@@ -65,11 +65,11 @@ type SelfWatch struct {
 	Check    *SelfCheck
 	machine  isolation.Machine
 	handOver handOver
-	pings    chan isolation.Ping // room for more than can be under way
+	pings    chan isolation.Ping // buffered for more pings than can be in flight
 
 	gateways []netip.Addr
 	readAt   time.Time
-	begun    map[string]time.Time // of each address's last ping
+	begun    map[string]time.Time // start of each address's last ping
 	busy     map[string]bool
 
 	Founded    bool      // there is a cluster: a master or a ledger was known
@@ -117,7 +117,7 @@ func (w *SelfWatch) input(now time.Time, majority haven.Tri) isolation.Input {
 	}
 }
 
-// addresses are those of the configuration, or the gateways.
+// addresses returns the configured isolation addresses or, if there are none, the default gateways.
 func (w *SelfWatch) addresses(now time.Time) []netip.Addr {
 	if given := w.Check.d.Config.Current().Detection.IsolationAddresses; len(given) > 0 || w.Check.d.Echo == nil {
 		return given
@@ -135,7 +135,7 @@ func (w *SelfWatch) addresses(now time.Time) []netip.Addr {
 	return w.gateways
 }
 
-// ask pings every address that is due and not being asked already.
+// ask pings every address that is due and has no ping in flight.
 func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) {
 	for _, text := range addresses {
 		addr, err := netip.ParseAddr(text)
@@ -157,8 +157,8 @@ func (w *SelfWatch) ask(ctx context.Context, now time.Time, addresses []string) 
 	}
 }
 
-// Quorum notes how long a side with half of the hosts has been without a master.
-// A host that does not vote has no ledger of its own, and alarms all the same.
+// Quorum sets v.NoQuorum if this agent has had no master for QuorumPatience although it reaches at least half of
+// the hosts. That includes non-voters, which have no copy of the ledger.
 func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 	_, known := w.Check.d.Consensus.Master()
 	w.Founded = w.Founded || known || w.Check.d.Ledger.Generation() > 0
@@ -169,7 +169,7 @@ func (w *SelfWatch) Quorum(now time.Time, v *SelfView, reached Reach) {
 	if w.masterless.IsZero() {
 		w.masterless = now
 	}
-	// In a small cluster a host that sees nobody may well be the only one that is left.
+	// In a small cluster, a host that reaches no other may be the only survivor.
 	left := v.State == isolation.Partitioned && v.Hosts <= 3
 	if now.Sub(w.masterless) < QuorumPatience || 2*v.Reached < v.Hosts && !left {
 		return

@@ -16,7 +16,7 @@ import (
 // content is newer than the arrival of the record seen before it, and that one arrived after the start
 // of the last read that did not show it yet.
 type beatLists struct {
-	oldest  time.Duration // of a list when its record's write begins
+	oldest  time.Duration // maximum age of a list when the write of its record begins
 	records map[recordKey]*recordSeen
 }
 
@@ -39,7 +39,7 @@ func newBeatLists(oldest time.Duration) *beatLists {
 	return &beatLists{oldest: oldest, records: map[recordKey]*recordSeen{}}
 }
 
-// Look takes in what the stores show and returns each host's freshest list.
+// Look records the stores' current heartbeats, and returns each host's freshest VM list.
 func (l *beatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.BeatList {
 	lists := map[haven.HostID]recovery.BeatList{}
 	for _, snap := range snaps {

@@ -20,7 +20,7 @@ const maxPath = 4095
 // Disk is one disk of a VM that its host may write to.
 type Disk struct {
 	VM haven.VMID `json:"vm"`
-	// Path is that of its file; empty when there is none to compare.
+	// Path is the image file, or empty if the disk has no file to watch.
 	Path string `json:"path,omitempty"`
 	// Layer is set for a backing file. A change counts as activity, as during a merge, but the file need
 	// not be known to be idle.
@@ -29,7 +29,7 @@ type Disk struct {
 	Blind string `json:"blind,omitempty"`
 }
 
-// ErrBadList is returned for a list of disks that no master sends.
+// ErrBadList is returned for an invalid list of disks.
 var ErrBadList = errors.New("not a list of disks")
 
 // CheckList validates a list that came over the network. Paths must be absolute and clean.
@@ -55,11 +55,10 @@ func CheckList(disks []Disk) error {
 // Reading is one stat of one file.
 type Reading struct {
 	Path string
-	// Started and Ended are when it began and ended, by the observer's own
-	// monotonic clock, since an origin that is the same for all readings.
+	// Started and Ended are offsets on the observer's monotonic clock. All readings have the same origin.
 	Started, Ended time.Duration
 	Attr           blockio.Attr
-	// Err says why there are no attributes; empty if there are.
+	// Err is the error of a failed stat, or empty.
 	Err string
 }
 

@@ -22,9 +22,9 @@ type Found struct {
 	Err            error
 }
 
-// lanes is how many child processes read disks. Each directory has one of them,
-// so that a hung pool does not hide the activity in another; with more
-// directories than lanes some share one. It is also all that hung mounts cost.
+// lanes is the number of child processes that read disks. Each directory is assigned to one, so that a hung pool
+// does not hide activity in another. Directories share lanes if there are too many, which bounds the processes
+// that hung mounts can block.
 const lanes = 4
 
 // Reader reads attributes of files through this host's own mounts.
@@ -51,8 +51,8 @@ func NewReader(command []string, timeout func() time.Duration) (*Reader, error) 
 	return r, nil
 }
 
-// Stat looks at files, those of one directory one after the other. It ends with
-// its context and returns one Found for each path, in order.
+// Stat returns the attributes of each path, in order. The files of one directory are read sequentially. It returns
+// early if ctx ends.
 func (r *Reader) Stat(ctx context.Context, paths []string) []Found {
 	found := make([]Found, len(paths))
 	r.each(ctx, paths, func(ctx context.Context, i int, child *storagebeat.Child, hung error) error {
@@ -108,7 +108,7 @@ func (r *Reader) each(ctx context.Context, paths []string, look func(ctx context
 	wg.Wait()
 }
 
-// maxDirs bounds the directories that have a lane of their own choice.
+// maxDirs bounds the directories that get lanes in round-robin order. Further ones are assigned by hash.
 const maxDirs = 64
 
 func (r *Reader) lane(dir string) int {
@@ -135,7 +135,7 @@ func (r *Reader) Rest() bool {
 	return none
 }
 
-// Stats counts what happened to the children.
+// Stats returns the counters of each child process.
 func (r *Reader) Stats() []storagebeat.ChildStats {
 	stats := make([]storagebeat.ChildStats, 0, lanes)
 	for _, c := range r.children {

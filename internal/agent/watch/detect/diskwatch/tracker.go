@@ -11,12 +11,11 @@ import (
 
 // Config holds the settings of a Tracker.
 type Config struct {
-	// Idle is for how long a disk must have been found the same to be idle. A
-	// guest's own kernel keeps writes back for up to 35 s (30 s of age and 5 s
-	// between two rounds of write-back, by default), whatever cache mode its
-	// host gives it; so there is no shorter time for any disk.
+	// Idle is how long a disk must be unchanged to count as idle. By default a guest's kernel delays writes for up to
+	// 35 s (30 s of age, plus 5 s between write-back rounds), regardless of the host's cache mode. The same time
+	// therefore applies to all disks.
 	Idle time.Duration
-	// Repeats is how many readings must repeat the first one.
+	// Repeats is how many further readings must equal the first one.
 	Repeats int
 	// Gap is the longest time between two readings that can be compared, and the
 	// greatest age of the last one.
@@ -32,13 +31,13 @@ type Tracker struct {
 	files   map[string]*file
 }
 
-// file is what is known of one path.
+// file is the reading history of one path.
 type file struct {
-	tried time.Duration // end of the last reading, good or not; meaningful if any
+	tried time.Duration // end of the last reading, usable or not; valid if attempted is set
 	any   bool
 	err   string // why the last reading was unusable
 
-	seen           bool // the rest but changed is of the last good reading
+	seen           bool // there was a usable reading; the next three fields describe the latest
 	attr           blockio.Attr
 	started, ended time.Duration
 	// same counts the consecutive usable readings that repeated the one that ended at from.
@@ -53,8 +52,8 @@ type file struct {
 // NewTracker makes a Tracker without disks.
 func NewTracker(cfg Config) *Tracker { return &Tracker{cfg: cfg, files: map[string]*file{}} }
 
-// Watch says what the host's disks are. What was read of those that stay is kept.
-// A list that is partial leaves some out.
+// Watch sets the disks to track, keeping the history of those already tracked. partial means that the host has
+// more disks than are listed.
 func (t *Tracker) Watch(disks []Disk, partial bool) {
 	t.disks, t.partial = disks, partial
 	files := make(map[string]*file, len(disks))
@@ -82,8 +81,7 @@ func (t *Tracker) Paths() []string {
 	return paths
 }
 
-// Read takes a reading in. One that began before the last one ended comes too
-// late and is dropped.
+// Read records a reading. It drops a reading that began before the previous one ended.
 func (t *Tracker) Read(r Reading) {
 	f := t.files[r.Path]
 	if f == nil || r.Ended < r.Started || f.any && r.Started < f.tried {
@@ -116,20 +114,18 @@ func (t *Tracker) Forget(before time.Duration) {
 
 // Sight is one observer's result.
 type Sight struct {
-	// Active is Yes if a disk changed between two readings not longer ago than
-	// Config.Idle. It is No only if there is a disk and all of them were found the
-	// same for that long, in enough readings. Everything else is Unknown.
+	// Active is Yes if a disk changed within Config.Idle. It is No only if there is at least one disk, and all have
+	// been unchanged for that long and for Config.Repeats readings. Otherwise it is Unknown.
 	Active haven.Tri
-	// At is when the latest of the readings ended; with No, the earliest of the
-	// disks' latest ones.
+	// At is when the latest reading ended. If Active is No, it is the oldest of the disks' latest readings.
 	At time.Duration
-	// Quiet is how long before At the last change was found, with Yes.
+	// Quiet is the time from the last change to At, if Active is Yes.
 	Quiet time.Duration
-	// Span is, with No, for how long every disk was found the same.
+	// Span is how long all disks have been unchanged, if Active is No.
 	Span time.Duration
 	// Seen is the number of files whose last reading was usable.
 	Seen int
-	// Why explains it in one line.
+	// Why explains the result in one line.
 	Why string
 }
 
@@ -161,7 +157,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 	if s.Why = t.whyNotIdle(now); s.Why != "" {
 		return s
 	}
-	// From here on every disk that counts is idle, and there is one.
+	// There is at least one disk besides backing files, and all of those are idle.
 	s.Active, s.At, s.Span = haven.No, now, now
 	files := 0
 	for _, d := range t.disks {

@@ -20,35 +20,33 @@ type State string
 
 // The states.
 const (
-	// Connected: somebody is seen, or nobody else is needed.
+	// Connected means that this agent reaches other hosts, or has a majority without them.
 	Connected State = "connected"
-	// Alone: nobody is seen, and it is not known yet why.
+	// Alone means that no other host is reachable, and the cause is not known yet.
 	Alone State = "alone"
-	// Partitioned: nobody is seen, and an isolation address answers. The network
-	// of this host works, as far as that address.
+	// Partitioned means that no other host is reachable but an isolation address answers, so this host's own network
+	// works.
 	Partitioned State = "partitioned"
-	// Isolated: nobody is seen and no isolation address answers; or of those
-	// addresses nothing is known.
+	// Isolated means that no other host is reachable, and the isolation addresses are silent, unusable or not
+	// configured.
 	Isolated State = "isolated"
 )
 
-// DefaultWindow is for how long every isolation address must have been asked
-// without an answer: three pings of a second each.
+// DefaultWindow is how long all isolation addresses must fail to answer: three pings of one second each.
 const DefaultWindow = 3 * time.Second
 
-// Input is what an agent sees of others, at one moment.
+// Input holds the observations for one step.
 type Input struct {
 	// Majority reports whether this agent reaches more than half of the hosts.
 	Majority haven.Tri
-	// Gossip means that another configured host is alive in gossip. Direct says
-	// that the master took a report, a host sent one, or a probe was answered,
-	// recently.
+	// Gossip is set if gossip lists another configured host as alive. Direct is set after recent direct contact: the
+	// master accepted a report, a host sent one, or a probe was answered.
 	Gossip, Direct bool
-	// Addresses are the isolation addresses, without repetition. Unusable says
-	// why they cannot be asked; empty if they can.
+	// Addresses are the isolation addresses, such as gateways, without duplicates. Unusable is why they cannot be
+	// pinged, or empty.
 	Addresses []string
 	Unusable  string
-	// Pings ended since the last step.
+	// Pings are those that completed since the last step.
 	Pings []Ping
 }
 
@@ -56,11 +54,11 @@ type Input struct {
 type Ping struct {
 	Address        string
 	Started, Ended time.Time
-	Result         haven.Tri // Unknown: it could not be asked
+	Result         haven.Tri // Unknown if the ping could not be sent
 	Why            string
 }
 
-// Output is what follows.
+// Output is the result of one step.
 type Output struct {
 	State State
 	Since time.Time // of this state
@@ -69,24 +67,24 @@ type Output struct {
 	Ask bool
 }
 
-// Machine remembers what pings found since nobody was heard. The zero value is
-// ready. It is not safe for concurrent use.
+// Machine tracks the ping results since direct contact was lost. The zero value is ready for use. It is not safe
+// for concurrent use.
 type Machine struct {
 	Window time.Duration // the zero value means DefaultWindow
 
 	out   Output
-	doubt time.Time // since when nobody has been heard directly; zero: somebody is
+	doubt time.Time // when direct contact was lost; zero while there is contact
 	asked map[string]*asked
 }
 
-// asked is what is known of one address since the doubt began.
+// pingHistory holds the results for one address since contact was lost.
 type asked struct {
-	since    time.Time // from when on it has been asked without a gap
+	since    time.Time // start of the current unbroken series of pings
 	latest   Ping
-	answered time.Time // the end of the newest answer
+	answered time.Time // when the latest answer arrived
 }
 
-// Step takes what is seen at the moment now, which never goes back.
+// Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) Output {
 	m.take(now, in)
 	state, why := m.decide(now, in)
@@ -100,9 +98,8 @@ func (m *Machine) Step(now time.Time, in Input) Output {
 
 func (m *Machine) window() time.Duration { return cmp.Or(m.Window, DefaultWindow) }
 
-// take keeps the pings that began after the doubt. Pings are made from the first
-// doubt on, long before gossip gives everybody up, so that the window has
-// passed by then.
+// recordPings records the pings that began after contact was lost. Pinging starts at that moment, so that the
+// window has passed by the time gossip declares all other hosts dead.
 func (m *Machine) take(now time.Time, in Input) {
 	if in.Direct || in.Majority == haven.Yes {
 		m.doubt, m.asked = time.Time{}, nil
@@ -139,10 +136,10 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	case in.Direct:
 		return Connected, "it reaches some hosts, but not a majority"
 	case in.Gossip:
-		// Gossip gives the last one up after some seconds.
+		// Gossip takes some seconds to declare the last host dead.
 		return Connected, "gossip lists some hosts, but not a majority"
 	case (in.Unusable != "" || len(in.Addresses) == 0) && now.Sub(m.doubt) < m.window():
-		// An agent that has just started has not had the time to see anybody.
+		// An agent that has just started needs time to find the other hosts.
 		return Alone, "it has just lost all other hosts, and has no isolation address"
 	case in.Unusable != "":
 		return Isolated, "no other host answers; the isolation addresses cannot be pinged: " + in.Unusable

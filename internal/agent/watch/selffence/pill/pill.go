@@ -1,7 +1,6 @@
-// Package pill decides what a host does about the poison pills in its mailboxes.
-//
-// Deciding is pure: what was read, and what a master answered, goes in; whether to
-// ask and whether to obey comes out.
+// Package pill decides whether a host obeys a poison pill: a request to reset itself, which the master writes to
+// the host's mailbox on a heartbeat store. The package does no I/O. It takes the mailboxes' contents and the
+// master's answers, and returns whether to ask the master for confirmation and whether to reset.
 package pill
 
 import (
@@ -16,37 +15,36 @@ import (
 
 // The defaults of Config.
 const (
-	// DefaultPatience is for how long a host tries to reach a master before it
-	// obeys: several questions of a second each.
+	// DefaultPatience is how long a host tries to reach a master before it obeys. It allows several requests of one
+	// second each.
 	DefaultPatience = 5 * time.Second
-	// DefaultFresh is how old the reading may be that still shows a pill: some beats.
+	// DefaultFresh is the maximum age of a mailbox reading: a few heartbeat intervals.
 	DefaultFresh = 4 * time.Second
-	// DefaultGap is how far apart two steps may be: a process that stood still for
-	// longer has not tried to reach a master meanwhile.
+	// DefaultGap is the longest pause between two steps. After a longer one the wait starts again, because a stalled
+	// process has not been trying to reach a master.
 	DefaultGap = time.Second
 )
 
-// maxVoid bounds the pills that are remembered as void.
+// maxVoid bounds the list of withdrawn or rejected pills.
 const maxVoid = 32
 
-// Config is about one host in one boot. Zero times mean the defaults.
+// Config holds the settings for one boot of a host. Zero durations select the defaults.
 type Config struct {
 	Boot haven.BootID
-	// Enabled says that the host obeys at all.
+	// Enabled is set if the host obeys pills.
 	Enabled              bool
 	Patience, Fresh, Gap time.Duration
 }
 
-// Letter is what one mailbox held when it was last read.
+// Letter is the content of one mailbox at its latest reading.
 type Letter struct {
 	Store  string
 	Read   time.Time // start of that reading
 	Pill   storagebeat.Pill
-	Sealed bool // with the cluster's key
+	Sealed bool // the pill is signed with the cluster's key
 }
 
-// Name tells one pill from others: the attempt that it is about, and in which term
-// it was written.
+// Name identifies a pill by its fence attempt and the master term in which it was written.
 type Name struct {
 	Incident haven.IncidentID
 	Attempt  uint32
@@ -55,58 +53,57 @@ type Name struct {
 
 func nameOf(p storagebeat.Pill) Name { return Name{p.Incident, p.Attempt, p.Term} }
 
-// until says whether n was written, about the same incident, not after m.
+// notAfter reports whether n belongs to the same incident as m, and was written no later.
 func (n Name) until(m Name) bool {
 	return n.Incident == m.Incident && cmp.Or(n.Term.Compare(m.Term), cmp.Compare(n.Attempt, m.Attempt)) <= 0
 }
 
-// Answer is what a master that had just verified that it leads said about a pill.
+// Answer is a master's reply about a pill, given after it verified its leadership. Stands is set if the pill is
+// still valid.
 type Answer struct {
 	Name
 	Stands bool
 	Why    string
 }
 
-// Input is what is known at one moment.
+// Input holds the observations for one step.
 type Input struct {
 	Letters []Letter
 	// Highest is the newest term that this host knows.
 	Highest haven.Term
-	// Heard is when a master last took a report of this host; zero: never.
+	// Heard is when a master last accepted a report from this host, or zero if none has.
 	Heard   time.Time
 	Answers []Answer // since the last step
-	// Slept says that the machine was suspended since the last step, which now does
-	// not show.
+	// Slept is set if the machine was suspended since the last step, which the monotonic clock does not show.
 	Slept bool
 }
 
-// Output is what follows.
+// Output is the decision of one step.
 type Output struct {
 	// Ask is the pill to ask a master about; nil for none.
 	Ask *storagebeat.Pill
-	// Obey is the pill to obey now, Why tells what speaks for that.
+	// Obey is the pill to obey now, or nil. Why is the reason.
 	Obey *storagebeat.Pill
 	Why  string
-	// Ignored tells, of each pill that is not obeyed whatever a master says, why.
+	// Ignored lists the pills that are rejected without asking a master.
 	Ignored []Ignored
 }
 
-// Ignored is a pill that is not obeyed.
+// Ignored is a rejected pill and the reason for rejecting it.
 type Ignored struct {
 	Store string
 	Pill  storagebeat.Pill
 	Why   string
 }
 
-// Machine remembers which pill is considered, and which were settled. It is not
-// safe for concurrent use.
+// Machine tracks the pending pill and the void ones. It is not safe for concurrent use.
 type Machine struct {
 	cfg    Config
-	void   []Name // taken back, or refused by a master
+	void   []Name // withdrawn, or rejected by a master
 	last   time.Time
-	name   Name      // of the pill that is considered
-	since  time.Time // from when on its patience counts; zero when none is considered
-	stands bool      // a master said that it stands
+	name   Name      // of the pending pill
+	since  time.Time // start of the wait for a master; zero if no pill is pending
+	stands bool      // a master has confirmed the pending pill
 }
 
 // New returns a machine that knows of no pill.
@@ -122,7 +119,7 @@ func (m *Machine) Configure(enabled bool, fresh time.Duration) {
 	m.cfg.Enabled, m.cfg.Fresh = enabled, fresh
 }
 
-// Step takes what is known at the moment now, which never goes back.
+// Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	stood := in.Slept || !m.last.IsZero() && now.Sub(m.last) > m.cfg.Gap
 	m.last = now
@@ -130,7 +127,7 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	var best *storagebeat.Pill
 	for _, l := range in.Letters {
 		if l.Pill.Withdrawn || l.Read.IsZero() || now.Sub(l.Read) > m.cfg.Fresh {
-			continue // What is not read now may have been taken back.
+			continue // A pill in an old reading may have been withdrawn since.
 		}
 		if why := m.ignores(l, in.Highest); why != "" {
 			out.Ignored = append(out.Ignored, Ignored{l.Store, l.Pill, why})
@@ -167,8 +164,8 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	return out
 }
 
-// settle remembers what was taken back or refused. It stays so, also when an older
-// state of a store comes back.
+// recordVoid records the pills that were withdrawn or rejected. They stay void even if a store reverts to older
+// content.
 func (m *Machine) settle(in Input) {
 	for _, l := range in.Letters {
 		if l.Sealed && l.Pill.Withdrawn {
@@ -192,8 +189,8 @@ func (m *Machine) forget(n Name) {
 	}
 }
 
-// ignores says why a pill is not obeyed whatever a master says. The order is that
-// of what tells most.
+// ignoreReason returns why a pill is rejected without asking a master, or "". The most informative reason comes
+// first.
 func (m *Machine) ignores(l Letter, highest haven.Term) string {
 	p := l.Pill
 	switch {
@@ -211,7 +208,7 @@ func (m *Machine) ignores(l Letter, highest haven.Term) string {
 	return ""
 }
 
-// newer says whether p was written after q, as far as that can be told.
+// newer reports whether p comes after q, by term, then incident, then attempt.
 func newer(p, q storagebeat.Pill) bool {
 	return cmp.Or(p.Term.Compare(q.Term), cmp.Compare(p.Incident, q.Incident), cmp.Compare(p.Attempt, q.Attempt)) > 0
 }
