@@ -55,7 +55,7 @@ func (al *alerter) watchHolds(s *ledger.State) {
 		now[key] = true
 		memo := al.holds[key]
 		if memo == nil || !memo.ended.IsZero() {
-			// The stamp is of whoever was master then; it only ever makes a hold older.
+			// Since may come from another master's clock, so it is used only if it is in the past.
 			since := al.now
 			if at := h.Hold.Since; !at.IsZero() && at.Before(since) {
 				since = at
@@ -197,8 +197,8 @@ func compareKeys(a, b holdKey) int {
 	return cmp.Or(strings.Compare(a.of, b.of), strings.Compare(a.id, b.id), strings.Compare(a.reason, b.reason))
 }
 
-// begun names a hold and the minute in which it began: when it comes again it is
-// another one.
+// begun returns a Notice.About value from a hold's reason and starting minute, so that a recurrence gets its own
+// notice.
 func begun(reason string, since time.Time) string {
 	return strings.TrimPrefix(reason+"/"+since.UTC().Format("20060102T1504Z"), "/")
 }

@@ -9,65 +9,61 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Config holds what the operator chose.
+// Config holds the recovery settings.
 type Config struct {
 	Action  haven.FenceAction                  // cluster-wide default
 	Actions map[haven.HostID]haven.FenceAction // overrides
 	Devices map[haven.HostID]bool              // hosts that have a fence device
 	// DeviceRevisions changes for a host when its fence devices or their passwords do.
 	DeviceRevisions map[haven.HostID]uint64
-	// Cap is the limit on power-downs in the whole cluster (P6).
+	// Cap is the power-off limit of the whole cluster (P6).
 	Cap fencing.Limit
-	// HostCap is the limit on power-downs of one host, and HostCaps what differs for
-	// some. A count of 0 is no limit of its own.
+	// HostCap is the default power-off limit per host, and HostCaps overrides it. A count of 0 disables it.
 	HostCap  fencing.Limit
 	HostCaps map[haven.HostID]fencing.Limit
-	// ManualRelease are the hosts that, once they were fenced, are given no VMs
-	// until an operator releases them.
+	// ManualRelease lists the hosts that get no VMs after being fenced until an operator releases them.
 	ManualRelease map[haven.HostID]bool
 	// DumpWait and DumpMax postpone a power-off for a crash dump; see dumpHold. 0: no postponement.
 	DumpWait, DumpMax time.Duration
-	// ReportAfter is how long a trouble that leads to no action must last
-	// before it becomes an incident. It keeps blips out of the ledger.
+	// ReportAfter is how long a problem that needs no action must last to become an incident. It keeps brief problems
+	// out of the ledger.
 	ReportAfter time.Duration
 	// ReturnAfter is how long a host must be healthy before its incident ends.
 	ReturnAfter time.Duration
-	// AbsenceAge is the most that a host's confirmation "I do not have it" may be old
-	// when an order is committed.
+	// AbsenceAge is the maximum age, when a start order is committed, of a host's confirmation that it does not run
+	// the VM.
 	AbsenceAge time.Duration
-	// DarkAfter is how long a host must show no activity to count as dark; 0 means never.
-	// WaitForDark makes every start wait for dark hosts too.
+	// DarkAfter is how long a host must show no activity to count as dark, after which starts of other hosts' VMs do
+	// not wait for it; 0 means never. WaitForDark makes every start wait for dark hosts too.
 	DarkAfter   time.Duration
 	WaitForDark bool
 	// HasStores is set if hosts write heartbeats.
 	HasStores bool
-	// UnknownAfter is how long an order may be out, at a host that does not
-	// answer, before it is called a hold.
+	// UnknownAfter is how long the outcome of an order may be unknown before the VM gets a hold.
 	UnknownAfter time.Duration
 	// Limits bounds placements.
 	Limits vmrestart.PlanLimits
 	// ReserveMiB is the memory of each host that VMs may not use, and OverheadMiB
 	// what each VM takes on its host beyond its own memory.
 	ReserveMiB, OverheadMiB uint64
-	// MemoryPercent is how much of a host's memory its VMs may have together; 0 is 100.
+	// MemoryPercent is the share of a host's memory that its VMs may use together; 0 means 100.
 	MemoryPercent uint64
 	// StartsTotal is the most starts in flight in the whole cluster; 0: no limit.
 	StartsTotal int
-	// Zones are what hosts fail together with. A host without one is in none.
+	// Zones has the failure zone of each host that is in one.
 	Zones map[haven.HostID]string
-	// Protect says whether running persistent VMs are protected without being
-	// asked.
+	// ProtectAll protects all running persistent VMs by default.
 	ProtectAll bool
-	// HoldAlarmAfter is how long a hold may last before it is an alarm, and
-	// HoldAlarmEvery how often it is one again. 0: never.
+	// HoldAlarmAfter is how long a hold may last before it raises an alarm, and HoldAlarmEvery how often the alarm is
+	// repeated. 0 means never.
 	HoldAlarmAfter, HoldAlarmEvery time.Duration
 	// StopsIsolated are the hosts that stop their VMs themselves while they are
 	// isolated, and StopsStorageLost those whose VMs are stopped after they
 	// lost their storage for StorageLostDelay. Both are empty by default (P4).
 	StopsIsolated, StopsStorageLost map[haven.HostID]bool
 	StorageLostDelay                time.Duration
-	// MovesPerHost and MovesTotal bound the live migrations at once. Failback says
-	// that VMs return to the host that they left for planned work.
+	// MovesPerHost and MovesTotal bound concurrent live migrations. With Failback, VMs return to the host that they
+	// left for planned work.
 	MovesPerHost, MovesTotal int
 	Failback                 bool
 	// FailbackAfterFailure is the default of the policy field failback. FailbackDelay is how long a
@@ -79,8 +75,8 @@ type Config struct {
 	// network must be down before VMs migrate.
 	NetworkLost      haven.NetworkLostPolicy
 	NetworkLostDelay time.Duration
-	// OnShutdown is what becomes of the VMs of a host that shuts down, and
-	// ShutdownTimeout how long a guest is given then.
+	// OnShutdown is each host's policy for its VMs when it shuts down. ShutdownTimeout is how long a guest then has to
+	// stop.
 	OnShutdown      map[haven.HostID]ShutdownPolicy
 	ShutdownTimeout time.Duration
 	// RestartAfterShutdown is how long VMs wait for a host that shut down and is confirmed off,
@@ -96,7 +92,7 @@ type Config struct {
 	ManagerOf func(ledger.Definition) haven.Manager
 }
 
-// action is what is configured to be done to a failed host.
+// action returns the fence action configured for a host.
 func (c *Config) action(host haven.HostID) haven.FenceAction {
 	if a, ok := c.Actions[host]; ok {
 		return a
@@ -104,7 +100,7 @@ func (c *Config) action(host haven.HostID) haven.FenceAction {
 	return c.Action
 }
 
-// hostCap is the limit on power-downs of one host.
+// hostCap returns the power-off limit of one host.
 func (c *Config) hostCap(host haven.HostID) fencing.Limit {
 	if limit, ok := c.HostCaps[host]; ok {
 		return limit

@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// PowerOn switches a host on that was powered off.
+// PowerOn switches a fenced host back on.
 type PowerOn struct {
 	Incident haven.IncidentID
 	Host     haven.HostID
-	Boot     haven.BootID // that is confirmed off
+	Boot     haven.BootID // the boot that is confirmed off
 }
 
 // Blink makes a host's identify light blink.
@@ -22,13 +22,13 @@ type Blink struct {
 	Host     haven.HostID
 }
 
-// Key of a power-on: it never runs at once with a fence of the host.
+// Key is that of Fence, so that a host is never powered on and off concurrently.
 func (a PowerOn) Key() string { return Fence{Host: a.Host}.Key() }
 
-// Key of a blink.
+// Key is that of Fence, which uses the same devices.
 func (a Blink) Key() string { return Fence{Host: a.Host}.Key() }
 
-// blinkEvery is shorter than a BMC's light blinks for at most.
+// blinkEvery is shorter than the longest time for which a BMC keeps its identify light on.
 const blinkEvery = 4 * time.Minute
 
 // powerOn advances the power-on half of the action "reboot". It reports whether the incident must
@@ -55,8 +55,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 				return true
 			}
 		default:
-			// One that this master did not begin was its predecessor's. The power state
-			// is read first, so that beginning again repeats nothing.
+			// This may resume a previous master's power-on. That is safe, because the power state is read first.
 			fc.begin(PowerOn{Incident: in.ID, Host: in.Host, Boot: in.Boot})
 			return true
 		}
@@ -86,8 +85,7 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 	return true
 }
 
-// onTries is how often a host that refuses to be switched on is asked. One for which VMs
-// wait is asked again for as long as they do.
+// onTries bounds the attempts to power a host on. It does not apply while VMs are waiting for a host.
 const onTries = 6
 
 // powerOnBlocked reports whether a power-on must wait because the last one failed; the BMC may only
@@ -120,7 +118,7 @@ func (fc *fencer) powerOnDone(s *ledger.State, act PowerOn, d Done) {
 		return
 	}
 	if fc.staysOff(s, s.Hosts[in.Host], in) != "" {
-		return // that is why, and it is not tried again
+		return // The host must now stay off, so there is no retry.
 	}
 	r := fc.powerOnBackoff[in.ID]
 	r.n, r.why = r.n+1, plain.Error(d.Err)
@@ -145,7 +143,7 @@ func (fc *fencer) blink(in *ledger.Incident) {
 	}
 }
 
-// blinkDone handles the result of a blink. Each master reports its first.
+// blinkDone handles the result of a Blink. Each master reports only the first result of an incident.
 func (fc *fencer) blinkDone(s *ledger.State, act Blink, d Done) {
 	in := s.Incidents[act.Incident]
 	if in == nil || !in.Open() || fc.blinkReported[in.ID] {

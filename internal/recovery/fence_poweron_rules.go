@@ -12,8 +12,8 @@ const (
 	// leastOff is the shortest time for which a host stays off. It outlasts a lock release that a
 	// previous master had already sent.
 	leastOff = 5 * time.Second
-	// onAfter is how long a host that is to be rebooted stays off for VMs that find
-	// no host: its return may be what they wait for.
+	// onAfter is how long the power-on is delayed while VMs have no new host. It is bounded because they may need this
+	// very host.
 	onAfter = time.Minute
 	// releaseWithin is how long it stays off for a lock release that does not end. All attempts of a step
 	// fit into it. The decision to power the host on ends the release (P11).
@@ -55,7 +55,7 @@ func (fc *fencer) powerOnDelay(in *ledger.Incident, waiting int) time.Duration {
 	return leastOff
 }
 
-// staysOff returns what forbids powering a host on.
+// staysOff returns why a host must not be powered on, or "".
 func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident) string {
 	switch {
 	case s.Disarm != nil:
@@ -79,9 +79,9 @@ func (fc *fencer) staysOff(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 // its cause.
 const shortlyBefore = 10 * time.Minute
 
-// poweredOff names the operator who powered a host off in an incident or shortly
-// before it, if nobody switched it on since. Haven may have decided the same
-// meanwhile; that the host is off is the operator's request all the same.
+// poweredOff returns the operator who powered a host off during or shortly before an incident, or "" if there is
+// none or an operator has powered it on since. The operator's request counts even if Haven has fenced the host
+// too.
 func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
 	for _, act := range s.Acts {
 		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {

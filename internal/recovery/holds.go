@@ -11,15 +11,15 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// What a hold can be of.
+// The subjects of holds. A hold is a reason why recovery waits.
 const (
 	HeldCluster  = "cluster"
 	HeldIncident = "incident"
 	HeldVM       = "vm"
-	HeldHost     = "host" // that was fenced: it is given no VMs
+	HeldHost     = "host" // for example a fenced host, which gets no VMs
 )
 
-// Held is one hold, of whatever.
+// Held is a hold together with its subject.
 type Held struct {
 	Of   string // HeldCluster, HeldIncident, HeldVM or HeldHost
 	ID   string // of the incident, VM or host
@@ -28,8 +28,8 @@ type Held struct {
 	Hold haven.Hold
 }
 
-// Holds lists everything that is held: by the safety limits and the operator in the
-// whole cluster, and each incident and VM.
+// Holds lists all holds: the cluster-wide ones, including the given safety limits, and then those of incidents,
+// hosts and VMs.
 func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 	var all []Held
 	if d := s.Disarm; d != nil {
@@ -53,7 +53,7 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 			}
 		}
 	}
-	var held []*ledger.VM // few of many
+	var held []*ledger.VM // Only these few are sorted.
 	for _, vm := range s.VMs {
 		if vm.Hold.Reason != "" {
 			held = append(held, vm)
@@ -66,8 +66,8 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 	return all
 }
 
-// AwaitsRelease is the hold of a host that was fenced and not released. While it
-// is away there is nothing to be released.
+// AwaitsRelease returns the hold of a fenced host that is back but not yet released by an operator. There is none
+// while the host is still off or cut off from its storage.
 func AwaitsRelease(h *ledger.Host) haven.Hold {
 	if h.Fenced == nil || h.ProvedDead() || h.Excluded() {
 		return haven.Hold{}
@@ -78,8 +78,8 @@ func AwaitsRelease(h *ledger.Host) haven.Hold {
 	}
 }
 
-// wrongDevice is the hold of a host of which a fence device seems to be another
-// host's: nothing is powered off on a guess (P2).
+// wrongDevice returns the hold of a host whose fence device seems to belong to another host. Such a host is not
+// powered off (P2).
 func wrongDevice(h *ledger.Host) haven.Hold {
 	why := h.Power.Blocked()
 	if why == "" {
@@ -88,7 +88,7 @@ func wrongDevice(h *ledger.Host) haven.Hold {
 	return haven.Hold{Reason: haven.HoldIdentity, Detail: fmt.Sprintf("%s. Haven will not fence %s", why, h.ID)}
 }
 
-// disarmed is the hold that an operator's disarm makes.
+// disarmed returns the hold for an operator's disarm. s.Disarm must be set.
 func disarmed(s *ledger.State) haven.Hold {
 	d := s.Disarm
 	detail := "operator " + d.By + " disarmed recovery"
@@ -101,7 +101,7 @@ func disarmed(s *ledger.State) haven.Hold {
 	return haven.Hold{Reason: haven.HoldDisarmed, Detail: detail, Since: d.At}
 }
 
-// Finishing says what is being finished before a disarm takes effect.
+// Finishing describes the work that must finish before a disarm takes effect.
 func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 	var parts []string
 	if len(incidents) > 0 {
@@ -113,7 +113,7 @@ func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 	return strings.Join(parts, ", ")
 }
 
-// generation is the hold after a restore of the ledger.
+// generation returns the hold that lasts after a restore of the ledger until all awaited hosts have reported.
 func generation(s *ledger.State) haven.Hold {
 	awaited := s.AwaitedHosts()
 	if len(awaited) == 0 {
@@ -122,7 +122,7 @@ func generation(s *ledger.State) haven.Hold {
 	return haven.Hold{Reason: haven.HoldGeneration, Detail: "no report from " + plain.List(awaited) + " since the ledger was restored"}
 }
 
-// maintenance is the hold of a host that an operator has in maintenance.
+// maintenance returns the hold of a host in maintenance.
 func maintenance(h *ledger.Host) haven.Hold {
 	detail := fmt.Sprintf("operator %s put %s into maintenance", h.Maintenance.By, h.ID)
 	if h.Maintenance.Reason != "" {
@@ -131,7 +131,7 @@ func maintenance(h *ledger.Host) haven.Hold {
 	return haven.Hold{Reason: haven.HoldMaintenance, Detail: detail}
 }
 
-// mayWrite is the hold of a VM that ended on a host with a store that hangs.
+// mayWrite returns the hold of a VM that stopped on a host whose store hangs.
 func mayWrite(store string) haven.Hold {
 	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf(
 		"it has stopped, but store %s hangs on its host, so a write may still be pending; the restart waits for that store", store)}

@@ -95,9 +95,8 @@ func (ih *incidentHandler) openIncident(s *ledger.State, h *ledger.Host, view Ho
 	if !warrantsIncident(view.Verdict) {
 		return
 	}
-	// It counts from the first verdict that this master saw: a new master may have
-	// been the one that was cut off before, and a host that lost its storage only
-	// is never suspected.
+	// Count from this master's first bad verdict, not from the suspicion: a new master may itself have been cut off
+	// before, and a host that has only lost its storage is never suspected.
 	lasted := ih.now.Sub(ih.troubledSince[h.ID])
 	if !view.Verdict.Actionable() && lasted < ih.cfg.ReportAfter && !ih.agentOverdue(h) {
 		ih.wake(ih.cfg.ReportAfter - lasted)
@@ -154,8 +153,7 @@ func (ih *incidentHandler) advance(s *ledger.State, h *ledger.Host, in *ledger.I
 		if ih.proveByWatchdog(h, in, view) || ih.proveByDump(s, h, in, view) {
 			return
 		}
-		// An attempt that this master did not begin was its predecessor's. Fencing
-		// reads the power state first, so that beginning again repeats nothing.
+		// This may resume a previous master's attempt. That is safe, because fencing reads the power state first.
 		ih.begin(Fence{Incident: in.ID, N: attempt.N, Host: in.Host, Boot: in.Boot})
 		return
 	}
@@ -251,9 +249,9 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 		case vm == nil:
 		case vm.Phase == ledger.PhaseOwned:
 			running++
-		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // it is another incident's, or nobody's
-		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // nobody starts it
-		case vm.Migrating && vm.MayBeOutside(): // its hold says so; that may last, and is not about the host
+		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.
+		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
+		case vm.Migrating && vm.MayBeOutside(): // Its own hold covers that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
 			if waiting++; vm.Hold.Reason == haven.HoldLocked {
 				locked++

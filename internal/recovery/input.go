@@ -8,17 +8,18 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/usage"
 )
 
-// Input is all that the machine may know when it decides.
+// Input is what a step of the Machine knows besides the ledger.
 type Input struct {
 	Now  time.Time // with a monotonic reading; all ages are differences of such times
 	Self haven.HostID
 	Term haven.Term
-	// Brakes are the cluster-wide reasons not to fence (P6).
+	// Brakes are the cluster-wide safety limits that currently forbid fencing (P6).
 	Brakes []haven.Hold
 	Hosts  map[haven.HostID]HostView
 	// Starting is set while hosts may still be booting after the start of the cluster.
 	Starting bool
-	// Unjudged are the hosts of a cloud manager that the detector has no result for, and so no view.
+	// Unjudged lists the cloud manager's hosts that are missing from Hosts because the detector has no result for
+	// them.
 	Unjudged []haven.HostID
 	Done     []Done // actions that ended since the last step
 	// DiskSums has the newest disk checksums of hosts that are not healthy, or have just changed them.
@@ -33,65 +34,60 @@ type Input struct {
 	MigrationChecks map[haven.VMID]MigrationCheck
 }
 
-// HostView is what the master knows of a host right now.
+// HostView is the master's current knowledge of one host.
 type HostView struct {
-	// Boot is the one that the verdict is about. A verdict about another boot
-	// than the ledger's is none.
+	// Boot is the boot that the verdict is about. The verdict is ignored unless the ledger has this boot.
 	Boot         haven.BootID
 	Verdict      haven.Verdict
 	Explanation  string
 	Evidence     []haven.Evidence
 	SuspectedFor time.Duration
-	Hold         haven.Hold // the detector's, about this host alone
+	Hold         haven.Hold // the detector's hold for this host only
 	// Pair is set in a cluster of two hosts whose store votes. Only the master can probe this one (P3).
 	Pair bool
-	// NoFence says why the detector would not have this host powered off now,
-	// whatever its verdict; empty when it would.
+	// NoFence is why the detector forbids a power-off now, regardless of the verdict. It is empty if one is allowed.
 	NoFence string
 	Leave   haven.LeaveReason
-	// Off says that all conditions of a proof by power hold (P2). A host that shut down
-	// is not dead by that.
+	// Off is set if the power readings confirm that the host is off (P2). After a clean shutdown, that alone does not
+	// make the verdict dead.
 	Off bool
-	// MayOutlive says that a heartbeat of a boot that is proved over may be younger than the proof.
+	// MayOutlive is set if a boot that was confirmed off may have written a heartbeat after the proof.
 	MayOutlive bool
-	// Connected says that its agent reports to this master, registered, in the
-	// boot and with the agent state that the ledger knows.
+	// Connected is set if the agent reports to this master, with the boot and agent state registered in the ledger.
 	Connected bool
-	// Reported is when its last report came; zero when this master had none.
+	// Reported is when the last report arrived, or zero if this master has received none.
 	Reported time.Time
-	// Inventory is the latest that it reported. It is a hint: it may have been
-	// under way for long.
+	// Inventory is the VM list of the last report. It is only a hint, because the report may have been delayed.
 	Inventory haven.Inventory
 	Load      haven.HostLoad
 	// Usage is its measured load, or nil. It is never modified.
 	Usage *usage.Report
-	// Offers is what the host says that it has for VMs.
+	// Offers holds the host's capabilities: CPU models, machine types and networks.
 	Offers haven.HostOffers
 	// Unmet holds the needs of VMs that the host was found not to meet. It is never modified.
 	Unmet map[haven.Need]haven.NeedCheck
 	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
 	StorageFaults StorageFaults
-	// Ready is since when VMs on the host have met conditions that others wait for.
-	// What is missing is not met, or not known.
+	// Ready records since when the host's VMs have met the conditions that other VMs wait for. A missing condition is
+	// unmet or unknown.
 	Ready map[haven.VMID]map[haven.Readiness]time.Time
-	// HungGuests are VMs that run on the host while their guests hang, as far as it can
-	// tell. Only those are looked at whose policies ask for it.
+	// HungGuests lists the running VMs whose guests fail the health check. Only VMs whose policy enables it are
+	// checked.
 	HungGuests []haven.VMID
 	// DiskFaults are the disks of its VMs whose requests keep failing, sorted by VM.
 	DiskFaults []haven.DiskFault
-	// Refuses says why the agent takes no orders now; empty when it does.
+	// Refuses is why the agent accepts no start orders now, or empty.
 	Refuses string
 	Orders  []haven.OrderReport
 	// Released are the VMs that its agent stopped for a configured response.
 	Released []haven.VMID
-	// Hung names a store of which an operation does not come back on the host. While
-	// there is one, that a VM's process is gone does not prove that the VM is.
+	// Hung names a store on which the host's I/O hangs. While it is set, a VM whose process has exited may still have
+	// writes in flight.
 	Hung string
-	// Quarantine says why it is the last choice for VMs although it is healthy, or is empty.
+	// Quarantine is why the host is the last choice for VMs although it is healthy, or empty.
 	Quarantine string
-	// Watchdog says how its watchdog is counted down, and Fired is the proof that it
-	// has reset the host, as soon as that must be so. Empty and nil when nothing is
-	// counted.
+	// Watchdog describes the countdown to the host's watchdog deadline. Fired is the proof of the reset, once the
+	// deadline has passed. Both are unset if there is no countdown.
 	Watchdog string
 	Fired    *haven.Proof
 	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
@@ -107,11 +103,10 @@ type HostView struct {
 	DevicesAnswer bool
 	// BMC is set for a host with an open incident.
 	BMC BMCState
-	// Disowned are the VMs of a host whose reports the ledger does not take, because
-	// its boot is confirmed off, for example. They only show what runs twice.
+	// Disowned lists the VMs of a host whose reports the ledger rejects, for example because its boot is confirmed
+	// off. They are used only to detect VMs that run twice.
 	Disowned []haven.VMInfo
-	// Beat is what the host's own heartbeats report of its VMs, for a host that does
-	// not answer.
+	// Beat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
 	Beat BeatList
 	// Contested is set if the boot of Beat may be that of another machine with the host's name.
 	Contested bool
@@ -125,13 +120,13 @@ type HostView struct {
 	Outdated bool
 	// Stored has the last heartbeats of a host that is suspected or not healthy.
 	Stored StoredBeats
-	// Departed is what the last heartbeats of that boot, however old, report of migrations away.
+	// Departed holds the outgoing migrations in the last heartbeats of Boot, however old these are.
 	Departed []Departed
 
 	staleReported bool // its report lists a stale copy as present; see maskStaleCopies
 }
 
-// Departed are the departures in one heartbeat, and when this observer first read it.
+// Departed holds the outgoing migrations in one heartbeat, and when this agent first read it.
 type Departed struct {
 	VMs  haven.Departures
 	Read time.Time
@@ -141,20 +136,20 @@ type Departed struct {
 type BeatList struct {
 	Complete bool
 	VMs      []haven.VMID
-	// Since is a time before which the heartbeat cannot have been written, by this
-	// observer's clock. Zero when no heartbeat was seen.
+	// Since is the earliest time at which the heartbeat can have been written, by this agent's clock. It is zero if no
+	// heartbeat was seen.
 	Since time.Time
 	Boot  haven.BootID
-	// MayDepart says that a VM in the list may be leaving all the same.
+	// MayDepart is set if a listed VM may be migrating away.
 	MayDepart bool
-	// Releasing says that the agent itself wrote it, and that it is stopping its
-	// VMs because it is isolated. Those that are not in the list are gone.
+	// Releasing is set if the agent wrote the list while stopping its VMs because it is isolated. VMs that are not
+	// listed have stopped.
 	Releasing bool
-	// Farewell says that it is the last heartbeat of a host that shut down cleanly, however
-	// old: nothing was started there since. It is not Complete: what was there may have moved.
+	// Farewell is set for the final heartbeat of a clean shutdown, however old: no VM has started there since. Such a
+	// list is not Complete, because the listed VMs may have moved.
 	Farewell bool
-	// AgentHad are the VMs that the host's agent listed last in this boot, however long
-	// ago. It knows of starts that it has begun, and its helper does not.
+	// AgentHad is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
+	// progress.
 	AgentHad []haven.VMID
 	// OtherBoots has the VMs that the host's last heartbeats list, however old, in boots other than
 	// the registered one.

@@ -26,7 +26,7 @@ type vmLocator struct {
 	visiting map[haven.VMID]haven.HostID
 	// visitEnded is since when that host has not had the VM, while the owner still migrates it.
 	visitEnded map[haven.VMID]time.Time
-	// pausedSince is since when a paused copy left by a migration is all there is of a VM.
+	// pausedSince is since when a VM's only copy has been a paused one left by a migration.
 	pausedSince map[haven.VMID]time.Time
 	// staleEpoch is the epoch in which a VM ran elsewhere while its owner had it paused.
 	staleEpoch map[haven.VMID]haven.Epoch
@@ -65,7 +65,7 @@ func (vl *vmLocator) pruneLocation(id haven.VMID) {
 // elsewhere returns a host other than the owner that reports the VM as running.
 func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 	if len(vl.copies[vm.ID]) == 0 && !vl.anyMigrating {
-		return "" // All that run are among the copies, but for those that migrate.
+		return "" // vl.copies has every running VM that is not migrating.
 	}
 	for _, host := range vl.hostIDs {
 		view := vl.in.Hosts[host]
@@ -111,7 +111,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 			vl.holdVM(vm, mayWrite(hung))
 			return
 		}
-		// Who ends a rest by hand may as well have ended the VM, or taken it out of the cluster (P1).
+		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
 		own, _ := vl.inventories.lastAnswer(vm.Owner).Find(vm.ID)
 		if !vl.reachedCluster(vm) || vl.hasStaleCopy(vm) && own.Standing() == haven.StandingStopped {
 			seen := "was seen on no host of the cluster since"
@@ -188,7 +188,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	if info, _ := vl.inventories.lastAnswer(to).Find(vm.ID); leftByMigration(s, vm, to, info) {
-		// Libvirt ends most of them by itself, when it notices.
+		// libvirt removes most such copies itself, once it notices the failure.
 		if vl.pausedSince[vm.ID].IsZero() {
 			vl.pausedSince[vm.ID] = vl.now
 		}
@@ -220,8 +220,7 @@ func leftByMigration(s *ledger.State, vm *ledger.VM, host haven.HostID, info hav
 	return info.State != haven.VMRunning && info.Standing() == haven.StandingMoving
 }
 
-// followManualStart looks for a VM that Haven is not starting but that somebody started by hand.
-// From then on it is protected on that host.
+// followManualStart looks for a VM that was started by hand. From then on it is protected on that host.
 func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	at := vl.copies[vm.ID]
 	if len(at) != 1 {

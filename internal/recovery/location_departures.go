@@ -40,8 +40,8 @@ func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 	}
 }
 
-// departureLags is for how long after a VM has come back to a host a heartbeat may be read that
-// still says that it left: a look at the VMs, a write and a read, each an interval apart.
+// departureLags is how long heartbeats may still list a VM as departed after it has returned to the host. Listing
+// the VMs, writing the heartbeat and reading it can each lag by one interval.
 const departureLags = 4 * time.Second
 
 // departed reports whether a heartbeat of the VM's owner, since its reports stopped, lists the VM

@@ -50,20 +50,20 @@ func newMigrator(
 	}
 }
 
-// Move has the source of a migration carry it out, give it up, or report its progress.
+// Move asks the source of a migration to start it, cancel it, or report its progress.
 type Move struct {
 	VM       haven.VMID
 	Epoch    haven.Epoch
 	N        int
 	From, To haven.HostID
-	Cancel   string // why it is to be given up; empty: it goes on
+	Cancel   string // the reason to cancel it, or empty to continue
 }
 
-// Key of a migration: each VM has one at a time.
+// Key allows one migration request per VM at a time.
 func (a Move) Key() string { return "move/" + string(a.VM) }
 
-// FinishMigration has the target of a migration let the VM run that arrived there, paused; or
-// end the copy that a migration left which failed.
+// FinishMigration asks a host to resume the paused copy of a VM that a migration left there or, with Discard, to
+// destroy that copy.
 type FinishMigration struct {
 	VM      haven.VMID
 	N       int
@@ -72,16 +72,16 @@ type FinishMigration struct {
 	Discard bool
 }
 
-// Key of a landing: each VM has one at a time on each host.
+// Key allows one request per VM and host at a time.
 func (a FinishMigration) Key() string { return "land/" + string(a.VM) + "/" + string(a.Host) }
 
 // Bounds of migrations.
 const (
-	moveTries     = 3 // with one cause
+	moveTries     = 3 // attempts for one request
 	moveEvery     = time.Second
-	movePause     = 10 * time.Second // after one that failed, for each try
-	deferredEvery = 30 * time.Second // that a reason may be written again
-	immobileFor   = 2 * time.Second  // after it was found: that is looked at each second
+	movePause     = 10 * time.Second // delay after a failure, multiplied by the attempts so far
+	deferredEvery = 30 * time.Second // minimum time between two records of why a VM waits
+	immobileFor   = 2 * time.Second  // how long a VM counts as blocked; it is checked every second
 )
 
 // migrationProgress is what this master knows of a VM's latest migration.
@@ -127,7 +127,7 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	}
 	seen := mg.progressOf(vm)
 	seen.answeredAt, seen.detail = mg.now, d.Migration.Detail
-	seen.ran = seen.ran || d.Migration.Paused // The paused VM on the target is no copy to resume or discard.
+	seen.ran = seen.ran || d.Migration.Paused // The VM itself is paused, so it must not be resumed or discarded.
 	if d.Migration.State != haven.MigrationOver {
 		seen.notResumedAt = mg.now
 	}
@@ -158,12 +158,12 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 	mig, seen := vm.Moving(), mg.progressOf(vm)
 	every := moveEvery
 	if info, _ := mg.latest(mig.To).Find(vm.ID); info.State == haven.VMRunning {
-		every, seen.ran = queryEvery, true // it has arrived: its source will say so in a moment
+		every, seen.ran = queryEvery, true // The VM has arrived, and the source is about to report that.
 	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
 		seen.ran = true
 	}
 	if seen.overAt.IsZero() && !s.Boots(mig.From, mig.FromBoot) {
-		seen.overAt = mg.now // It is confirmed off: it says nothing more, and has nothing.
+		seen.overAt = mg.now // The source's boot is over, so it no longer has the VM and will not report.
 	}
 	if seen.overAt.IsZero() && (seen.askedAt.IsZero() || mg.now.Sub(seen.askedAt) >= every) {
 		if mg.begin(Move{VM: vm.ID, Epoch: vm.Epoch, N: mig.N, From: mig.From, To: mig.To, Cancel: mg.cancelReason(s, vm)}) {
@@ -189,7 +189,7 @@ func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	mg.propose(over)
 	delete(mg.checked, vm.ID) // The next attempt must know how this one failed.
 	if vm.Move != nil && vm.Moving().Errand.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
-		// Who asked for one VM sees that it failed, and decides.
+		// An operator's request for one VM is not retried: the operator sees the failure and decides.
 		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
 	}
 	mg.wake(time.Millisecond)

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// requestFor returns why a VM is to leave its host, if it is.
+// requestFor returns the request to migrate a VM, if there is one.
 func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest, ok bool) {
 	h := s.Hosts[vm.Owner]
 	w := h.Maintenance
@@ -23,7 +23,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 		return moveRequest{}, false
 	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
-	case vm.Move != nil && !cutOff && (!empties || vm.Move.At.After(w.At)): // An older request, maybe one that cannot be met, does not keep it here.
+	case vm.Move != nil && !cutOff && (!empties || vm.Move.At.After(w.At)): // A request from before the maintenance must not block the drain.
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
 	case empties:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveMaintenance, Since: w.At, By: w.By, Reason: w.Reason}}, true
@@ -38,7 +38,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	return mg.failbacks.request(s, vm)
 }
 
-// moveRequest is why a VM is to migrate, and to which host; none means any.
+// moveRequest holds the cause and the target of a migration. An empty target means any host.
 type moveRequest struct {
 	ledger.Errand
 	to    haven.HostID
@@ -111,7 +111,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 				mg.deferMove(l, p.Hold, p.Why)
 			}
 		case p.Host == "" || total >= mg.cfg.MovesTotal || flying[l.vm.Owner] >= mg.cfg.MovesPerHost || flying[p.Host] >= mg.cfg.MovesPerHost:
-			mg.wake(time.Second) // in its turn
+			mg.wake(time.Second) // Wait for a free slot.
 		case mg.awaitsBetterHost(l, p.Host, flying):
 			mg.wake(time.Second)
 		case l.want.Cause == ledger.MoveFailback && failbacks >= mg.cfg.FailbackMax:
@@ -189,7 +189,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	case info.State != haven.VMRunning:
 		return "", ""
 	case mg.shuttingDown(vm):
-		// Its new host would take its end for its user's intent.
+		// On the new host, the shutdown would be mistaken for the user's own.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case treated:
 		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Do, plain.HoldTitle(r.For))
@@ -219,7 +219,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		}
 		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
-			// After a boot its agent is there first. One failure would end an operator's request.
+			// After a boot the agent is up before libvirt, and a single failure would end an operator's request.
 			hosts[i].Refuses = "libvirt does not answer completely there"
 		}
 	}
@@ -248,7 +248,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 			vms[i].AllowedWhy = "it is not an allowed host on which the VM's networks are steady"
 		}
 		if vms[i].Allowed = targets; vms[i].Priority == haven.PriorityOff {
-			vms[i].Priority = haven.PriorityLowest // Haven does not start it, and may move it
+			vms[i].Priority = haven.PriorityLowest // Priority off forbids restarts, not migrations.
 		}
 	}
 	placed := vmrestart.Plan(vms, hosts, vmrestart.PlanLimits{StartsPerHost: mg.cfg.MovesPerHost, VCPURatio: mg.cfg.Limits.VCPURatio})
@@ -259,10 +259,9 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 	return placed
 }
 
-// stayTogether has no VM leave without those that it is strictly kept together with: when
-// one of them finds no host, the others stay, too.
+// stayTogether cancels the placements of a strict affinity group if one of its members finds no host.
 func stayTogether(vms []vmrestart.PlanVM, placed []vmrestart.Placement) {
-	for range vms { // a VM may be in several groups, so one that stays may keep others
+	for range vms { // Repeat, because groups can overlap.
 		stays := map[vmrestart.PlanGroup]int{}
 		for i, p := range placed {
 			for _, g := range vms[i].Groups {
@@ -298,7 +297,7 @@ func (mg *migrator) targets(hosts []vmrestart.PlanHost, l pendingMove, allowed [
 	return all
 }
 
-// bound says why there is no host at all to which a VM may move.
+// bound returns the message for a VM that has no permitted migration target.
 func bound(l pendingMove, allowed []haven.HostID) string {
 	if l.want.to != "" {
 		return fmt.Sprintf("%s is not one of the hosts on which it may run", l.want.to)

@@ -56,7 +56,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		return
 	}
 	if mon.locations.departed(vm) {
-		return // That is newer than its last report.
+		return // The heartbeat that shows the departure is newer than the last report.
 	}
 	if vm.Migrating && stateUnknown(view.Inventory, vm.ID) {
 		mon.locations.trackRunElsewhere(vm)
@@ -79,18 +79,18 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
-			mon.remedies.step(s, vm, info) // what held it before is over
+			mon.remedies.step(s, vm, info) // This also clears an outdated hold.
 		}
 	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
 		mon.checkVanished(s, vm, view)
 	case present == haven.No && !listed:
 		mon.checkUndefined(s, vm)
 	case present == haven.No && endsWithStop(vm.Hold):
-		mon.holdVM(vm, haven.Hold{}) // It is stopped, and where it ran for a while it does so no more.
+		mon.holdVM(vm, haven.Hold{}) // The VM is stopped on all hosts.
 	}
 }
 
-// endsWithStop says whether a hold is about a process of the VM, of which a stopped one has none.
+// endsWithStop reports whether a hold applies only while the VM has a process.
 func endsWithStop(h haven.Hold) bool {
 	return slices.Contains([]string{haven.HoldMigrating, haven.HoldPaused, haven.HoldIOError, haven.HoldGuestHung, haven.HoldNotCovered, haven.HoldHostShutDown}, h.Reason)
 }
@@ -124,14 +124,14 @@ func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
 // checkVanished handles a VM that its owner may no longer have. A report can be outdated, so only
 // the answer to a new query counts.
 func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostView) {
-	since := later(mon.inventories.phaseSince(vm.ID), mon.inventories.lastAtOwner(vm.ID)) // an answer of before says only what was known
+	since := later(mon.inventories.phaseSince(vm.ID), mon.inventories.lastAtOwner(vm.ID)) // An older answer would prove nothing.
 	inv, ok := mon.inventories.query(vm.Owner, since)
 	if !ok || inv.Boot != vm.OwnerBoot || inv.Has(vm.ID) != haven.No {
 		return
 	}
 	info, listed := inv.Find(vm.ID)
 	if info.Standing() == haven.StandingMoved && !vm.Migrating && vm.Desired == ledger.DesiredRunning {
-		// It was too quick to be seen moving. Should its host die now, that must be known.
+		// The migration was too fast to appear in a report. Record it, in case the source dies now.
 		mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: vm.Desired, Migrating: true})
 	}
 	switch mon.classifyVanished(s, vm, view, info, listed) {

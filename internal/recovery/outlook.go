@@ -8,22 +8,22 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Outlook is what the planner is told when it is asked what failures of hosts would
-// do: the same as at a real restart, with the VMs that run now.
+// Outlook is the planner's input for predicting the effect of host failures. It is built as for a real restart,
+// from the VMs that run now.
 type Outlook struct {
 	Hosts []vmrestart.PlanHost
-	// VMs are those that run or are being started, and Last is where.
+	// VMs are those that run or are being started. The field Last of each is its current host.
 	VMs    []vmrestart.PlanVM
 	Limits vmrestart.PlanLimits
 	// StartsTotal is the most starts in flight in the whole cluster; 0: no limit.
 	StartsTotal int
-	// Waits is how many VMs have no host already.
+	// Waits is the number of VMs that are already waiting for a host.
 	Waits int
 	// Offline has, for each VM, the hosts on which one of its networks is down, and the reason.
 	Offline map[haven.VMID]map[haven.HostID]string
 }
 
-// Look describes the cluster as it is.
+// Look returns the Outlook for the cluster's current state.
 func Look(s *ledger.State, in Input, cfg Config) Outlook {
 	o := Outlook{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
 	o.VMs = make([]vmrestart.PlanVM, 0, len(s.VMs))
@@ -44,8 +44,8 @@ func Look(s *ledger.State, in Input, cfg Config) Outlook {
 	return o
 }
 
-// Survives plans for the failure of any r hosts at once. VMs whose policy allows only their
-// own host are left aside: their owner does not want them to fail over.
+// Survives plans for the failure of any r hosts at once. It ignores VMs whose policy pins them to their host,
+// because they are not meant to fail over.
 func (o Outlook) Survives(r int) vmrestart.Survival {
 	if r == 1 && len(o.Hosts) > 0 && len(o.Unplaced()) == 0 {
 		return vmrestart.Survival{Failures: 1, Cases: len(o.Hosts), Tried: len(o.Hosts)}

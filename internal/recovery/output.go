@@ -7,10 +7,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Act is something to be done outside. Actions of one key never run at once.
+// Act is an action that the caller performs for the Machine. Actions with the same key never run concurrently.
 type Act interface{ Key() string }
 
-// Fence powers a host off and proves it.
+// Fence powers a host off and confirms that it is off.
 type Fence struct {
 	Incident haven.IncidentID
 	N        int
@@ -34,29 +34,28 @@ type FetchDefinition struct {
 	VM   haven.VMID
 }
 
-// Key of a fence: one host is fenced once at a time.
+// Key allows one fence attempt per host at a time.
 func (a Fence) Key() string { return "fence/" + string(a.Host) }
 
-// Key of an inventory request.
+// Key allows one inventory request per host at a time.
 func (a ListVMs) Key() string { return "ask/" + string(a.Host) }
 
-// Key of an order.
+// Key allows one request per order at a time.
 func (a SendOrder) Key() string { return "send/" + string(a.Order) }
 
-// Key of a request for a definition.
+// Key allows one request per host and VM at a time.
 func (a FetchDefinition) Key() string { return "fetch/" + string(a.Host) + "/" + string(a.VM) }
 
-// Done is the end of an action. Exactly one comes for each action, also when it
-// failed; Err is then set.
+// Done is the result of an action. Each action produces exactly one, with Err set if it failed.
 type Done struct {
 	Act Act
 	Err error
-	// Begun is when the act began, by the master's clock.
+	// Begun is when the action began, by the master's clock.
 	Begun time.Time
-	// Proof is set by a Fence that proved the host off. Detail tells how it went.
+	// Proof is set by a Fence that confirmed the host off. Detail describes the outcome.
 	Proof  *haven.Proof
 	Detail string
-	// NothingSent is set by a Fence in which no power command can have left.
+	// NothingSent is set by a Fence that certainly sent no power command.
 	NothingSent bool
 	// Unconfirmed is set by a Cut or Readmit whose command may still take effect.
 	Unconfirmed bool
@@ -68,7 +67,7 @@ type Done struct {
 	Migration *haven.MigrationReport
 	// Gone is set by a Stop, a ShutDown, and a Remediate that stops: whether the VM is confirmed stopped.
 	Gone haven.Tri
-	// Refused says that a Remediate will not be carried out: Err is the host's own report.
+	// Refused is set if the host declined a Remediate. Err is then the host's reason.
 	Refused bool
 	// Definition, Info and Boot are set by a FetchDefinition.
 	Definition ledger.Definition
@@ -79,34 +78,33 @@ type Done struct {
 	Later bool
 	// Readable is set by a CheckDisks: for each disk whether the host can read it.
 	Readable []haven.Tri
-	// Autostart is set by a TakeOver: libvirt was to start the VM.
+	// Autostart is set by a TakeOver if libvirt's autostart was enabled for the VM.
 	Autostart bool
 }
 
-// Output is what the machine wants done: first all commands committed, in
-// order, and then the acts begun.
+// Output is the result of a step. The caller first commits the commands, in order, and then starts the actions.
 type Output struct {
 	Commands []ledger.Command
 	Acts     []Act
-	// Notices are for the log and for people.
+	// Notices are to be logged and sent to operators.
 	Notices []Notice
 	// Unrecorded are interventions that no hold in the ledger shows.
 	Unrecorded []Intervention
 	// Timers are the waits that delay a restart now.
 	Timers []Timer
-	// Wake is when to step again at the latest, if nothing happens before.
+	// Wake is the longest time that may pass before the next step.
 	Wake time.Duration
 }
 
-// Notice is something an operator should hear of.
+// Notice is an event to report to operators.
 type Notice struct {
 	Kind     string // stable code, e.g. "incident-opened"; internal/notify lists them all
 	Alarm    bool   // needs attention, not only a note
 	Host     haven.HostID
 	VM       haven.VMID
 	Incident haven.IncidentID
-	// About tells this notice from others of its kind about the same incident, host
-	// and VM: a verdict, the reason of a hold, an epoch. Another master says the same.
+	// About distinguishes notices of the same kind, incident, host and VM, for example by verdict, hold reason or
+	// epoch. Every master computes the same value.
 	About string
 	Text  string
 	// Title and Do replace the standard title and advice of the kind. Optional.

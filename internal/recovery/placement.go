@@ -29,7 +29,7 @@ func newPlacer(sc *stepContext, pendingStops func(*ledger.VM) int) *placer {
 // freeMemory is the memory left on each host that accepts VMs, in MiB.
 type freeMemory map[haven.HostID]uint64
 
-// take takes room for one VM where most is left, if there is enough.
+// take reserves memory on the host that has the most free, and reports whether any host had enough.
 func (r freeMemory) take(mib uint64) bool {
 	best := haven.HostID("")
 	for id, free := range r {
@@ -78,7 +78,7 @@ func (pl *placer) startsElsewhere(s *ledger.State, vm *ledger.VM) bool {
 func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 	all := slices.DeleteFunc(Candidates(s, pl.in, pl.cfg), func(c vmrestart.PlanHost) bool { return c.ID == h.ID })
 	for i := range all {
-		all[i].Starting = 0 // one that waits for its turn has a place all the same
+		all[i].Starting = 0 // A host that is busy with other starts can still take the VM later.
 	}
 	return all
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// The planner's input is built here, apart from the machine: restarts, the
-// capacity for failures and an operator's what-if rest on the same input.
+// This file builds the planner's input. It is independent of the Machine, so that restarts, capacity checks and
+// what-if plans all use the same input.
 
-// Wanted describes a VM for the planner, but for where it failed lately.
+// Wanted describes a VM for the planner. It leaves out the hosts on which the VM has recently failed.
 func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	obstacles := vm.Obstacles()
 	if len(obstacles) > 0 && s.Pinned(vm) {
@@ -23,7 +23,7 @@ func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	return describe(vm, s.PolicyOf(vm), cfg, obstacles)
 }
 
-// wantedLive describes a VM that is to move while it runs.
+// wantedLive describes a VM for the planning of a live migration.
 func wantedLive(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	left := slices.DeleteFunc(slices.Clone(vm.Facts.Obstacles), haven.Obstacle.Travels)
 	return describe(vm, s.PolicyOfMove(vm), cfg, left)
@@ -38,14 +38,14 @@ func describe(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.
 		MachineType: needs.MachineType, CPUModel: needs.CPUModel, Networks: needs.Networks,
 	}
 	if len(obstacles) > 0 {
-		// What it needs is nowhere else, whatever the policy says.
+		// The VM depends on something that only its own host has, which overrides the policy.
 		o := obstacles[0]
 		p.Allowed, p.AllowedWhy = []haven.HostID{vm.Owner}, fmt.Sprintf("it can run on %s only (%s): %s", vm.Owner, o.Reason, o.Why)
 	}
 	return p
 }
 
-// groupsOf are the groups of a VM. Most have none, and there are many.
+// groupsOf returns a VM's placement groups. Most VMs have none, so it avoids merging their policies.
 func groupsOf(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 	if len(vm.Facts.Policy.Groups) == 0 && s.Wishes[vm.ID] == nil {
 		return nil
@@ -61,14 +61,14 @@ func planGroups(groups []haven.Group) []vmrestart.PlanGroup {
 	return all
 }
 
-// startPatience is how long a start may take before VMs that belong on its host, and wait
-// for it to end, go elsewhere.
+// startPatience is how long a start may take before the VMs that are queued for the same host are placed
+// elsewhere.
 const startPatience = 10 * time.Second
 
-// tenancy is what the ledger says of the VMs on one host.
+// tenancy sums up the VMs that the ledger assigns to one host.
 type tenancy struct {
 	starting int
-	slow     bool // one of these starts takes long
+	slow     bool // one of the starts has exceeded startPatience
 	// promised is the memory, and vcpus the vCPUs, of VMs that the host's own report
 	// does not count yet.
 	promised uint64
@@ -86,7 +86,7 @@ func (t *tenancy) join(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// tenancies adds up who has which VMs, or will have them.
+// tenancies sums up, for each host, the VMs that run, start or arrive there.
 func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy {
 	all := map[haven.HostID]*tenancy{}
 	at := func(id haven.HostID) *tenancy {
@@ -111,7 +111,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 		}
 	}
 	for _, vm := range s.VMs {
-		if mig := vm.Moving(); mig != nil && vm.Phase == ledger.PhaseOwned { // it is at both ends for a while
+		if mig := vm.Moving(); mig != nil && vm.Phase == ledger.PhaseOwned { // A migrating VM counts on both hosts.
 			t := at(mig.To)
 			t.assignedMiB += vm.MemoryMiB
 			if in.Hosts[mig.To].Inventory.Has(vm.ID) == haven.No {
@@ -143,8 +143,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 	return all
 }
 
-// Candidates describes the hypervisors for the planner, by what the ledger holds
-// and the master knows of them now.
+// Candidates describes the hypervisors for the planner, from the ledger and the master's current views.
 func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 	there := tenancies(s, in, cfg)
 	outage := slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldStorageOutage })
@@ -159,8 +158,8 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			t = &tenancy{}
 		}
 		if outage && view.Verdict == haven.VerdictStorageLost {
-			// The store of the heartbeats fails everybody, which says nothing of one host, nor of
-			// the VMs' disks: whoever is to start a VM reads them first.
+			// The heartbeat store has failed for all hosts, which implies nothing about this host or the VMs' disks. The
+			// target checks the disks before a start.
 			view.Verdict = haven.VerdictUnknown
 		}
 		quarantined := view.Quarantine != ""
@@ -184,7 +183,8 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 	return hosts
 }
 
-// unpromised is the memory that VMs on a host have not been given yet.
+// unpromised returns the memory in MiB that is not allocated to a host's VMs, if they may use percent of the
+// total.
 func unpromised(view HostView, percent uint64) uint64 {
 	if percent == 0 || percent == 100 {
 		return view.Load.MemoryFreeMiB
@@ -211,8 +211,8 @@ func foundRunning(s *ledger.State, cmd ledger.Command) (*ledger.VM, haven.HostID
 	return nil, ""
 }
 
-// asMoved counts the VMs that were found moved or started by hand in this very step where they
-// are. The ledger does not say so yet, and a rule that is strict would be broken.
+// asMoved corrects the hosts' group counts for VMs that this step found migrated or started by hand. The ledger
+// does not show them yet, so a placement could otherwise break a strict rule.
 func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command) []vmrestart.PlanHost {
 	for _, c := range found {
 		vm, host := foundRunning(s, c)
@@ -240,9 +240,8 @@ func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command
 	return hosts
 }
 
-// leaving counts VMs no more among those with which others are kept together: what is to
-// leave a host keeps nobody there, and not itself. Some may stay after all, so they count
-// for those that are kept apart.
+// leaving removes VMs from the affinity counts of their hosts, so that a departing VM ties neither itself nor its
+// group to that host. They still count for anti-affinity, because they may stay after all.
 func leaving(s *ledger.State, hosts []vmrestart.PlanHost, vms ...*ledger.VM) {
 	for _, vm := range vms {
 		i := slices.IndexFunc(hosts, func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner })
@@ -257,12 +256,12 @@ func leaving(s *ledger.State, hosts []vmrestart.PlanHost, vms ...*ledger.VM) {
 	}
 }
 
-// offered is a list as a host reported it: nil means not reported.
+// offered converts a host's list of capabilities for the planner. nil means unknown.
 func offered(names []string) vmrestart.Offer {
 	return vmrestart.Offer{Known: names != nil, Names: names}
 }
 
-// refuses says why a host takes no VMs now, or nothing.
+// refuses returns why a host cannot take VMs now, or "".
 func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
 	in := s.Incidents[h.Incident]
 	switch {
@@ -275,9 +274,8 @@ func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
 	case !view.Connected:
 		return "its agent does not report"
 	case view.Verdict != haven.VerdictHealthy && view.Verdict != haven.VerdictUnknown:
-		// A master that cannot trust its own paths knows no verdict; that stops
-		// fencing, not the restart of VMs whose host is confirmed off (P6). A host
-		// that reports and takes orders is good enough for them.
+		// An unknown verdict is accepted: it means that the master cannot trust its own connectivity. That stops fencing,
+		// but not the restart of VMs whose host is confirmed off (P6).
 		return "it is " + plain.Verdict(view.Verdict)
 	case h.Maintenance != nil:
 		return "it was put into maintenance by " + h.Maintenance.By

@@ -11,33 +11,32 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// CheckDisks asks a host which disks of VMs that it may be given it can read. It is
-// asked while their host is only suspected, so that it takes no time later.
+// CheckDisks asks a possible target which disks it can read. The check begins while the VMs' host is only
+// suspected, so that it does not delay their restart.
 type CheckDisks struct {
 	Host  haven.HostID
 	Disks []string // at most MaxExamined
 }
 
-// Key of an examination: one host is asked one thing at a time.
+// Key allows one disk check per host at a time.
 func (a CheckDisks) Key() string { return examineKey + string(a.Host) }
 
 const examineKey = "examine/"
 
-// MaxExamined is how many disks one question is about.
+// MaxExamined is the maximum number of disks in one request.
 const MaxExamined = 64
 
 const (
 	// examineAtOnce is how many hosts are asked at a time.
 	examineAtOnce = 8
-	// maxQuestions is up to how many questions, disks times hosts, each host is asked
-	// about each disk. Beyond that it is asked about one disk of each directory, and
-	// about the others there when it cannot read that one.
+	// maxQuestions is the limit on disks times hosts up to which every host checks every disk. Above it, a host checks
+	// one disk per directory, and the rest of the directory only if it cannot read that one.
 	maxQuestions = 4096
-	// examinedFor is for how long an answer is not asked for again, and lackedFor the
-	// same for a disk that could not be read and that a VM waits for now.
+	// examinedFor is the interval between checks of a disk. lackedFor applies instead if the disk was not found
+	// readable and its VM is waiting for a host.
 	examinedFor = 5 * time.Minute
 	lackedFor   = 15 * time.Second
-	// examineKept is for how long an answer counts.
+	// examineKept is how long a result stays valid.
 	examineKept = 2 * examinedFor
 )
 
@@ -92,7 +91,7 @@ func (pl *placer) checkDisks(s *ledger.State) {
 	sample := len(pl.disks.wanted)*len(hosts) > maxQuestions
 	for _, id := range hosts {
 		if underWay >= examineAtOnce {
-			return // The end of each is a step.
+			return // Each finished check triggers another step.
 		}
 		if disks := pl.uncheckedDisks(id, sample); len(disks) > 0 && pl.begin(CheckDisks{Host: id, Disks: disks}) {
 			underWay++
@@ -137,8 +136,8 @@ func samplesOf(wanted []wantedDisk) (samples []wantedDisk) {
 	return samples
 }
 
-// lacksAny says whether a host said of any disk that it cannot read it. Few do, and of the
-// others no more has to be found out for each of thousands of disks.
+// lacksAny reports whether a host has reported any disk as unreadable. That is rare, so callers use it to skip
+// work for thousands of disks.
 func (e *diskChecks) lacksAny(host haven.HostID) bool {
 	for _, sight := range e.byHost[host] {
 		if sight.readable == haven.No {

@@ -11,22 +11,21 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// member is a VM and what it says of a group.
+// member is a VM's name and its declaration of a placement group.
 type member struct {
 	vm    string
 	group haven.Group
 }
 
-// PolicyProblem is something wrong with what was said of a protected VM.
+// PolicyProblem is an error in the policy of a protected VM.
 type PolicyProblem struct {
 	VM   haven.VMID
 	Name string
 	Why  string
 }
 
-// PolicyProblems finds policies that cannot be read, VMs that wait for each other or
-// for none that exists, hosts that are none, and groups whose members say different
-// things. The answer is in the order of ids.
+// PolicyProblems finds invalid policies, circular or missing start_after dependencies, unknown hosts, and groups
+// whose members declare different rules. The result is sorted by VM ID.
 func PolicyProblems(s *ledger.State) []PolicyProblem {
 	var all []PolicyProblem
 	var vms []vmrestart.WaveVM
@@ -55,7 +54,7 @@ func PolicyProblems(s *ledger.State) []PolicyProblem {
 	}
 	for _, p := range vmrestart.CheckStartAfter(vms) {
 		all = append(all, PolicyProblem{p.VM, p.Name, "start_after: " + p.Why})
-		for _, name := range p.Circle { // it is the problem of all of them
+		for _, name := range p.Circle { // Report a cycle for each VM in it.
 			if id := names[name]; id != p.VM && !slices.ContainsFunc(all, func(o PolicyProblem) bool { return o.VM == id && strings.HasSuffix(o.Why, p.Why) }) {
 				all = append(all, PolicyProblem{id, name, "start_after: " + p.Why})
 			}

@@ -18,14 +18,14 @@ type protector struct {
 	locations   *vmLocator
 	migrations  *migrator
 
-	lastFetch map[string]time.Time // by the act's key and the definition's digest
+	lastFetch map[string]time.Time // by the action's key and the definition's digest
 	// nextFetchHost is the first host that was skipped because too many fetches were in flight.
 	nextFetchHost haven.HostID
 	// managers caches the cloud manager of each freed VM's definition, by digest.
 	managers map[string]haven.Manager
 
-	idleSince    map[haven.VMID]time.Time // since when nothing has needed a passenger's record
-	nextReminder map[haven.VMID]time.Time // when to report that a passenger's autostart is still off
+	idleSince    map[haven.VMID]time.Time // since when a tracked unprotected VM's record has not been needed
+	nextReminder map[haven.VMID]time.Time // when to report that such a VM's autostart is still off
 }
 
 func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLocator, migrations *migrator) *protector {
@@ -38,22 +38,21 @@ func newProtector(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 	}
 }
 
-// Unprotected is why a VM is not protected, in one word.
+// Unprotected is a code for the reason why a VM is not protected.
 type Unprotected string
 
-// The reasons why a VM is not protected, the first that applies.
+// The reasons why a VM is not protected, in order of precedence.
 const (
 	UnprotectedManaged   Unprotected = "managed"       // a cloud manager owns it
-	UnprotectedTransient Unprotected = "transient"     // it has no stored definition, and nobody asked to protect it
-	UnprotectedOperator  Unprotected = "opted-out"     // an operator said so
+	UnprotectedTransient Unprotected = "transient"     // it has no persistent definition, and has not opted in
+	UnprotectedOperator  Unprotected = "opted-out"     // an operator has opted it out
 	UnprotectedNobody    Unprotected = "not-chosen"    // restart.protect is opt-in, and the VM has not opted in
-	UnprotectedStopped   Unprotected = "not-running"   // its user does not want it to run
+	UnprotectedStopped   Unprotected = "not-running"   // it is not running
 	UnprotectedUnread    Unprotected = "not-in-ledger" // its definition and policy are not committed yet
 )
 
-// chosen says whether a VM is to be protected, and if not why: an operator's override
-// comes first, then the configuration's, which with opt-in leaves it to whether the
-// VM has a policy in its definition.
+// chosen returns why a VM is not selected for protection, or "" if it is. An operator's override takes precedence
+// over restart.protect. With opt-in, a policy in the VM's definition selects it.
 func chosen(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unprotected {
 	w := s.Wishes[id]
 	switch {
@@ -65,8 +64,7 @@ func chosen(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unp
 	return UnprotectedNobody
 }
 
-// WhyUnprotected says why a VM that a host reports, and that is not in the ledger, is
-// not protected.
+// WhyUnprotected returns why a VM that a host reports, and that is not in the ledger, is not protected.
 func WhyUnprotected(s *ledger.State, protectAll bool, info haven.VMInfo) Unprotected {
 	if info.Manager != "" {
 		return UnprotectedManaged
@@ -140,8 +138,8 @@ func foundOnArrival(vm *ledger.VM, sum haven.DiskSum) bool {
 	return vm != nil && (vm.Facts.Source.StoredSHA == "" || vm.Facts.Source.AbandonedSum == sum)
 }
 
-// toldWithin is how long after a host registered its agent knows which VMs are its own.
-// Of others it gives no autostart back.
+// toldWithin is how long a newly registered agent needs to learn which VMs it owns. It restores the autostart only
+// of those.
 const toldWithin = 2 * time.Second
 
 // unprotect releases a VM that is no longer to be protected. Its record stays until a host reports
@@ -157,8 +155,8 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		info, listed := view.Inventory.Find(vm.ID)
 		// A transient VM loses nothing that it would have without Haven.
 		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
-		// An operator gives up one that only a restored copy knows, or whose definition is
-		// gone from all hosts with its user's last decision that it is not to run.
+		// An operator may drop the last definition of a VM that is known only from a restored ledger, or that its user
+		// stopped and no host lists.
 		gone := vm.Unclaimed() && vm.Phase == ledger.PhaseFreed || vm.Desired == ledger.DesiredStopped && !pr.listedAnywhere(vm)
 		kept = kept || why == UnprotectedOperator && gone
 		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
@@ -186,17 +184,16 @@ func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	})
 }
 
-// unread says whether the ledger lacks the facts of a definition: it is from a
-// version that read less.
+// unread reports whether a VM's facts were extracted by an older version, which read less of the definition.
 func unread(vm *ledger.VM) bool { return vm.Facts.Version < haven.FactsVersion }
 
 const (
-	// fetchesPerHost bounds the definitions asked of one host at once, and fetchesTotal of all:
-	// a master that meets thousands of new VMs has to go on leading meanwhile (P8).
+	// fetchesPerHost and fetchesTotal bound the concurrent requests for definitions, so that a master that finds
+	// thousands of new VMs stays responsive (P8).
 	fetchesPerHost = 4
 	fetchesTotal   = 256
-	// fetchAgain is how long a definition that did not come is not asked for, and
-	// readAgain one that an agent of an older version may read no better.
+	// fetchAgain is the delay before a failed fetch is repeated. readAgain applies to a definition that the ledger
+	// already has, because an older agent may return the same incomplete facts.
 	fetchAgain = 5 * time.Second
 	readAgain  = 50 * time.Second
 )
@@ -243,7 +240,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	enters, passenger := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:
-		return // its name and size are those of another definition
+		return // The name and size belong to another version of the definition.
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
 	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !sourceNews(s, vm, d) &&
@@ -258,7 +255,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	pr.protectVM(s, act.Record(d, passenger))
 }
 
-// Record is what puts a VM into the ledger whose definition was fetched.
+// Record returns the command that stores a fetched VM in the ledger.
 func (a FetchDefinition) Record(d Done, passenger bool) ledger.ProtectVM {
 	return ledger.ProtectVM{
 		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: passenger,

@@ -7,17 +7,16 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TakeOver asks an agent to take the start of a VM over from libvirt.
-// The VM is protected after that, never before: a host that dies in between must not
-// start the VM by itself at its next boot, when another one has it (P1).
+// TakeOver asks an agent to disable libvirt's autostart for a VM. The VM is protected only afterwards. Otherwise a
+// host that died in between would start it at its next boot, while it runs elsewhere (P1).
 type TakeOver struct {
 	Host haven.HostID
 	VM   haven.VMID
-	// Protect is what the ledger is to have then.
+	// Protect is the command to commit on success.
 	Protect ledger.ProtectVM
 }
 
-// Key of a request to take over a start.
+// Key allows one request per host and VM at a time.
 func (a TakeOver) Key() string { return "take-over/" + string(a.Host) + "/" + string(a.VM) }
 
 // protectVM puts a VM and its definition into the ledger. For a new VM, or one known only from a
@@ -40,17 +39,16 @@ func (pr *protector) takeOverDone(act TakeOver, d Done) {
 	pr.propose(act.Protect)
 }
 
-// Instruction is what a host is told about the VMs that it has defined.
+// Instruction is the master's answer about the VMs that are defined on a host.
 type Instruction struct {
-	// Protected are the protected ones: libvirt must not start them by
-	// itself.
+	// Protected lists the VMs that are in the ledger. libvirt must not autostart them.
 	Protected []haven.VMStanding `json:"protected,omitempty"`
-	// SetAside are definitions of VMs that run elsewhere now.
+	// SetAside lists the VMs that have moved elsewhere, whose local definitions are stale.
 	SetAside []haven.VMID `json:"set_aside,omitempty"`
 }
 
-// Instruct tells a registered host what to do with the VMs in its inventory. latest gives
-// what another host reported last.
+// Instruct returns the instruction for the VMs in a registered host's inventory. latest returns a host's last
+// reported inventory.
 func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest func(haven.HostID) haven.Inventory) Instruction {
 	var to Instruction
 	for i, info := range inv.VMs {
@@ -81,8 +79,8 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 	return to
 }
 
-// definedElsewhere says whether a host that does not run a VM has its definition. If none
-// has, its user undefined it, and wants it to be gone when it ends.
+// definedElsewhere reports whether a host other than the owner has a persistent definition of a VM. If no host has
+// one, the user has undefined the VM, and it should disappear when it stops.
 func definedElsewhere(s *ledger.State, vm *ledger.VM, latest func(haven.HostID) haven.Inventory) bool {
 	for id := range s.Hosts {
 		if info, listed := latest(id).Find(vm.ID); id != vm.Owner && listed && info.Persistent {

@@ -9,13 +9,12 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// restFor is how long a passenger's record outlasts its migration, with all hosts listening.
-// By then its host knows that the autostart is its own to give back, the others that it is
-// not theirs (P1), and whoever waited has seen the result.
+// restFor is how long a tracked VM's record is kept after its migration, while all hosts report. By then its host
+// has learnt that it must restore the autostart, the other hosts that they must not (P1), and a waiting command
+// has seen the result.
 const restFor = 15 * time.Second
 
-// WhyNoPassenger says why planned work cannot take along a VM that the ledger does not have,
-// or nothing.
+// WhyNoPassenger returns why an unprotected VM cannot be tracked and migrated for planned work, or "".
 func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":
@@ -30,13 +29,12 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	return ""
 }
 
-// isEmptied says whether an operator wants no VM to run on a host, protected or not.
+// isEmptied reports whether a host's maintenance applies to unprotected VMs too.
 func isEmptied(h *ledger.Host) bool {
 	return h != nil && h.Maintenance != nil && h.Maintenance.Passengers
 }
 
-// shouldRecord reports whether a VM that the ledger lacks is to be recorded, and whether only as a
-// passenger.
+// shouldRecord reports whether to add a VM to the ledger, and whether it is only tracked rather than protected.
 func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
@@ -44,8 +42,8 @@ func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven
 	return isEmptied(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
 }
 
-// stepPassengers advances the passengers: unprotected VMs that are in the ledger only for planned
-// work.
+// stepPassengers advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned
+// work, such as draining a host. The ledger marks them as Passenger.
 func (pr *protector) stepPassengers(s *ledger.State) {
 	rested, lingers := pr.idleSince, pr.nextReminder
 	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
@@ -65,21 +63,21 @@ func (pr *protector) stepPassengers(s *ledger.State) {
 	}
 }
 
-// awaitsHistory reports whether a passenger's new host is still trying to restore its snapshot metadata,
-// which ends with its record.
+// awaitsHistory reports whether a tracked VM's new host is still restoring its snapshot metadata, which is deleted
+// with the record.
 func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
 	const patience = 5 * time.Minute
 	return len(vm.History.Data) > 0 && vm.History.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
-// A passenger's autostart that waits is reported after lingerFor, and then every lingerAgain.
+// If a tracked VM's autostart stays disabled, that is reported after lingerFor, and then every lingerAgain.
 const (
 	lingerFor   = 10 * time.Minute
 	lingerAgain = 24 * time.Hour
 )
 
-// remindAutostart raises an alarm for a passenger whose record does not end. Time alone must not
-// end it, because another host may still have its definition (P1).
+// remindAutostart raises an alarm for a tracked VM whose record cannot be removed. A timeout must not remove it,
+// because another host may still have the VM's definition (P1).
 func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Time) {
 	if due.IsZero() {
 		due = pr.now.Add(lingerFor)
@@ -94,7 +92,7 @@ func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Ti
 	})
 }
 
-// whyRecordStays explains what keeps the record of a passenger that is not migrating.
+// whyRecordStays describes what the removal of a tracked VM's record waits for, if the VM is not migrating.
 func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	switch errand := pr.hasPlannedWork(s, vm); {
 	case errand && vm.Move != nil:
@@ -109,8 +107,8 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	return "for all hosts to report, and none but its own to have it"
 }
 
-// findPassenger finds out what became of a passenger that lost its owner. No order will end its
-// migration, so the target's report does.
+// findPassenger locates a tracked VM that has lost its owner. Such a VM gets no start order, so the target's
+// report must end its migration.
 func (pr *protector) findPassenger(s *ledger.State, vm *ledger.VM) {
 	if vm.Moving() == nil {
 		pr.locations.followManualStart(s, vm)
@@ -119,8 +117,8 @@ func (pr *protector) findPassenger(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// neverArrived says whether what a host has of a passenger is left of a migration whose source
-// died, and is back. No start elsewhere will make that definition stale.
+// neverArrived reports whether a host's definition of a tracked VM was left by a migration whose source died and
+// has come back. No restart elsewhere will mark that definition as stale.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	if !vm.Passenger || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
 		return false
@@ -129,9 +127,8 @@ func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.Boots(h.ID, h.Boot)
 }
 
-// hasPlannedWork reports whether planned work still involves a passenger. One that is shut down
-// stays for the whole maintenance, because a host that reboots while it restores an autostart
-// setting loses it.
+// hasPlannedWork reports whether planned work still involves a tracked VM. A VM that is shut down stays tracked
+// for the whole maintenance, because a host that reboots while it restores an autostart setting loses it.
 func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	returns := false
 	if vm.Left != nil {
@@ -141,8 +138,8 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 
-// allKnow reports whether every host can learn who owns a passenger, and the host that it left has
-// set its definition aside. A host that is down restores no autostart in its next boot.
+// allKnow reports whether every host can learn who owns a tracked VM, and the host that it left has set its
+// definition aside. A host that is down restores no autostart in its next boot.
 func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
@@ -158,7 +155,7 @@ func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 	})
 }
 
-// releaseIfIdle removes a passenger's record when nothing has needed it for a while.
+// releaseIfIdle removes a tracked VM's record once nothing has needed it for restFor.
 func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Time) {
 	if since.IsZero() {
 		since = pr.now
@@ -168,7 +165,7 @@ func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Ti
 	}
 }
 
-// promoted reports whether a passenger has been chosen for protection.
+// promoted reports whether a tracked VM has been selected for protection.
 func (pr *protector) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return vm.Passenger && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
 }

@@ -17,7 +17,7 @@ type remediator struct {
 	locations *vmLocator
 	placement *placer
 
-	attempts map[haven.VMID]remedyAttempts // of the remedies in progress
+	attempts map[haven.VMID]remedyAttempts // of the remediations in progress
 }
 
 func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *remediator {
@@ -35,26 +35,26 @@ type Remediate struct {
 	Boot  haven.BootID
 	VM    haven.VMID
 	Epoch haven.Epoch
-	N     int // of the remedy in the ledger
+	N     int // the remediation's number in the ledger
 	Do    ledger.Treatment
 }
 
-// Key of a remediation: one VM has one at a time.
+// Key allows one remediation per VM at a time.
 func (a Remediate) Key() string { return "treat/" + string(a.VM) }
 
-// Bounds of treatments.
+// Limits of remediations.
 const (
-	treatEvery = 5 * time.Second // a question that was not answered is asked again
-	treatTries = 6               // and then given up
-	// treatmentsPerHour is how often in an hour a VM is reset or stopped for one trouble.
+	treatEvery = 5 * time.Second // delay before an unanswered request is repeated
+	treatTries = 6               // requests before a resume or reset is given up
+	// treatmentsPerHour bounds the resets or stops of one VM for the same reason.
 	treatmentsPerHour = 3
-	// ioErrorPatience is how long a VM is paused on an I/O error before it is stopped to
-	// be started elsewhere: a short outage is over by then.
+	// ioErrorPatience is how long a VM stays paused on an I/O error before it is stopped for a restart elsewhere. A
+	// brief outage ends within that time.
 	ioErrorPatience = 10 * time.Second
 )
 
-// resumeDelays are the pauses before the first, second … resume within an hour: a
-// disk that is full fails the VM again at once.
+// resumeDelays are the delays before successive resumes within an hour. They grow, because a full disk pauses the
+// VM again at once.
 var resumeDelays = [...]time.Duration{0, 10 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute}
 
 // diagnose returns the hold for a VM that is on its owner but not working, if any. A VM that its
@@ -107,7 +107,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(vm, info)
 	r, treated := vm.Treated()
 	if info.Standing() == haven.StandingUnknown && (!treated || r.Do != ledger.TreatStop) {
-		return // Its process is there, and its state is not reported: that ends nothing (P5).
+		return // The process exists but its state is unknown, so holds and remediations stay as they are (P5).
 	}
 	if treated {
 		rm.continueRemedy(vm, r, hold)
@@ -162,11 +162,10 @@ func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	return rm.placement.spareMemory(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.whyNoHost(s, vm, rm.placement.othersFor(s, vm)) == ""
 }
 
-// remedyFor returns the remedy that a VM's policy has for a hold reason, or nothing if the VM is
-// only held.
+// remedyFor returns the remediation that a VM's policy sets for a hold reason, or "" if the VM is only held.
 func remedyFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	if reason != haven.HoldIOError && reason != haven.HoldGuestHung {
-		return "" // Most VMs are well, and there are many: their policies need not be merged.
+		return "" // Avoid merging the policies of the many healthy VMs.
 	}
 	switch p := s.PolicyOf(vm); {
 	case reason == haven.HoldIOError && p.IOError == haven.IOErrorResume:
@@ -182,8 +181,8 @@ func remedyFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	return ""
 }
 
-// recentRemedies counts the remedies for one hold reason in the last hour, by the masters'
-// timestamps, and returns when the last one ended.
+// recentRemedies counts the remediations for one hold reason in the last hour, by the masters' timestamps, and
+// returns when the last one ended.
 func (rm *remediator) recentRemedies(vm *ledger.VM, reason string) (n int, last time.Time) {
 	for _, r := range vm.Remedies {
 		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
@@ -193,7 +192,7 @@ func (rm *remediator) recentRemedies(vm *ledger.VM, reason string) (n int, last 
 	return n, last
 }
 
-// delay returns how long to wait before the next remedy.
+// delay returns how long to wait before the next remediation.
 func (rm *remediator) delay(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
 	switch {
 	case do == ledger.TreatResume:
@@ -205,10 +204,10 @@ func (rm *remediator) delay(vm *ledger.VM, do ledger.Treatment, n int, last time
 		return ioErrorPatience - rm.now.Sub(vm.Hold.Since)
 	case vm.Hold.Reason == haven.HoldGuestHung && n == 0:
 		return 0
-	case vm.Hold.Reason == haven.HoldGuestHung: // A report that is on its way is older than the last reset.
+	case vm.Hold.Reason == haven.HoldGuestHung: // A report in transit may predate the last reset.
 		return treatEvery - rm.now.Sub(last)
 	}
-	return time.Second // the hold comes first
+	return time.Second // Wait until the hold is committed.
 }
 
 // readsDisks reports whether the owner can read a VM's disks now, and asks it if it has not
@@ -236,7 +235,7 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	return some
 }
 
-// continueRemedy advances a remedy that is in the ledger, whichever master began it.
+// continueRemedy advances a remediation that is in the ledger, whichever master began it.
 func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
 	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
 	try := rm.attempts[vm.ID]
@@ -250,7 +249,7 @@ func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.
 	case hold.Reason == "" && r.Do != ledger.TreatStop:
 		rm.endRemedy(vm, r, false, "it is running again")
 		return
-	case try.times >= treatTries && r.Do != ledger.TreatStop: // what may be half stopped is asked for ever
+	case try.times >= treatTries && r.Do != ledger.TreatStop: // A stop may be half done, so it is never given up.
 		rm.endRemedy(vm, r, true, "its host does not answer")
 		return
 	case try.times > 0 && rm.now.Sub(try.at) < treatEvery:
@@ -262,7 +261,7 @@ func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.
 	rm.begin(act)
 }
 
-// remedyAttempts counts how often the owner was asked to carry out a remedy.
+// remedyAttempts counts the requests to the owner for remediation number n.
 type remedyAttempts struct {
 	n, times int
 	at       time.Time
@@ -275,8 +274,8 @@ func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, det
 	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Do), failed, detail)})
 }
 
-// remedyDone handles the result of a remedy. A stopped VM is freed only when its host has proved it
-// gone (P1).
+// remedyDone handles the result of a remediation. A stopped VM is freed only when its host has confirmed that it
+// is gone (P1).
 func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil {
@@ -285,7 +284,7 @@ func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
 	r, under := vm.Treated()
 	switch {
 	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
-	case d.Err != nil && !d.Refused: // It is asked again: the ledger says so still.
+	case d.Err != nil && !d.Refused: // The remediation stays in the ledger, so the request is repeated.
 	case d.Err != nil:
 		rm.endRemedy(vm, r, true, plain.Error(d.Err))
 	case act.Do != ledger.TreatStop:

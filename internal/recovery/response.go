@@ -37,11 +37,11 @@ func newResponder(sc *stepContext, inventories *inventoryCache, locations *vmLoc
 
 // The responses that an incident may carry. Each is off unless it is configured.
 const (
-	ResponseIsolation   = "isolation"    // the host stops its own VMs, and says so on a store
+	ResponseIsolation   = "isolation"    // the host stops its own VMs, and reports that in its heartbeat
 	ResponseStorageLost = "storage-lost" // the master asks the host to stop them
 )
 
-// Stop asks a host's agent to end a VM and to prove that it is gone.
+// Stop asks a host's agent to stop a VM and to confirm that it is gone.
 type Stop struct {
 	Host  haven.HostID
 	Boot  haven.BootID
@@ -49,7 +49,7 @@ type Stop struct {
 	Epoch haven.Epoch
 }
 
-// Key of a stop: one VM is stopped once at a time.
+// Key allows one stop per host and VM at a time.
 func (a Stop) Key() string { return "stop/" + string(a.Host) + "/" + string(a.VM) }
 
 // Bounds of stopping VMs on one host.
@@ -69,14 +69,13 @@ func (rp *responder) respond(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	}
 }
 
-// boundTo says whether Haven would not start a VM on any other host. Then it is not
-// stopped so that it can be started there.
+// boundTo reports whether a policy rules out a restart on another host, so that stopping the VM would be
+// pointless.
 func boundTo(owner haven.HostID, policy haven.Policy) bool {
 	return policy.Priority == haven.PriorityOff || len(policy.AllowedHosts) == 1 && policy.AllowedHosts[0] == owner
 }
 
-// onIsolation is what a VM's policy says for an isolated host; nothing leaves it to the
-// host's configuration.
+// onIsolation returns what to do with a VM when its host is isolated. "" means that the host's setting applies.
 func onIsolation(owner haven.HostID, policy haven.Policy) haven.IsolationPolicy {
 	if policy.Isolation == "" && boundTo(owner, policy) {
 		return haven.IsolationLeave
@@ -178,7 +177,7 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 		}
 		return
 	}
-	// Those that were asked to stop keep the room that was found for them.
+	// VMs that are already being stopped come first, so that they keep their room on other hosts.
 	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.stopRequests(y), rp.stopRequests(x)) })
 	left, others := rp.placement.spareMemory(s, h.ID), rp.placement.others(s, h)
 	for _, vm := range vms {

@@ -51,8 +51,8 @@ type queued struct {
 	said presence
 }
 
-// planAtOnce is how many VMs are planned together: those of dozens of hosts. After a power
-// cut of a large room a plan for all would take seconds, and a few of them are started by it.
+// planAtOnce is the size of a planning batch, enough for the VMs of dozens of hosts. After a large power cut,
+// planning all VMs would take seconds, and only a few could start at once anyway.
 const planAtOnce = 1024
 
 // step finds hosts for the freed VMs and orders their starts.
@@ -69,8 +69,8 @@ func (rs *restarter) step(s *ledger.State) {
 		rs.wake(200 * time.Millisecond)
 		return
 	}
-	// Those behind have their turn when nobody before them can be started. Who only waits for a
-	// busy host is planned again with them, and so keeps its room.
+	// A later batch is planned only if no VM of the earlier ones got a host. VMs that only wait for a busy host are
+	// included again, so that they keep their room.
 	var head, waiting []queued
 	for taken := false; len(queue) > 0 && !taken && len(waiting) < planAtOnce; {
 		head, queue = headOf(s, queue, planAtOnce)
@@ -78,8 +78,8 @@ func (rs *restarter) step(s *ledger.State) {
 	}
 }
 
-// headOf takes the first n of a queue, by priority, and all that are strictly kept together
-// with one of them: a host must have room for such a group as a whole.
+// headOf splits off the n VMs with the highest priority, plus all members of their strict affinity groups, because
+// a host must have room for a whole group.
 func headOf(s *ledger.State, queue []queued, n int) (head, rest []queued) {
 	if len(queue) <= n {
 		return queue, nil
@@ -106,7 +106,7 @@ func headOf(s *ledger.State, queue []queued, n int) (head, rest []queued) {
 	}
 }
 
-// keptTogether are the groups of a VM whose members must be on one host.
+// keptTogether returns a VM's strict affinity groups.
 func keptTogether(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
 	return slices.DeleteFunc(groupsOf(s, vm), func(g vmrestart.PlanGroup) bool { return g.Apart || !g.Strict })
 }
@@ -205,8 +205,8 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	case rs.inventories.surveyHosts(s).hold.Reason != "":
 		hold = rs.inventories.surveyHosts(s).hold
 	case s.Kept(vm):
-		// An operator who powers a host off on purpose does not ask for its VMs to
-		// be started elsewhere; he says so when he does.
+		// Powering off a host in maintenance is not a request to restart its VMs elsewhere. The operator must ask for
+		// that.
 		hold = maintenance(s.Hosts[vm.Freed.Host])
 	default:
 		if hold = rs.contradictionHold(s, vm); hold.Reason == "" {
@@ -226,7 +226,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		return false
 	}
 	if left := rs.pause(vm, next); left > 0 {
-		if vm.Freed.By == ledger.FreedByGone { // No start failed, so nothing says yet why it waits.
+		if vm.Freed.By == ledger.FreedByGone { // No start has failed, so no hold explains the wait yet.
 			rs.holdVM(vm, haven.Hold{Reason: haven.HoldStartFailed, Detail: fmt.Sprintf("it stopped unexpectedly again (%s), and restarts after %s", vm.Freed.Detail, plain.Duration(next.pause))})
 		}
 		rs.await(Timer{Kind: TimerStartRetry, VM: vm.Name}, left)

@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Condition is something that a VM meets or not, and that others wait for.
+// Condition is a readiness condition of one VM, which another VM's start_after policy waits for.
 type Condition struct {
 	VM    haven.VMID
 	Ready haven.Readiness // running, guest-agent or tcp:PORT
@@ -18,10 +18,9 @@ type Condition struct {
 // MaxAwaited is how many conditions one host is asked about.
 const MaxAwaited = 256
 
-// Awaited lists, for each host, what its agent is to find out: the conditions that
-// VMs wait for which have no host, or whose host has an open incident and which may
-// soon have none. In quiet times that is nothing. How long a VM has run tells a delay,
-// and is asked of each VM that is waited for.
+// Awaited returns the conditions that each host's agent should monitor: the dependencies of VMs that have no host,
+// or whose host has an open incident. Normally there are none. ReadyRunning is included for every dependency,
+// because delays count from its start.
 func Awaited(s *ledger.State) map[haven.HostID][]Condition {
 	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {

@@ -12,8 +12,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// sendEvery is how often an order that is out is sent, which also asks how it
-// stands.
+// sendEvery is the interval at which a pending order is sent again. The answer carries its status.
 const sendEvery = time.Second
 
 // order commits the order that gives a VM to a host.
@@ -59,7 +58,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 		rs.holdVM(vm, haven.Hold{})
 	}
 	if h.State != o.TargetState {
-		return // nobody is there who could take it
+		return // The agent has lost the state to which the order is addressed.
 	}
 	if last, ok := rs.lastSent[o.ID]; ok && rs.now.Sub(last) < sendEvery {
 		rs.wake(sendEvery - rs.now.Sub(last))
@@ -115,7 +114,7 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 		return false
 	}
 	rs.wake(time.Millisecond)
-	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // each 2 s the same is no news
+	if n := len(vm.Attempts); !r.Locked || n == 0 || !vm.Attempts[n-1].Locked { // Report only the first of repeated lock failures.
 		rs.notice(Notice{Kind: "vm-" + string(r.Status), Alarm: r.Status != haven.OrderStarted, Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(r.Epoch), Text: plain.Start(vm.Name, h.ID, r)})
 	}
 	return true
@@ -138,8 +137,7 @@ func (rs *restarter) pruneOrders() {
 func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, generation uint64) string {
 	switch {
 	case h.State != o.TargetState:
-		// Nobody knows what the agent that had the order began, and a start that
-		// waits in libvirt shows nowhere.
+		// The record of what the agent began is lost, and a start that is queued in libvirt is not visible.
 		return "whose agent has since lost its data directory. Start the VM there by hand, or reboot that host"
 	case !view.Connected:
 		return "which does not answer. Haven waits until that host answers or is confirmed off"
@@ -148,7 +146,7 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 	case o.Status == haven.OrderNone:
 		return "which has not accepted the order"
 	case o.Term.Generation < generation:
-		// It is no longer valid, so its target does not try again, which alone would tell.
+		// Only a retry would reveal the outcome, and the target does not retry an order of an old generation.
 		return "which does not know the outcome of a start from before the ledger was restored. Reboot that host or, if the VM runs nowhere, start it there by hand"
 	case o.Status == haven.OrderUnknown:
 		return "which does not know the outcome: " + o.Detail

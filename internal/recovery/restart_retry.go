@@ -9,9 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// RetryDelays are the pauses after the first, second … start that failed. The first
-// retry is at once, and each is on another host first. When the one after the last
-// pause fails as well, the VM needs an operator.
+// RetryDelays returns the delays after successive failed starts. The first retry is immediate, and each prefers
+// another host. If the last retry fails too, the VM needs an operator.
 func RetryDelays() []time.Duration {
 	return []time.Duration{0, 15 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute, 15 * time.Minute}
 }
@@ -19,8 +18,8 @@ func RetryDelays() []time.Duration {
 // LockRetry is the pause after a start that met a lock on the VM's disks.
 const LockRetry = 2 * time.Second
 
-// releaseWait is how long a start waits for the release of its dead host's locks. A start that meets a
-// lock costs LockRetry, but the lock may also have stopped unexpectedly.
+// releaseWait is how long a start waits for the release of its dead host's locks. A start that meets a lock costs
+// LockRetry, but the lock may also be gone already.
 const releaseWait = 3 * time.Second
 
 // waitsForRelease reports whether a VM's first start waits for the release of its dead host's locks.
@@ -33,11 +32,11 @@ func (rs *restarter) waitsForRelease(vm *ledger.VM) bool {
 	return true
 }
 
-// maxRefusalPause bounds the pause after a refusal. It is short, because nothing was
-// begun; it grows, because each refusal is two entries in the log.
+// maxRefusalPause bounds the delay after a host refused an order. The delay is short because nothing was started,
+// and grows because each refusal adds two log entries.
 const maxRefusalPause = 30 * time.Second
 
-// refusalPause is the pause after so many refusals in a row.
+// refusalPause returns the delay after n consecutive refusals.
 func refusalPause(n int) time.Duration {
 	if n == 0 {
 		return 0
@@ -45,17 +44,17 @@ func refusalPause(n int) time.Duration {
 	return min(maxRefusalPause, time.Second<<min(n-1, 5))
 }
 
-// nextTry is what follows from the attempts to start a VM.
+// nextTry describes the next attempt to start a VM.
 type nextTry struct {
-	pause time.Duration // after it lost its owner
-	// inPlace says that it is started where it was.
+	pause time.Duration // counted from when the VM was freed
+	// inPlace is set if the VM should restart on the same host.
 	inPlace bool
-	// spent says why it is not started any more.
+	// spent is set to the reason if no attempts are left.
 	spent string
 }
 
-// nextTryOf reads from the ledger alone when and how a VM that lost its owner is
-// started again; restarts is how often in an hour in place.
+// nextTryOf decides, from the ledger alone, when and where a freed VM is started again. restarts is the number of
+// restarts per hour that are allowed on the same host.
 func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	failed, ended, refused := 0, 0, 0
 	var last ledger.Attempt
@@ -81,7 +80,7 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 		return nextTry{pause: refusalPause(refused)}
 	case ledger.FreedByGone, ledger.FreedByFailure, ledger.FreedByRemedy:
 	default:
-		return nextTry{} // it did not fail
+		return nextTry{} // The VM itself did not fail.
 	}
 	if last.Locked && !last.Counts() {
 		return nextTry{pause: LockRetry}

@@ -24,7 +24,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 		w := rs.waveVM(s, vm)
 		queue, after = append(queue, w), after || len(w.After) > 0
 	}
-	if after { // else nobody asks for the others
+	if after { // The other VMs matter only as dependencies.
 		for _, vm := range s.VMs {
 			if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) {
 				rest = append(rest, rs.waveVM(s, vm))
@@ -33,14 +33,14 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	}
 	turns := vmrestart.Waves(rs.now, append(queue, rest...))
 	for _, w := range queue {
-		if w.Phase == vmrestart.WaveAbsent { // it has a turn all the same, to be held
+		if w.Phase == vmrestart.WaveAbsent { // It still needs a turn, in which it gets its hold.
 			turns = append(turns, vmrestart.Turn{VM: w.ID, Priority: w.Priority, Start: true})
 		}
 	}
 	return turns
 }
 
-// waveVM describes a VM for those that wait for it.
+// waveVM describes a VM for the computation of the start order.
 func (rs *restarter) waveVM(s *ledger.State, vm *ledger.VM) vmrestart.WaveVM {
 	policy := s.PolicyOf(vm)
 	w := vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Queued: vm.Queued, Phase: vmrestart.WaveStarting}
@@ -85,14 +85,13 @@ func (rs *restarter) isRunning(s *ledger.State, vm *ledger.VM) bool {
 	if info, listed := view.Inventory.Find(vm.ID); listed && info.State.Present() {
 		return info.State == haven.VMRunning || info.State == haven.VMMigrating
 	}
-	// The report may be older than its start; but one that was there and is not any
-	// more has ended.
+	// The report may predate the VM's start. But if the VM was seen there since it started, it has stopped.
 	return !rs.inventories.lastAtOwner(vm.ID).After(rs.inventories.phaseSince(vm.ID))
 }
 
 // readiness fills in since when a running VM has met each condition.
 func (rs *restarter) readiness(vm *ledger.VM, w *vmrestart.WaveVM) {
-	// One that Haven did not start has run for long, unless its host says otherwise.
+	// A VM that Haven did not start counts as long running, unless its host reports a start time.
 	w.Running = time.Unix(0, 0)
 	if o := vm.Order; o != nil && o.Epoch == vm.Epoch && o.Status == haven.OrderStarted {
 		w.Running = o.ReportedAt

@@ -25,7 +25,7 @@ type stepContext struct {
 
 	// These last from step to step.
 	firstStep     time.Time
-	inFlight      map[string]time.Time // when each unfinished act began, by its key
+	inFlight      map[string]time.Time // when each unfinished action began, by its key
 	healthySince  map[haven.HostID]time.Time
 	holdRefreshed map[haven.VMID]time.Time // when the detail of a VM's hold was last written
 }

@@ -1,5 +1,5 @@
-// Package drill plays the failure of a host through, in memory: the real detector
-// judges the last real evidence with the host's words replaced by silence, and the
-// real recovery decides over a copy of the ledger. What they ask for is answered as
-// it was measured a moment ago. Nothing is commanded, committed or started.
+// Package drill simulates the failure of a host in memory. The real detector evaluates the latest real evidence,
+// with that host made silent, and the real recovery machine runs on a copy of the ledger. Their requests get
+// simulated answers, based on recent measurements. No power command is sent, nothing is committed and no VM is
+// started.
 package drill

@@ -15,21 +15,21 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Scene is what was there at the moment of the failure, and how long things take.
+// Scene holds the cluster's state at the moment of the simulated failure, and the durations to assume.
 type Scene struct {
-	Host haven.HostID // that fails
+	Host haven.HostID // the host that fails
 	Self haven.HostID // the master
 	Term haven.Term
-	// At is the moment by the detector's clock, Now the same moment as a time.
+	// At is the moment of the failure on the detector's clock, and Now the same moment on the wall clock.
 	At  time.Duration
 	Now time.Time
 
 	Detector detector.Config
-	Memory   detector.Snapshot // its state
-	Evidence detector.Input    // its last input
+	Memory   detector.Snapshot // the detector's state
+	Evidence detector.Input    // the detector's last input
 	Recovery recovery.Config
 	View     recovery.Input // the last input of recovery
-	// Ledger is a snapshot of it.
+	// Ledger is an encoded snapshot of the ledger.
 	Ledger []byte
 	// ClusterHolds and HostView convert the output of the detector to the input of recovery.
 	ClusterHolds func(now time.Time, out detector.Output) []haven.Hold
@@ -38,11 +38,11 @@ type Scene struct {
 	Neighbours []Neighbour // in the order in which they are asked
 	Devices    []Device
 	Storage    []Device // the devices of fencing.storage
-	// ProbeTimeout is how long a question to a silent host takes, ProbeAfterOff the same
-	// once a BMC reported off, and GossipDead how long gossip needs to call a host dead.
+	// ProbeTimeout is how long a probe of a silent host takes, and ProbeAfterOff the same once a BMC has reported off.
+	// GossipDead is how long gossip takes to declare a host dead.
 	ProbeTimeout, ProbeAfterOff, GossipDead time.Duration
-	// Fence is how long a power-off takes with its proof, Start a start of a VM, and
-	// Ask a question to another host.
+	// Fence is the duration of a confirmed power-off, Start that of a VM start, and Ask that of a request to another
+	// host.
 	Fence, Start, Ask time.Duration
 	// Unanswered is how long a proof waits for a device that does not answer, which might contradict it.
 	Unanswered time.Duration
@@ -54,15 +54,14 @@ type Scene struct {
 	Election time.Duration
 	// Locks are those that the host leaves behind.
 	Locks []Lock
-	// Examine finds out which disks a host can read; it may really ask. It returns how
-	// long that took.
+	// Examine returns which disks a host can read, and how long the check took. It may contact the real host.
 	Examine func(ctx context.Context, host haven.HostID, disks []string) ([]haven.Tri, time.Duration, error)
 }
 
-// Neighbour is a host that is asked about the one that fails.
+// Neighbour is a host that probes the failed host for the master.
 type Neighbour struct {
 	Host haven.HostID
-	Took time.Duration // its answer, beyond the probe itself
+	Took time.Duration // round-trip time, excluding the probe itself
 }
 
 // Device is a fence device of the host.
@@ -74,60 +73,60 @@ type Device struct {
 	Took    time.Duration
 	Trusted bool
 	Why     string
-	GUID    haven.Tri // whether it is the one that the ledger knows
+	GUID    haven.Tri // whether its GUID matches the ledger's
 }
 
-// provable says whether a power-off could be proved.
+// provable reports whether some fencing level could confirm a power-off: all its devices answer and are trusted.
 func (s *Scene) provable() bool {
 	return slices.ContainsFunc(s.Devices, func(b Device) bool {
 		return !slices.ContainsFunc(s.Devices, func(o Device) bool { return o.Level == b.Level && (!o.Answers || !o.Trusted) })
 	})
 }
 
-// Result is how it went.
+// Result is the outcome of a drill.
 type Result struct {
 	Steps []Step
-	// Held is what holds the recovery at the end; empty when it went through.
+	// Held describes what still blocks the recovery at the end. It is empty if the recovery completed.
 	Held []string
-	// Hold is what holds the incident, or keeps one from being opened.
+	// Hold is what blocks the incident, or prevents one from being opened.
 	Hold haven.Hold
-	// Proof is what frees the VMs, if anything does, and Proved when.
+	// Proof is the kind of proof that frees the VMs, if any, and Proved its time after the failure.
 	Proof  haven.ProofKind
 	Proved time.Duration
-	// HostOff means that the host is proved off in the end, and not only cut off from storage.
+	// HostOff is set if the host ends up confirmed off, and not merely cut off from its storage.
 	HostOff bool
 	VMs     []VM
-	// Took is how long after the failure the last VM that finds a host runs again, or
-	// when nothing went on any more.
+	// Took is the time from the failure until the last restarted VM runs or, if none is restarted, until the last
+	// progress.
 	Took time.Duration
 }
 
-// Step is one line of the incident.
+// Step is one entry of the incident's timeline.
 type Step struct {
 	After time.Duration // since the failure
 	Took  time.Duration // since the step before
 	What  string
 }
 
-// VM is what became of a VM of the host.
+// VM is the outcome for one VM of the failed host.
 type VM struct {
 	ID   haven.VMID
 	Name string
-	To   haven.HostID // empty: it waits
+	To   haven.HostID // empty if the VM was not restarted
 	Runs time.Duration
 	Hold haven.Hold
 }
 
-// Bounds of a play, in its own time.
+// Limits of a simulation, in simulated time.
 const (
 	pace    = 100 * time.Millisecond
 	longest = 3 * time.Minute
-	// quiet is how long nothing may change before a play is over. It is longer than any
-	// pause of a fence or a start that is worth waiting for.
+	// quiet ends a simulation in which nothing has changed for that long. It exceeds the retry delays of fencing and
+	// starts that are worth waiting for.
 	quiet = 45 * time.Second
 )
 
-// play is one failure under way.
+// play is the state of one running drill.
 type play struct {
 	s       Scene
 	cause   recovery.Cause
@@ -138,13 +137,13 @@ type play struct {
 	silence silence
 	due     []event
 	done    []recovery.Done
-	hosts   map[haven.HostID]recovery.HostView // those that live
+	hosts   map[haven.HostID]recovery.HostView // the surviving hosts
 	runs    map[haven.VMID]time.Duration
 	sent    map[haven.OrderID]bool
-	proved  time.Duration // when the host was proved dead; 0 before
+	proved  time.Duration // when the host was confirmed off; 0 until then
 	refused time.Duration // when the recovery last heard of a start that met a lock
-	changed time.Duration // when a command was last taken
-	wake    time.Duration // when the recovery wants to look again
+	changed time.Duration // when the ledger last accepted a command
+	wake    time.Duration // when the recovery's next step is due
 	last    concluded
 	braked  haven.Hold // what last kept the detector or the recovery from acting
 }
@@ -154,7 +153,7 @@ type event struct {
 	do func()
 }
 
-// Play plays the failure through. It ends with its context, and has then no result.
+// Play simulates the failure. It returns an error and no result if ctx ends first.
 func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	s.Devices = slices.Clone(s.Devices)
 	for i, b := range s.Devices {
@@ -189,7 +188,8 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	return p.result(), nil
 }
 
-// step lets everything happen that is due, and has detector and recovery decide.
+// step runs the events that are due, then the detector, and then the recovery if its input has changed or its
+// timer is due.
 func (p *play) step(ctx context.Context, after time.Duration) error {
 	now := p.s.Now.Add(after)
 	news := after >= p.wake
@@ -223,7 +223,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 	return p.decide(ctx, after, in)
 }
 
-// countDown is the count of the host's watchdog.
+// countDown adds the state of the host's watchdog to its view.
 func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostView, boot haven.BootID) {
 	switch {
 	case p.s.WatchdogDeadline == 0:
@@ -235,7 +235,7 @@ func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostVie
 	}
 }
 
-// decide steps the recovery until it wants nothing more at this moment.
+// decide steps the recovery until it makes no more progress at this instant.
 func (p *play) decide(ctx context.Context, after time.Duration, in recovery.Input) error {
 	for range 20 {
 		var out recovery.Output
@@ -260,8 +260,8 @@ func (p *play) decide(ctx context.Context, after time.Duration, in recovery.Inpu
 	return nil
 }
 
-// leadsOn reports whether a command does more than keep a record. A step looks at every VM of the
-// cluster, so none is spent on a record.
+// leadsOn reports whether a command does more than record history. A step examines every VM of the cluster, so
+// history alone does not trigger another.
 func leadsOn(c ledger.Command) bool {
 	switch c.(type) {
 	case ledger.RecordDecisions, ledger.NoteIncident:
@@ -279,7 +279,7 @@ func (p *play) noteProof(after time.Duration) {
 	})
 }
 
-// concluded is what of a judgement the recovery acts on.
+// concluded holds the parts of the detector's result on which the recovery acts.
 type concluded struct {
 	verdict haven.Verdict
 	hold    string
@@ -287,7 +287,7 @@ type concluded struct {
 	off     bool
 }
 
-// commit puts commands into the copy of the ledger, and says whether any was taken.
+// commit applies commands to the copy of the ledger, and reports whether any was accepted.
 func (p *play) commit(cmds []ledger.Command) (taken bool, err error) {
 	for _, c := range cmds {
 		data, err := ledger.Encode(c)
@@ -310,7 +310,7 @@ func (p *play) in(at time.Duration, do func()) {
 	slices.SortStableFunc(p.due, func(a, b event) int { return int(a.at - b.at) })
 }
 
-// end tells the recovery, some time after now, how an act ended.
+// end schedules the result of an action that begins at after and lasts for takes.
 func (p *play) end(after, takes time.Duration, d recovery.Done) {
 	d.Begun = p.s.Now.Add(after)
 	p.in(after+takes, func() { p.done = append(p.done, d) })
@@ -318,8 +318,7 @@ func (p *play) end(after, takes time.Duration, d recovery.Done) {
 
 var errNotDone = errors.New("not simulated in a drill")
 
-// act answers what the recovery wants done. What has nothing to do with the failure is
-// refused.
+// act simulates an action of the recovery. Actions that are unrelated to the failure return an error.
 func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	d := recovery.Done{Act: act}
 	takes := p.s.Ask
@@ -350,7 +349,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	case recovery.CheckDisks:
 		d.Readable, takes, d.Err = p.s.Examine(ctx, act.Host, act.Disks)
 	case recovery.SendOrder:
-		if repeated := p.send(after, act, &d); repeated { // Its answer is no news, and waits for the next step.
+		if repeated := p.send(after, act, &d); repeated { // An unchanged answer triggers no step.
 			d.Begun = p.s.Now.Add(after)
 			p.done = append(p.done, d)
 			return
@@ -361,8 +360,8 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	p.end(after, takes, d)
 }
 
-// send is an order that its host accepts, and carries out in the usual time. It fails
-// while the VM's disks are locked.
+// send simulates a start order, which the target accepts and completes in Scene.Start. The start fails while the
+// VM's disks are locked. It reports whether the order had been sent before.
 func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Done) (repeated bool) {
 	var o haven.Order
 	var info haven.VMInfo
@@ -395,7 +394,7 @@ func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Don
 	return false
 }
 
-// incident is that of the host that fails, the newest.
+// incident returns the failed host's newest incident, or nil.
 func (p *play) incident(s *ledger.State) (found *ledger.Incident) {
 	for _, in := range s.Incidents {
 		if in.Host == p.s.Host && (found == nil || in.OpenedAt.After(found.OpenedAt)) {
@@ -405,8 +404,8 @@ func (p *play) incident(s *ledger.State) (found *ledger.Incident) {
 	return found
 }
 
-// over says whether nothing more will come. What the devices could not prove once they
-// would not prove the next time.
+// over reports whether the simulation can make no more progress. Blocked fencing counts as final, because the
+// simulated devices would answer a retry in the same way.
 func (p *play) over(after time.Duration) bool {
 	closed, blocked := false, false
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -456,7 +455,7 @@ func (p *play) result() (r Result) {
 	return r
 }
 
-// steps are the lines of the incident since the failure.
+// steps adds the timeline entries since the failure to r, and returns the time of the last one.
 func (p *play) steps(in *ledger.Incident, r *Result) (last time.Duration) {
 	if in.SuspectedAt.After(p.s.Now) {
 		last = in.SuspectedAt.Sub(p.s.Now)

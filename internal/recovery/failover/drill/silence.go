@@ -9,25 +9,24 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// playedSessions is where the numbers of sessions with boards begin that are played:
-// beyond those of real ones.
+// playedSessions is added to the numbers of simulated BMC sessions, so that they differ from real ones.
 const playedSessions = 1 << 40
 
-// kept is how long answers are kept.
+// kept is how long probe results and power readings are retained.
 const kept = 30 * time.Second
 
-// silence is the evidence as it goes on after a host has fallen silent: the others are
-// heard and write as before, and the host is not.
+// silence generates the detector's input after the failure: the failed host is silent, while the others keep
+// reporting and writing heartbeats.
 type silence struct {
 	s     Scene
 	cause recovery.Cause
-	// probes and power are what was asked since, each known when it has ended.
+	// probes and power are the simulated results. The detector sees each from its Finished time on.
 	probes  []detector.Probe
 	power   []detector.PowerReading
 	session uint64
 }
 
-// at is the evidence a while after the failure.
+// at returns the detector's input at a given time after the failure.
 func (e *silence) at(after time.Duration) detector.Input {
 	now := e.s.At + after
 	in := e.s.Evidence
@@ -60,15 +59,15 @@ func (e *silence) at(after time.Duration) detector.Input {
 	return in
 }
 
-// writersBeside says whether anybody but the reader and the silent host writes beats.
+// writersBeside reports whether a host other than the reader and the failed host writes heartbeats.
 func (e *silence) writersBeside(reader haven.HostID) bool {
 	return slices.ContainsFunc(e.s.Evidence.Hosts, func(h detector.Host) bool {
 		return h.ID != reader && h.ID != e.s.Host && !h.Storeless && !h.Proved
 	})
 }
 
-// beats go on being read; those of a host that lives go on changing. What the silent
-// host read is heard no more.
+// beats advances the readings of one host's heartbeats, which keep changing only if live is set. It drops the
+// readings made by the failed host.
 func (e *silence) beats(all []detector.Beat, after time.Duration, live bool) []detector.Beat {
 	all = slices.DeleteFunc(slices.Clone(all), func(b detector.Beat) bool { return b.Reader == e.s.Host })
 	for i := range all {
@@ -92,7 +91,7 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 	if e.s.DisksIdle > 0 && after >= e.s.DisksIdle {
 		h.Disks = []detector.Disk{{Observer: e.s.Self, Active: haven.No, At: now, Span: after}}
 	}
-	// As an agent does, it keeps what is new enough to count.
+	// Drop old results, as a real agent does.
 	e.probes = slices.DeleteFunc(e.probes, func(p detector.Probe) bool { return now-p.Finished > kept })
 	e.power = slices.DeleteFunc(e.power, func(r detector.PowerReading) bool { return now-r.Finished > kept })
 	h.Probes, h.Power = slices.Clone(h.Probes), slices.Clone(h.Power)
@@ -109,8 +108,8 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 	return h
 }
 
-// answer gives the answers that a judgement asks for: none by the host itself, and what
-// its boards would say.
+// answer simulates the probes and power readings that the detector requests. All probes fail, and the fence
+// devices report the state that fits the cause.
 func (e *silence) answer(now time.Duration, j *detector.Judgement) {
 	limit := e.s.ProbeTimeout
 	if e.cause == recovery.PowerLost && len(e.power) > 0 && e.power[0].Finished <= now {

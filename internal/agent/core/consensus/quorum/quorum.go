@@ -87,7 +87,7 @@ type Own struct {
 	HasLeader  bool
 }
 
-// IsOtherMaster reports whether the agent that sent h leads another ledger than one's own.
+// IsOtherMaster reports whether the sender of h is the master of a different ledger than this agent's.
 func (o Own) IsOtherMaster(h peer.Hello) bool {
 	if h.Raft == nil { // an older version
 		return o.HasLeader && h.Master == h.Host && o.Generation > 0 && h.Generation > 0 && h.Generation != o.Generation
@@ -95,16 +95,16 @@ func (o Own) IsOtherMaster(h peer.Hello) bool {
 	return o.Bound && h.Raft.Leader && h.Raft.History != o.History
 }
 
-// MustJoin reports whether one's own log is to be given up for that of the agent that sent h.
-// Only a working master of the newest generation is joined. A higher generation in the same
-// history is a restored backup, which Raft replicates itself.
+// MustJoin reports whether this agent must discard its log and join the sender of h. Only a working master of the
+// newest generation is joined. A higher generation in the same history is a restored backup, which Raft replicates
+// itself.
 func (o Own) MustJoin(h peer.Hello) bool {
 	return o.IsOtherMaster(h) && h.Raft != nil && h.Raft.Ready && h.Generation > o.Generation && h.Generation >= o.Newest
 }
 
-// ToJoin returns the master, among those that answered, for which one's own log is to be given up.
-// An agent that still waits for its ledger stays with the master that it waits for, unless another
-// one is newer. Otherwise it would switch for ever between two masters of one generation.
+// ToJoin returns the master that this agent must join, if any. An agent that is still waiting for its ledger stays
+// with its master unless another one is newer. Otherwise it would keep switching between two masters of one
+// generation.
 func (o Own) ToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
 	if o.Generation == 0 {
 		if o.HasLeader {
