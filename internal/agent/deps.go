@@ -120,7 +120,7 @@ type Deps struct {
 	Local net.Listener `dep:"optional"`
 	// Applied is called after each log entry is applied to this agent's ledger, before anything acts
 	// on it, with one result for each command. It must not block.
-	Applied func(at ledger.Position, entry []byte, words []error) `dep:"optional"`
+	Applied func(at ledger.Position, entry []byte, results []error) `dep:"optional"`
 	// Asked is called when this agent starts to commit a log entry or, with a nil entry, to verify
 	// its leadership. The function that it returns gets the outcome. Neither may block.
 	Asked func(entry []byte) (answered func(consensus.Outcome)) `dep:"optional"`

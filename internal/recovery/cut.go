@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Cut has one device cut a host off from its storage, and verifies that.
+// Cut revokes a host's storage access through one fence device, and verifies the result.
 type Cut struct {
 	Incident haven.IncidentID
 	Host     haven.HostID
@@ -23,7 +23,7 @@ type Cut struct {
 	Again bool
 }
 
-// Key of a cut: devices run side by side, also with a Fence.
+// Key lets the devices of a host run concurrently with each other and with a Fence.
 func (a Cut) Key() string { return "cut/" + string(a.Host) + "/" + a.Device }
 
 const (
@@ -48,8 +48,7 @@ type cutter struct {
 type cutProgress struct {
 	n       int // of the cut that devices and readmission are about
 	devices map[string]*deviceProgress
-	// Until offLands an off command that was not confirmed may still take effect, and until
-	// onLands an on command.
+	// offLands and onLands are the times until which an unconfirmed off or on command may still take effect.
 	offLands, onLands time.Time
 	readmission       readmission
 	stop              backoff
@@ -86,7 +85,7 @@ func (ct *cutter) progress(h *ledger.Host) *cutProgress {
 	}
 	for name, d := range p.devices {
 		if d.target != ct.cfg.storageTarget(h.ID, name) {
-			d.verified = time.Time{} // It says nothing about the disks that the device covers now (P1).
+			d.verified = time.Time{} // The verification does not apply to the disks that the device covers now (P1).
 		}
 	}
 	return p

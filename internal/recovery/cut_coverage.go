@@ -37,7 +37,8 @@ func (c *Config) storageTarget(host haven.HostID, name string) string {
 	return ""
 }
 
-// cutTimeout is how long after its caller gave up a command to a host's devices is expected.
+// cutTimeout returns the longest timeout of a host's storage devices. An abandoned command may take effect for
+// that long.
 func (c *Config) cutTimeout(host haven.HostID) (longest time.Duration) {
 	for _, d := range c.Storage[host] {
 		longest = max(longest, d.Timeout)
@@ -73,8 +74,8 @@ func (c *Config) mayCover(host haven.HostID, device string, vm *ledger.VM) bool 
 	return i < 0 || slices.ContainsFunc(c.WriteTargets(vm), c.Storage[host][i].Covers.Includes)
 }
 
-// fenceable returns the devices on which a proof for a VM would rest, or why there is none if the
-// devices for which off is true have cut its host off.
+// fenceable returns the devices that together fence a VM, or why the VM is not fenced. off reports whether a
+// device has cut the VM's host off.
 func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (devices []string, why string) {
 	if why := vm.NotFenceable(); why != "" {
 		return nil, why

@@ -24,7 +24,7 @@ type Readmit struct {
 	Dead bool
 }
 
-// Key of a readmission.
+// Key allows one readmission per host at a time.
 func (a Readmit) Key() string { return "readmit/" + string(a.Host) }
 
 // readmitDeadAfter is how long a host that is confirmed off stays cut off. A wrong proof shows within
@@ -73,8 +73,9 @@ func (ct *cutter) cutInFlight(h *ledger.Host) bool {
 	})
 }
 
-// mayReturn reports whether a host is back, or is confirmed off and should find its storage when it
-// boots. One that a level has cut off may still run all its VMs.
+// mayReturn reports whether a host's access may be restored: it is back, or it is confirmed off and will need its
+// storage at boot. A proof by a storage device in a fencing level does not count, because that host may still run
+// all its VMs.
 func (ct *cutter) mayReturn(h *ledger.Host) bool {
 	view := ct.in.Hosts[h.ID]
 	if !h.Over() {

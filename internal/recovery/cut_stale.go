@@ -11,29 +11,30 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// StopStale has a host destroy its stale copies, and confirm that no write of them is left.
+// StopStale asks a host to destroy its stale copies, and to confirm that they have no pending writes. A stale copy
+// is the QEMU process of a VM that a storage cut has freed for a restart elsewhere.
 type StopStale struct {
 	Host   haven.HostID
 	Boot   haven.BootID
 	Copies []ledger.FencedVM
 }
 
-// Key of a request to stop stale copies.
+// Key allows one request per host at a time.
 func (a StopStale) Key() string { return "stop-stale/" + string(a.Host) }
 
 // stopAlarmAfter is how many requests may fail before an operator is notified. The first often
 // meets a host whose libvirt is still waking up.
 const stopAlarmAfter = 3
 
-// maskStaleCopies shows stale copies as shut off to the other parts. They cannot write, so they are
-// no duplicates, and must never be taken for the VM.
+// maskStaleCopies changes the input so that stale copies appear shut off. They cannot write, so they are not
+// duplicates, and must never be mistaken for the VM itself.
 func (ct *cutter) maskStaleCopies(s *ledger.State) {
 	own := false
 	for _, id := range ct.hostIDs {
 		h := s.Hosts[id]
 		n := len(h.StaleCopies)
 		if h.Cut != nil {
-			n++ // stands for copies that a restored ledger has forgotten
+			n++ // Account for copies that a restored ledger does not list.
 		}
 		if n != ct.stale[id] {
 			if n < ct.stale[id] {
@@ -94,8 +95,8 @@ func (ct *cutter) stopStaleDone(s *ledger.State, act StopStale, d Done) {
 	}
 }
 
-// fencedOn reports whether whatever a host has of a VM is a stale copy. A later boot, whose agent
-// has not registered, may have unfenced itself: a VM that its heartbeats list is no stale copy.
+// fencedOn reports whether any process of a VM on a host must be a stale copy. That is not so if the heartbeats of
+// a later, unregistered boot list the VM, because that boot may have restored its own storage access.
 func (ic *inventoryCache) fencedOn(h *ledger.Host, id haven.VMID) bool {
 	if !h.HasStaleCopy(id) {
 		return false

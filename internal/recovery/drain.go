@@ -11,7 +11,7 @@ import (
 
 // DrainMove is what a drain would do with one VM. Without To or Obstacle, the VM is shut down.
 type DrainMove struct {
-	VM       *ledger.VM // a passenger if it is not protected
+	VM       *ledger.VM // Passenger is set if the VM is not protected
 	To       haven.HostID
 	Obstacle string
 	// Stoppable is set if Haven could shut the VM down instead.

@@ -15,7 +15,7 @@ import (
 type fencer struct {
 	*stepContext
 
-	// These keep the results of acts until the ledger has them.
+	// These keep the results of actions until the ledger has them.
 	attemptEnds map[haven.IncidentID]ledger.EndFence
 	proofs      map[haven.IncidentID]ledger.ProveDead
 	powerOnEnds map[haven.IncidentID]ledger.EndOn
@@ -47,7 +47,7 @@ func awaitingProof(reason, why string, view HostView) haven.Hold {
 	return haven.Hold{Reason: reason, Watchdog: watchdog, Detail: why + "; " + watchdog}
 }
 
-// provedFirst is how an attempt ends whose host was confirmed off otherwise.
+// provedFirst is the detail of an attempt that ends because another proof came first.
 const provedFirst = "it was confirmed off in another way"
 
 // backoff counts failed attempts, and holds the last error and the time of the next attempt.
@@ -172,7 +172,7 @@ func (fc *fencer) history(s *ledger.State, of haven.HostID) []fencing.FenceRecor
 	for _, f := range s.Fences {
 		add(fencing.FenceRecord{Host: f.Host, Incident: f.Incident, At: f.At})
 	}
-	for _, c := range fc.out.Commands { // decided a moment ago
+	for _, c := range fc.out.Commands { // Include those proposed in this step.
 		if b, ok := c.(ledger.BeginFence); ok {
 			add(fencing.FenceRecord{Host: s.Incidents[b.ID].Host, Incident: b.ID, At: b.Attempt.BegunAt})
 		}
@@ -287,7 +287,7 @@ func (fc *fencer) pruneAttempts(s *ledger.State) {
 	}
 }
 
-// proves says whether a fence brought a proof about the boot of an incident.
+// proves reports whether the result of a Fence has a proof for the incident's host and boot.
 func proves(in *ledger.Incident, d Done) bool {
 	return d.Proof != nil && d.Proof.Boot == in.Boot && d.Proof.Host == in.Host
 }

@@ -8,8 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Bounds of what is recorded of one host: a host that changes its face all the
-// time must not fill the log of the whole cluster.
+// The rate limit on recording one host's verdicts. A flapping host must not fill the log of the whole cluster.
 const (
 	decisionsPer    = 8
 	decisionsWindow = 5 * time.Minute
@@ -70,8 +69,8 @@ func (ih *incidentHandler) verdictChanged(f *verdictHistory, view HostView) (led
 	if view.Verdict == f.recorded {
 		return ledger.Decision{}, false
 	}
-	// A master that is new, or cannot trust itself for a moment, knows nothing of
-	// anybody; that is no news of each of them.
+	// A master that is new, or briefly distrusts its own connectivity, has the verdict unknown for all hosts. Record
+	// that only if it lasts.
 	if left := ih.cfg.ReportAfter - ih.now.Sub(f.since); view.Verdict == haven.VerdictUnknown && left > 0 {
 		ih.wake(left)
 		return ledger.Decision{}, false

@@ -36,7 +36,7 @@ func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.H
 	return iv, ok
 }
 
-// startIntervention is for a VM that no host has.
+// startIntervention returns the intervention for a VM that waits for a start.
 func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	from := vm.Freed.Host
@@ -103,7 +103,7 @@ func (al *alerter) shouldStayOn(view HostView) bool {
 	}, view.Verdict)
 }
 
-// placementIntervention is for a VM that no running host can take.
+// placementIntervention returns the intervention for a VM that no running host can take.
 func (al *alerter) placementIntervention(s *ledger.State, vm *ledger.VM) Intervention {
 	iv := Intervention{Host: vm.Freed.Host, Incident: vm.Incident, Why: "No running host is suitable."}
 	if vm.Hold.Reason == haven.HoldCapacity {
@@ -123,7 +123,7 @@ func (al *alerter) mayBeBooting(s *ledger.State, in *ledger.Incident) bool {
 	return in != nil && PowersOn(s, in, al.cfg.action(in.Host)) && al.now.Sub(in.Proof.At) < bootPatience
 }
 
-// ownedIntervention is for a VM that is still on its host.
+// ownedIntervention returns the intervention for a VM that is still on its host.
 func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
 	iv := Intervention{Host: vm.Owner, Down: true}
 	untreated := remedyFor(s, vm, vm.Hold.Reason) == ""

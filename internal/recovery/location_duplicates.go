@@ -41,7 +41,7 @@ func (vl *vmLocator) findCopies(s *ledger.State) {
 	}
 }
 
-// canWrite says whether a VM is one of its own, and not one end of a migration.
+// canWrite reports whether a VM is running or paused, and is not one end of a migration.
 func canWrite(info haven.VMInfo) bool {
 	standing := info.Standing()
 	return (info.State == haven.VMRunning || info.State == haven.VMPaused) && standing != haven.StandingMoving
@@ -76,8 +76,8 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	twice := len(at) > 1 || held && !vl.allConnected(s)
 	var next haven.Hold
 	if held && vm.Migrating && vm.Phase == ledger.PhaseOwned {
-		// This hold may have taken the place of a rest's. That returns without a wait and
-		// without a gap, in which a new master would know nothing of it (P7).
+		// This hold may have replaced that of a stale copy. Restore that one in the same step, because a master elected
+		// during a gap would not know of the stale copy (P7).
 		switch own, _ := vl.latest(vm.Owner).Find(vm.ID); {
 		case s.Boots(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.latest(vm.Owner), vm.ID):
 			twice = true
@@ -97,7 +97,7 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 // reportUnprotectedDuplicates raises an alarm for unprotected VMs that run on two hosts. The ledger
 // has no record in which to hold them, so each master reports them once.
 func (vl *vmLocator) reportUnprotectedDuplicates(s *ledger.State) {
-	var doubles []haven.VMID // few of many
+	var doubles []haven.VMID // Only these few are sorted.
 	for id, at := range vl.copies {
 		if len(at) > 1 && s.VMs[id] == nil && !vl.duplicateReported[id] {
 			doubles = append(doubles, id)

@@ -1,9 +1,9 @@
-// Package recovery decides, on the master, what happens to a host after the detector's verdict,
-// and to the VMs that it ran.
+// Package recovery decides, on the master, what happens to a host after the detector's verdict, and to the VMs
+// that it ran.
 //
-// It is level-triggered. Every decision is a ledger command, and every act follows from the
-// ledger's state, not from an earlier decision. A new master therefore continues wherever the old
-// one stopped: it sees the same ledger and starts the same acts, which are idempotent (P7).
+// It is level-triggered. Every decision is a ledger command, and every action follows from the ledger's state, not
+// from an earlier decision. A new master therefore continues wherever the old one stopped: it sees the same ledger
+// and starts the same actions, which are idempotent (P7). Numbers such as P7 refer to docs/dev/safety-rules.md.
 //
 // [Machine] lists the parts. The files of a part share a prefix, such as fence or restart.
 package recovery
@@ -79,8 +79,8 @@ func New(cfg Config) *Machine {
 // SetConfig replaces the configuration from the next step on. Actions in flight go on.
 func (m *Machine) SetConfig(cfg Config) { m.cfg = cfg }
 
-// Step runs one round of decisions. It only reads the state. The caller commits the commands,
-// starts the acts, and calls Step again when something has changed.
+// Step runs one round of decisions. It only reads the state. The caller commits the commands, starts the actions,
+// and calls Step again when something has changed.
 func (m *Machine) Step(s *ledger.State, in Input) Output {
 	m.now, m.in, m.out = in.Now, in, Output{Wake: time.Second}
 	clear(m.awaited)
@@ -137,8 +137,8 @@ func sortedKeys[K cmp.Ordered, V any](last []K, all map[K]V) []K {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// handleDone passes the result of an action to the part that started it. The action may be from an
-// earlier term of this master, whose acts still finish after a re-election.
+// handleDone passes the result of an action to the part that started it. The action may be from an earlier term of
+// this master, because actions keep running across a re-election.
 func (m *Machine) handleDone(s *ledger.State, d Done) {
 	began, inFlight := m.inFlight[d.Act.Key()]
 	mine := inFlight && !d.Begun.Before(began)

@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// MigrationCheckLasts is how long a MigrationCheck counts.
+	// MigrationCheckLasts is how long a MigrationCheck stays valid.
 	MigrationCheckLasts = 5 * time.Minute
 	// WaitsForFix is the ledger.Migration.Waits of a VM that every target's check rules out.
 	WaitsForFix = "obstacle"
 )
 
-// MigrationCheck is what the hosts said about a live migration of one VM. It is never modified.
-// What they could not say rules out no host.
+// MigrationCheck holds the hosts' answers on whether one VM can migrate live. It is never modified. An unknown
+// result does not rule a host out.
 type MigrationCheck struct {
 	At            time.Time
 	From          haven.HostID
@@ -49,10 +49,10 @@ type MigrationFailure struct {
 // CheckMigration asks the hosts for a new MigrationCheck. The result arrives in Input.MigrationChecks.
 type CheckMigration struct{ VM haven.VMID }
 
-// Key of a check: each VM has one at a time.
+// Key allows one check per VM at a time.
 func (a CheckMigration) Key() string { return "check-migration/" + string(a.VM) }
 
-// MigrationCheckOf returns the check that counts for a VM on a host, or the zero value.
+// MigrationCheckOf returns the valid check of a VM on a host, or the zero value.
 func (in Input) MigrationCheckOf(vm haven.VMID, host haven.HostID) MigrationCheck {
 	c, found := in.MigrationChecks[vm]
 	if !found || c.From != host || in.Now.Sub(c.At) >= MigrationCheckLasts {
@@ -150,7 +150,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 			ranks[f.To] = rankTried + i
 		}
 	}
-	// The source may be older, or may have restarted.
+	// Failures may lack this one if the source runs an older version or has restarted.
 	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}

@@ -25,8 +25,8 @@ type endedCheck struct {
 	definition string
 }
 
-// checkDone notes that a VM was checked. Without a result the migration is tried all the same: its
-// source and target still verify the disks and the CPU.
+// checkDone records that a VM was checked. The migration is attempted even if the check gave no result, because
+// its source and target still verify the disks and the CPU.
 func (mg *migrator) checkDone(s *ledger.State, act CheckMigration) {
 	delete(mg.checking, act.VM)
 	if vm := s.VMs[act.VM]; vm != nil {
@@ -63,8 +63,8 @@ func (mg *migrator) checkedWithGroup(s *ledger.State, vm *ledger.VM, all []pendi
 	return fresh
 }
 
-// obstaclesConfirmed reports whether the reason for a VM's wait may be recorded. What a check found
-// before the request may have been fixed, so it is checked first, and then again from time to time.
+// obstaclesConfirmed reports whether the reason for a VM's wait may be recorded. An obstacle that was found before
+// the request may have been fixed, so the check is repeated first, and then periodically.
 func (mg *migrator) obstaclesConfirmed(s *ledger.State, l pendingMove) bool {
 	if len(checkedObstacles(s, mg.in, l)) == 0 {
 		return true

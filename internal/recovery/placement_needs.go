@@ -18,8 +18,8 @@ const (
 	notesWithin = 90 * time.Second
 )
 
-// UnlistedDisks returns the disks of a VM for which the ledger has no list of needs. Of
-// these a host can only tell whether it reads something at that path.
+// UnlistedDisks returns the disks of a VM whose needs (what it requires of a host) are not in the ledger. A host
+// can only check that these paths are readable, not that they are the same files.
 func UnlistedDisks(vm *ledger.VM) []string {
 	if len(vm.Facts.Needs.Host) > 0 {
 		return nil
@@ -33,13 +33,13 @@ func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
 	return s.Level >= ledger.FirmwareLevel && (vm.NeedsEpoch == 0 || vm.NeedsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
 }
 
-// needsNews reports whether a fresh list of needs is worth a ledger entry.
+// needsNews reports whether a freshly fetched list of needs should be committed.
 func needsNews(s *ledger.State, vm *ledger.VM, d Done) bool {
 	fresh := d.Facts.Needs
 	if s.Level < ledger.FirmwareLevel {
 		return false
 	}
-	if !fresh.Listed { // Its firmware state is replicated all the same.
+	if !fresh.Listed { // Firmware state is replicated even without a list.
 		return vm.NeedsEpoch == 0 && fresh.FirmwareState != vm.Facts.Needs.FirmwareState
 	}
 	if !needsOutdated(s, vm) && losesIdentity(vm.Facts.Needs.Host, fresh.Host) {
@@ -112,8 +112,8 @@ func (pl *placer) firmwareAvailable(vm *ledger.VM) bool {
 	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
 }
 
-// tryAnyway lets a VM that is down use, as the last choice, hosts that lack only things without
-// which a start merely fails. A hook may provide them, and libvirt has the last word.
+// tryAnyway admits hosts with unmet needs as a last choice, if the needs hold no data of the VM. At worst the
+// start fails, and a libvirt hook may provide what is missing.
 func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 	if !pl.firmwareAvailable(vm) {
 		return

@@ -11,7 +11,7 @@ import (
 
 // Obstacle is one thing that would keep VMs down after a failure.
 type Obstacle struct {
-	// Hold is what the incident or the VMs would wait with.
+	// Hold is the hold that the incident or the VMs would get.
 	Hold haven.Hold
 	// Host is where the fault is. It is empty for a hold that the whole cluster has already.
 	Host haven.HostID
@@ -49,7 +49,7 @@ func obstacle(host haven.HostID, reason, detail string) Obstacle {
 // Obstacles is a list of obstacles, of which each alone would keep VMs down.
 type Obstacles []Obstacle
 
-// Clear is yes without any obstacle, and unknown if all are pending.
+// Clear returns Yes if there are no obstacles, Unknown if all are pending, and otherwise No.
 func (all Obstacles) Clear() haven.Tri {
 	if first := all.First(); first.Pending {
 		return haven.Unknown
@@ -75,7 +75,7 @@ type Route struct {
 	LeavesLocks bool
 }
 
-// equipped reports whether the devices of a route would work, whatever else stands in its way.
+// equipped reports whether the devices of a route would work, ignoring other obstacles.
 func (r Route) equipped() bool {
 	return !slices.ContainsFunc(r.Obstacles, func(o Obstacle) bool {
 		return !o.Pending && slices.Contains([]string{haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldNotCovered}, o.Hold.Reason)

@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Some faults leave the outcome of a failure open: a connection that comes and goes, and a host that
-// only the failing master cannot ask. A prediction that depends on one is unknown, and names it.
+// Some faults make the outcome of a failure uncertain: a flapping connection, and a host that only the failing
+// master cannot reach. A prediction that depends on such a fault is unknown, and names the fault.
 
 // unreliableHosts returns the hosts with such a fault, sorted.
 func (f *Facts) unreliableHosts() []haven.HostID {
@@ -68,7 +68,7 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }
 
-// doubted replaces the obstacles that may be gone a moment later.
+// doubted replaces each obstacle that depends on such a fault with a pending one that names the fault.
 func (f *failure) doubted(all Obstacles) Obstacles {
 	for i, o := range all {
 		hold := o.Hold.Reason

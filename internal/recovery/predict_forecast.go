@@ -21,7 +21,7 @@ type Forecast struct {
 // Stage says when a VM of a failed host is released, compared with the others.
 type Stage int
 
-// The stages. VMs of an earlier one take the room first, whatever their priority.
+// The stages. VMs of an earlier stage are placed first, regardless of priority.
 const (
 	ReleasedFirst Stage = iota
 	ReleasedLater
@@ -53,7 +53,7 @@ func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.
 	return f
 }
 
-// holdSplitGroups takes the host from each VM that must stay together with one that is not released.
+// holdSplitGroups cancels the placement of each VM whose strict affinity group has a member that is not released.
 func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[haven.VMID]Stage) {
 	stays := map[vmrestart.PlanGroup]bool{}
 	for id, stage := range stages {

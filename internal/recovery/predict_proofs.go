@@ -77,7 +77,7 @@ func commandTook(devices []Device) (took time.Duration) {
 	return took
 }
 
-// byFence is the route by a power-off. One level whose devices all work is enough; faults has the
+// byFence returns the route through a power-off. One level whose devices all work is enough. faults has the
 // obstacles of all levels.
 func (f *failure) byFence() (r Route, faults Obstacles) {
 	var levels []Route
@@ -99,8 +99,8 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 	}, faults
 }
 
-// byReading has the routes by a BMC that reports off. They need no command, so no limit on
-// commands stops them.
+// byReading returns the routes in which a BMC already reports off. They need no command, so power-off limits do
+// not apply.
 func (f *failure) byReading() (all []Route) {
 	d := &f.f.Detector
 	for _, level := range f.facts.Levels {
@@ -122,7 +122,7 @@ func (f *failure) byReading() (all []Route) {
 	return all
 }
 
-// byWatchdog has the route by the host's watchdog, if that is armed.
+// byWatchdog returns the route through the host's watchdog, if that is armed.
 func (f *failure) byWatchdog() []Route {
 	if !f.m.in.Hosts[f.h.ID].WatchdogArmed(f.h) {
 		return nil

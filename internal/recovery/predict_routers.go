@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
-// A test that passes through a VM says nothing about the time after that VM's host has failed.
+// A store, fence device or voter may be reached through a router that is itself a VM. It then passes its tests,
+// but is lost when that VM's host fails. This file adds such losses to predictions.
 
 // Destination is a store, a host's fence device or, with only Host set, a voter.
 type Destination struct {
@@ -92,7 +93,7 @@ func (f *failure) routerObstacle(host haven.HostID, reason string) Obstacle {
 	return o
 }
 
-// lostWith returns the failed host with which a voter would lose its last way to a destination, or "".
+// lostWith returns the failed host that runs a voter's last next hop to a destination, or "" if a route remains.
 func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostID) {
 	for _, mac := range f.f.NextHops[voter][to] {
 		if host = f.routers[mac].host; host == "" || f.survives(host) {
@@ -102,8 +103,8 @@ func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostI
 	return host
 }
 
-// cutOffBy is lostWith for all surviving voters that know a way to the destination. One that keeps
-// its way is enough, because it relays for the others.
+// cutOffBy is like lostWith, for all surviving voters that have a route to the destination. It returns "" if any
+// of them keeps its route, because that voter can relay for the others.
 func (f *failure) cutOffBy(to Destination) (host haven.HostID) {
 	for _, voter := range f.f.Voters {
 		if !f.survives(voter) || len(f.f.NextHops[voter][to]) == 0 {
@@ -159,7 +160,7 @@ func (f *failure) quorumLostWith() (host haven.HostID) {
 func (f *failure) storesLostWith(left survivors) (host haven.HostID) {
 	left.working = maps.Clone(left.working)
 	for store := range left.working {
-		if lost := f.cutOffBy(Destination{Store: store.name}); lost != "" { // Hosts without a vote are taken to be alike.
+		if lost := f.cutOffBy(Destination{Store: store.name}); lost != "" { // Assume that non-voters use the same routes.
 			host, left.working[store] = max(host, lost), 0
 			continue
 		}

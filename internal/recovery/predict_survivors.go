@@ -16,7 +16,8 @@ type survivors struct {
 	reached, connected int
 	// agents are alive on the network. A host other than the master counts only those as reached.
 	agents int
-	// writers are due to write heartbeats. Of those, unheard do so without reporting to the master or reading them back.
+	// writers counts the hosts that should write heartbeats. unheard counts those that do, but do not report to the
+	// master or do not read their heartbeats back.
 	writers, unheard int
 	readers          int // the hosts that report on their stores
 	// working and untried count, for each store, the hosts that can use it and those that do not know yet.
@@ -84,8 +85,8 @@ func (f *failure) left() survivors {
 	return c
 }
 
-// storeWorks says whether some host could tell from a store that a heartbeat has stopped. It must
-// see its own heartbeat there, and another one if any other host is due to write.
+// storeWorks reports whether some host could detect on a store that a heartbeat has stopped. It must see its own
+// heartbeat there, and a second one if any other host should be writing.
 func (c survivors) storeWorks() haven.Tri {
 	enough := func(n int) bool { return n > 0 && n+c.unheard >= min(2, c.writers) }
 	works := haven.No

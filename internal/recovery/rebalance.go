@@ -21,7 +21,7 @@ const (
 	rebalancePatience = 5 * time.Minute
 	// failbackLead lets a failback that is due begin before an automatic run.
 	failbackLead = time.Minute
-	// stoppedPause is how long no automatic run follows one that failed or was cancelled.
+	// stoppedPause is how long automatic runs are suspended after a run has failed or was cancelled.
 	stoppedPause = time.Hour
 )
 
@@ -58,7 +58,7 @@ func (mg *migrator) rebalanceRequest(s *ledger.State, vm *ledger.VM) (moveReques
 	return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: r.At, By: r.By, Reason: "rebalance: " + next.Why}, to: next.To}, true
 }
 
-// RebalanceClock has the waits of one master. A new master counts from its own start, with the zero value.
+// RebalanceClock holds the timers for rebalancing. Each new master starts with the zero value.
 type RebalanceClock struct {
 	stable     []haven.HostID
 	quietSince time.Time
@@ -86,8 +86,8 @@ func (c *RebalanceClock) AutoDue(s *ledger.State, in Input, cfg Config) bool {
 	return s.Level >= ledger.RebalanceLevel && in.Now.Sub(c.quietSince) >= cfg.FailbackDelay+failbackLead
 }
 
-// Step says what a run needs now: a check of its next move, or to be stopped, and why. obstacle is
-// the result of the latest check. auto is whether automatic runs are still wanted.
+// Step returns whether a run's next move needs a check now, or why the run must stop. obstacle is the result of
+// the latest check. auto is set while automatic runs are enabled.
 func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle string) (check bool, stop string) {
 	r := s.Rebalance
 	next := r.Next()

@@ -26,7 +26,7 @@ type Revise struct {
 	DropMissing bool
 }
 
-// Key of a request for a newer definition.
+// Key allows one request per VM at a time.
 func (a Revise) Key() string { return "revise/" + string(a.VM) }
 
 // HostBoot is one boot of one host.
@@ -131,8 +131,8 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 	return ""
 }
 
-// request asks a host for a newer definition if there may be one. A VM that no host takes may also
-// have a backing file less than the ledger knows.
+// request asks a host for a newer definition if there may be one. It also asks if no host accepts the VM, because
+// the ledger may list a backing file that the VM no longer uses.
 func (rv *reviser) request(s *ledger.State, vm *ledger.VM) {
 	q, awaited := rv.question(vm)
 	refused := len(vm.Facts.Needs.Host) > 0 && (vm.Freed.By == ledger.FreedByRefusal || vm.Hold.Reason == haven.HoldNoHost)
@@ -175,7 +175,8 @@ func (rv *reviser) resultOf(q Revise) (revisionResult, bool) {
 	return last, true
 }
 
-// reviseDone records the definition that a host has found, if it is news.
+// reviseDone records the definition that a host has found, if it differs from the ledger's or an operator
+// requested it.
 func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	rv.running--
 	vm := s.VMs[act.VM]
@@ -229,13 +230,13 @@ func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return s.Level >= ledger.RevisionLevel && (info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA || vm.Revision.Outdated)
 }
 
-// sourceNews reports whether an unchanged definition is worth a ledger entry for its source. That must not
-// cost the VM its list of needs.
+// sourceNews reports whether to commit an unchanged definition because its source has changed. It returns false if
+// that would drop the VM's list of needs.
 func sourceNews(s *ledger.State, vm *ledger.VM, d Done) bool {
 	return sourceChanged(s, vm, d.Info) && (d.Facts.Needs.Listed || !vm.Facts.Needs.Listed)
 }
 
-// pruneResults ends a step.
+// pruneResults drops the results of VMs that no longer wait for a start. It is called at the end of a step.
 func (rv *reviser) pruneResults(s *ledger.State) {
 	clear(rv.changing)
 	for id := range rv.results {

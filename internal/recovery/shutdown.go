@@ -32,29 +32,28 @@ func newShutdownHandler(sc *stepContext, inventories *inventoryCache, migrations
 	}
 }
 
-// ShutdownPolicy says what becomes of the VMs of a host that shuts down.
+// ShutdownPolicy selects what happens to the VMs of a host that shuts down.
 type ShutdownPolicy string
 
 // The policies. The default is ShutdownFreeze.
 const (
 	ShutdownFreeze   ShutdownPolicy = "freeze"   // they go down with it, and are started again when it is back
 	ShutdownFailover ShutdownPolicy = "failover" // their guests shut down, and they are started elsewhere
-	ShutdownMigrate  ShutdownPolicy = "migrate"  // they are moved, live; those that cannot be are failed over
+	ShutdownMigrate  ShutdownPolicy = "migrate"  // they migrate live; those that cannot are restarted elsewhere
 )
 
-// ShutDown has a VM's guest asked to shut down for planned work on its host. Its
-// answer says whether the VM is gone.
+// ShutDown asks a host to shut a guest down for planned work. Done.Gone reports whether the VM has stopped.
 type ShutDown struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	VM    haven.VMID
 	Epoch haven.Epoch
-	Force bool // the guest had its time
+	Force bool // destroy the VM, because the guest's timeout has passed
 	// Resume allows the host to resume a paused guest, which cannot shut down otherwise.
 	Resume bool
 }
 
-// Key of a request to shut down: each VM gets one at a time.
+// Key allows one request per host and VM at a time.
 func (a ShutDown) Key() string { return "shut-down/" + string(a.Host) + "/" + string(a.VM) }
 
 // movePatience is how long a VM on a host that shuts down may wait for a migration to
@@ -72,7 +71,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 		return sh.stopsGuests(s.Shutdown) && !vm.Passenger && s.Shutdown.Boots[h.ID] == h.Boot, false
 	}
 	if s.MaintenanceOf(h, vm) == ledger.MaintenanceShutdown {
-		// Who asks for a move since wants that instead: a guest may not listen.
+		// A later request to migrate takes precedence: the guest may be ignoring the shutdown.
 		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
 	}
 	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Passenger || len(vm.Obstacles()) > 0 {
@@ -82,7 +81,7 @@ func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, fo
 	case ShutdownFailover:
 		return true, true
 	case ShutdownMigrate:
-		// The ledger's record may be old: one that waits for its turn is not stuck.
+		// The ledger's record of a wait may be outdated. A VM that only waits for a migration slot is not stuck.
 		want, _ := sh.migrations.requestFor(s, vm)
 		stuck := sh.migrations.recentlyBlocked(vm.ID) || sh.migrations.exhausted(vm, want.Errand) || slices.Contains(view.Released, vm.ID)
 		return stuck && sh.now.Sub(sh.leavingSince[h.ID]) > movePatience, true

@@ -11,8 +11,8 @@ import (
 // election or the restart of an agent is shorter.
 const absentAfter = 10 * time.Second
 
-// WatchdogRule decides which hosts stop their watchdogs, because a reset could help nobody (P12). It
-// is no part of a proof: a host withdraws its deadline before it stops the device, whatever the reason.
+// WatchdogRule decides which hosts stop their watchdogs because a reset would not lead to a failover (P12). Proofs
+// do not depend on it: a host always withdraws its deadline before it stops the device.
 type WatchdogRule struct {
 	State *ledger.State
 	// Input is zero until the master has evaluated the hosts.
@@ -73,8 +73,8 @@ func (r *WatchdogRule) leavesQuorum(h *ledger.Host) bool {
 	return 2*left > votes
 }
 
-// outlives reports whether the agent of other, which may be nil, would be there after a failure of h.
-// While that is open, as for a new master, the answer leaves the watchdog of h as it is.
+// outlives reports whether the agent of other, which may be nil, would be available after a failure of h. While
+// that is unknown, as for a new master, it returns the value that leaves the watchdog of h unchanged.
 func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 	if other == nil || other.ID == h.ID || other.Over() {
 		return false

@@ -31,7 +31,7 @@ const (
 	contestedReads = 100 * time.Millisecond
 )
 
-// BootCheck tells the reboot of a host from another machine that uses its name, and reports the latter.
+// BootCheck distinguishes the reboot of a host from another machine that uses its name, and reports the latter.
 type BootCheck struct {
 	d *Deps
 

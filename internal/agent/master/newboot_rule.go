@@ -13,7 +13,7 @@ type bootClaim struct {
 	host    haven.HostID
 	boot    haven.BootID
 	machine storagebeat.Machine
-	// origin says where to find the machine. It is empty for a claim by heartbeats.
+	// origin helps an operator to find the machine. It is empty if the boot was seen only in heartbeats.
 	origin string
 }
 
@@ -36,8 +36,8 @@ type bootResult struct {
 
 func (r bootResult) accepted() bool { return r == bootResult{} }
 
-// concurrentAfter is for how many quiet periods both boots must be active to be two machines. Late
-// writes of a boot that has ended stop sooner.
+// concurrentAfter is the number of quiet periods for which both boots must be active to count as two machines. The
+// delayed writes of a boot that has ended stop sooner.
 const concurrentAfter = 3
 
 // evaluateBoot decides whether a claim that has been waiting for some time is a reboot of h (P2).

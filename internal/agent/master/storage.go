@@ -21,7 +21,7 @@ func (c *writesCache) targets(vm *ledger.VM) []haven.WriteTarget {
 	defer c.mu.Unlock()
 	w, known := c.parsed[vm.Definition.SHA]
 	if !known {
-		xml, _ := vm.Definition.Unpack() // What is damaged cannot be parsed either.
+		xml, _ := vm.Definition.Unpack() // A damaged definition also fails to parse.
 		if c.parsed == nil || len(c.parsed) >= ledger.MaxVMs {
 			c.parsed = map[string]libvirt.Writes{}
 		}

@@ -166,7 +166,7 @@ func (ap *API) act(path string, need api.Need, summary string, serve func(contex
 // action carries out an operator's request at the master. Its caller sets the result's status.
 type action func(context.Context, *api.Call, client.Act) (client.Done, error)
 
-// actWithResult is act for an action that has more to say than that it is done.
+// actWithResult is like act, for an action that returns its own response.
 func (ap *API) actWithResult(path string, need api.Need, summary string, serve action) api.Route {
 	return api.Route{
 		Pattern: "POST " + path, Need: need, MaxBytes: client.MaxSmallBytes, Serve: ap.acting(serve),

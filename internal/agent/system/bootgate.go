@@ -65,7 +65,7 @@ func HeldBack(dataDir string, id haven.VMID) bool {
 }
 
 // GiveBack restores the autostart flags that Haven switched off. Use it only on a host that leaves
-// Haven for good: while other hosts protect these VMs, they would run twice after its next boot. The
+// Haven permanently: while other hosts protect these VMs, they would run twice after its next boot. The
 // agent must be stopped.
 func GiveBack(ctx context.Context, cfg *config.Config, out io.Writer) (err error) {
 	unlock, err := lockDir(cfg.DataDir)

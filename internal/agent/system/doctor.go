@@ -59,7 +59,7 @@ func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagn
 		return
 	}
 	if path := r.Config.Gossip.KeyFile; !config.IsCredential(path) {
-		if keys, err := keyring.LoadGossipKeys(path); err == nil { // else the check of the configuration says so
+		if keys, err := keyring.LoadGossipKeys(path); err == nil { // The configuration check reports the error.
 			f.GossipKey = keys[0].ID()
 		}
 	}
@@ -141,7 +141,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	ladders, err := r.Fences(secrets)
 	defer power.CloseSessions(ladders)
 	if err != nil {
-		return nil // the check of the configuration says so
+		return nil // The configuration check reports the error.
 	}
 	storage, err := r.StorageFences(secrets)
 	if err != nil {

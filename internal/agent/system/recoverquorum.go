@@ -31,7 +31,7 @@ import (
 )
 
 // QuorumRecovery makes one host, whose agent does not run, the only voter of a cluster
-// that lost most of its voters for good. Its copy of the ledger becomes the next
+// that lost most of its voters permanently. Its copy of the ledger becomes the next
 // generation.
 type QuorumRecovery struct {
 	Config  *config.Config

@@ -23,8 +23,8 @@ const (
 	bmcKey    = "fencing.devices." + bmcDevice
 )
 
-// Plan is what the operator says about a new cluster. When Init is repeated, only the
-// values that are set are compared with the cluster's.
+// Plan holds the operator's choices for a new cluster. When Init is repeated, only the values that are set are
+// compared with the cluster's.
 type Plan struct {
 	Cluster string
 	Name    string // empty: the short host name

@@ -55,14 +55,15 @@ func duringShutdown() client.Readiness {
 	}
 }
 
-// CausedByRoll returns a test for the problems that alarm nobody, because a running roll explains them.
+// CausedByRoll returns a predicate for the problems that a running roll explains, which raise no alarm.
 func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.ReadinessProblem) bool {
 	away := summary.Absence{Hosts: maintenance, Crowded: true}
 	return func(p client.ReadinessProblem) bool { return rolling && away.Explains(p) }
 }
 
-// StepDuring is Step while hosts may be in maintenance. What a running roll causes is not announced,
-// because a roll that pauses announces that itself. A maintenance can be forgotten, so its effect is.
+// StepDuring is like Step, but takes maintenance into account. Problems caused by a running roll are not
+// announced, because a roll announces its own pauses. Those caused by other maintenance are, because an operator
+// may forget to end it.
 func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []haven.HostID, rolling bool) (recovery.Notice, bool) {
 	away := summary.Absence{Hosts: maintenance, Crowded: rolling || len(r.Hosts) <= 2}
 	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), CausedByRoll(maintenance, rolling))

@@ -20,7 +20,8 @@ type finding struct {
 	detail, fix string
 	// fixInFiles, if set, replaces fix where the settings are in files.
 	fixInFiles string
-	// risk means that it fails the check, and that the predictions say which failures it affects.
+	// risk marks a finding that fails the readiness check but is left out of each host's outcome, which the
+	// predictions determine.
 	risk bool
 	// agentStopped marks a cause, and tooFewHosts an effect, for oneProblemPerCause.
 	agentStopped, tooFewHosts bool
@@ -40,7 +41,7 @@ func (f finding) asRisk() finding {
 	return f
 }
 
-// Assess turns facts into the answer.
+// Assess returns the cluster's readiness for a failover.
 func Assess(f Facts) client.Readiness {
 	if f.ShutDown {
 		return duringShutdown()
@@ -84,8 +85,8 @@ func Assess(f Facts) client.Readiness {
 	return r
 }
 
-// WithoutMaster is the answer of an agent that cannot reach a master. What is wrong with its
-// own host may be the reason.
+// WithoutMaster returns the readiness that an agent reports if it cannot reach a master. It includes the problems
+// of the agent's own host, which may be the cause.
 func WithoutMaster(now time.Time, self Host) client.Readiness {
 	all := []finding{{
 		cause: client.CauseNoMaster, level: client.LevelPending, detail: "no master can be reached",
@@ -154,7 +155,8 @@ func merge(all []finding) []client.ReadinessProblem {
 	return problems
 }
 
-// summarize words the most serious problem. affected says whether any VM is predicted to stay down.
+// summarize returns the overall state and a sentence about the most serious problem. affected is set if any VM is
+// predicted to stay down.
 func summarize(problems []client.ReadinessProblem, affected bool) (client.ReadinessState, string) {
 	if len(problems) == 0 || problems[0].Level == client.LevelWarning {
 		return client.ReadinessReady, "The protected VMs of any host that hangs would be restarted."

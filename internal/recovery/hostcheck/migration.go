@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Departure is a running VM, and what its host said about a migration.
+// Departure is a running VM, with its host's report of what a migration would need.
 type Departure struct {
 	peer.MigrationNeeds
 	VM   haven.VMInfo
@@ -16,7 +16,7 @@ type Departure struct {
 	At   time.Time
 }
 
-// Results are the hosts' answers about needs. One that is missing counts as Unknown.
+// Results holds each host's answers about needs. A missing answer counts as Unknown.
 type Results map[haven.HostID]map[haven.Need]haven.NeedCheck
 
 // Check combines the source's answer with those of the other hosts.

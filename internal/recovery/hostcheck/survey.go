@@ -22,8 +22,8 @@ const NeedReadable haven.NeedKind = "readable"
 // How long a result is used before the host is asked again.
 const (
 	metFor   = 5 * time.Minute
-	unmetFor = 10 * time.Second // an operator fixes it, and looks again
-	// urgentFor applies to what a VM that is down lacks.
+	unmetFor = 10 * time.Second // short, so that an operator soon sees the effect of a fix
+	// urgentFor applies to the unmet needs of a VM that is down.
 	urgentFor = time.Second
 )
 
@@ -65,7 +65,7 @@ type Survey struct {
 	diskLists diskLists
 }
 
-// answers is what a host said in one boot.
+// answers holds a host's results in one boot.
 type answers struct {
 	boot    haven.BootID
 	results map[haven.Need]result
@@ -144,7 +144,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 	return all
 }
 
-// How soon a VM's results must be fresh.
+// The urgency of a VM's checks, most urgent first.
 const (
 	askedFor = iota // an operator waits for its plan
 	down
@@ -245,7 +245,7 @@ func (sv *Survey) Unmet(host haven.HostID) map[haven.Need]haven.NeedCheck {
 	return nil
 }
 
-// answersOf returns what a host said in its current boot, or nil. The caller holds mu.
+// answersOf returns a host's results in its current boot, or nil. The caller holds mu.
 func (sv *Survey) answersOf(s *ledger.State, host haven.HostID) *answers {
 	if a, h := sv.hosts[host], s.Hosts[host]; a != nil && h != nil && a.boot == h.Boot {
 		return a

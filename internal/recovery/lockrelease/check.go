@@ -79,7 +79,7 @@ func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation
 	return Objection{}
 }
 
-// mayRun says why the host may be running in spite of the proof.
+// mayRun returns why the host may be running in spite of the proof, or "".
 func mayRun(now time.Time, h *ledger.Host, in *ledger.Incident, seen Observation) string {
 	const booted = "the host has booted again; an NFS server drops its old locks when it reconnects"
 	switch in.Proof.Kind {

@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Outlook says whether a release can be counted on.
+// Outlook predicts whether a dead host's storage locks would be released.
 type Outlook struct {
-	// Verified is set if it can, and Failed if a test has failed.
+	// Verified is set if tests show that the release works, and Failed if a test has failed.
 	Verified, Failed bool
 	// Shared is set if the cause is a client identity that two hosts have.
 	Shared bool

@@ -1,5 +1,6 @@
-// Package outage keeps the record of failures true: it dates the outages of VMs, recognises an outage of
-// the whole cluster, and decides on the two messages about each failure. It has no clock and does no I/O.
+// Package outage maintains the record of failures. It determines when the outages of VMs began and ended,
+// recognises an outage of the whole cluster, and decides when to send the two messages about each failure. It has
+// no clock and does no I/O.
 package outage
 
 import (
@@ -19,7 +20,8 @@ const (
 	maxGap = 6 * time.Second
 	// startUp is how long a booting kernel may answer probes before a heartbeat shows that it is a new boot.
 	startUp = 30 * time.Second
-	// reviseFor is how long an outage waits for the stamp of a host that is still booting.
+	// reviseFor is how long an outage's times may still be corrected, because a host reports its last-alive stamp only
+	// after it has booted.
 	reviseFor = 20 * time.Minute
 )
 

@@ -27,7 +27,7 @@ const (
 // maxText limits each text of the manager in the ledger.
 const maxText = 255
 
-// track is what this master remembers about one key.
+// track is this master's in-memory state for one Key, which is a host or a guest.
 type track struct {
 	used  bool      // in this step
 	since time.Time // when this master began to work on the key
@@ -62,7 +62,7 @@ type track struct {
 	lostWhy  string    // the error of the latest
 	admitted bool      // the guest holds one of the parallel slots
 	accepted int       // calls of this master that the manager accepted
-	failures int       // those of the guest that a pause was made for
+	failures int       // failures of the guest that have already caused a pause
 	ignored  bool      // the crashed guest is not to be restarted
 	quietAt  time.Time // from then on, no call about the host can still arrive
 
@@ -99,7 +99,7 @@ func (tr *track) arrivedBy(call ledger.PlatformCall) time.Time {
 	return tr.callSeen.Add(2 * call.Timeout)
 }
 
-// tookEffect forgets the error of a call that the manager has carried out all the same.
+// tookEffect clears the error of a call that the manager turns out to have carried out.
 func (tr *track) tookEffect() { tr.sendFailed, tr.errors, tr.problem = false, 0, "" }
 
 // idle reports whether no job runs for the key, and the ledger has the result of the last one.
@@ -216,7 +216,7 @@ func (m *Machine) trouble(tr *track) string {
 	return ""
 }
 
-// prune drops unused answers, and the keys that nothing is about any more.
+// prune drops unused answers, and the idle tracks that this step did not use.
 func (m *Machine) prune() {
 	for k, tr := range m.tracks {
 		if !tr.used && tr.idle() {
@@ -226,7 +226,7 @@ func (m *Machine) prune() {
 	}
 }
 
-// clip makes a text of the manager one bounded line.
+// clip reduces a message from the manager to one line within maxText.
 func clip(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

@@ -18,7 +18,7 @@ import (
 // unanswered is the finding for a host that could not be asked.
 const unanswered = "no answer"
 
-// askHosts has every host check a change that the master cannot judge alone: one with a new program,
+// askHosts has every host check a change that the master cannot validate alone: one with a new program,
 // which any host may have to run, and any change while hosts have different versions of Haven. A host
 // that does not answer blocks nothing. It never runs a program that its file does not allow.
 func (st *Store) askHosts(ctx context.Context, p *Proposal) error {

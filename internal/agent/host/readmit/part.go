@@ -120,7 +120,7 @@ func (sv *Server) stopAll(ctx context.Context, ids []haven.VMID, permit fencing.
 	return nil
 }
 
-// stop destroys one copy. A request may arrive after the VM has returned to this host for good, so
+// stop destroys one copy. A request may arrive after the VM has returned to this host permanently, so
 // the master is asked right before.
 func (sv *Server) stop(ctx context.Context, id haven.VMID, name string, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {

@@ -74,8 +74,8 @@ func (rs *Responses) ServeShutDown(ctx context.Context, from haven.HostID, q pee
 	return peer.StopAnswer{Gone: haven.No, Detail: "its guest was asked to shut down"}, nil
 }
 
-// shutdownError turns libvirt's rejection of an operator's request into a refusal. A power-off that
-// fails is none, because the killed process may still end.
+// shutdownError turns libvirt's rejection of an operator's request into a refusal. A failed power-off is not a
+// refusal, because the killed process may still end.
 func shutdownError(q peer.ShutDownRequest, err error) error {
 	if !q.StayOff || q.Force || errors.Is(err, libvirt.ErrOutcomeUnknown) {
 		return err

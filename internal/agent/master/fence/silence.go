@@ -18,11 +18,12 @@ var (
 	errDistrusted = errors.New("its fence device is not trusted")
 )
 
-// silence decides when a reported off is a proof. It is pure.
+// silence decides when a fence device's "off" becomes a proof, by checking that the host stays silent. It does no
+// I/O.
 //
-// A failed host has been silent already. But a host may come back while it is being fenced, and then
-// only time shows whether the command hit it or the device is wrong (P1, P2). Only time in which the
-// host was observed counts (P5).
+// A failed host has been silent already. But a host may come back while it is being fenced, and then only waiting
+// shows whether it was powered off or the device is wrong (P1, P2). Only time in which the host was observed
+// counts (P5).
 type silence struct {
 	act   recovery.Fence
 	lasts time.Duration // see detect.Loop.LivenessInterval
@@ -30,7 +31,7 @@ type silence struct {
 	looked time.Time // of the last call to observe
 	blind  time.Time // until when a sign of life may have been missed
 	life   time.Time // of the last sign of life; a result has only each observer's last probe
-	sign   string    // what that was
+	sign   string    // describes that sign of life
 }
 
 // newSilence starts to observe a host whose devices have just reported off.

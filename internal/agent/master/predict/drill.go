@@ -112,7 +112,8 @@ func electionAdds(ctx context.Context, s drill.Scene, cause recovery.Cause, with
 	return client.MillisOf(max(0, with.Took-without.Took)), err
 }
 
-// withGuests adds a cloud manager's guests to a walk. What holds the proof holds them too.
+// withGuests adds a cloud manager's guests to a drill's result. A hold that prevents the proof applies to them
+// too.
 func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
 	for _, g := range guests {
 		if g.RecoveredBy != "" && len(w.Held) > 0 {

@@ -18,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// reuseFactor is for how many times its cost a proposal is reused, so that viewers cannot occupy a core.
+// A proposal is reused for reuseFactor times as long as it took to compute, so that viewers cannot occupy a core.
 const reuseFactor = 5
 
 // checkBudget bounds the migration checks for one proposal. Each VM is checked again before it moves.

@@ -83,8 +83,8 @@ func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust str
 	return true, "all devices of its fencing level are off at the same time"
 }
 
-// MaybeOffTogether reports whether each other device of the level said off in a session
-// that overlaps this one. That is no proof, but enough to distrust them if the host lives on.
+// MaybeOffTogether reports whether each other device of the level reported off in a session that overlaps this
+// one. That is not a proof, but is enough to distrust the devices if the host keeps running.
 func (p *Readings) MaybeOffTogether(all []Reading, off Reading) bool {
 	for _, mate := range p.layout.Load().levelPeers[off.Device] {
 		if !slices.ContainsFunc(all, func(r Reading) bool {

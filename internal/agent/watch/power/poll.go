@@ -32,8 +32,8 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	}
 }
 
-// awaitGap waits until a reading could confirm the device's last "off". One that begins earlier does not count,
-// and keeps a slow BMC from the one that does. It returns false if ctx ends first.
+// awaitGap waits until a reading could confirm the device's last "off". An earlier reading would not count, and on
+// a slow BMC would delay the one that does. It returns false if ctx ends first.
 func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) bool {
 	last := pw.Readings.last(host, key)
 	wait := time.Until(last.Finish.Add(pw.d.Config.Current().Detection.OffReadingGap))

@@ -14,9 +14,9 @@ import (
 // barSenderFor is how long other senders are chosen over one that may be cut off. It outlasts the pause between two attempts.
 const barSenderFor = 2 * time.Minute
 
-// maySend returns an error if a host must not send a command to the device. One that is cut off from
-// its storage cuts off no other: fence_scsi 4.13 and later first registers its caller's key, which
-// would let the caller's stale copies write again (P1).
+// maySend returns an error if a host must not send a command to the device. A host that is cut off from its
+// storage must not cut off another: fence_scsi 4.13 and later first registers its caller's key, which would let
+// the caller's stale copies write again (P1).
 func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err error) {
 	if !r.Dev.Storage || action != haven.ActionOff {
 		return nil

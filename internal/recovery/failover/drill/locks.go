@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Lock stands for the locks that the failed host leaves behind on one mount.
+// Lock describes the locks that the failed host leaves behind on one mount.
 type Lock struct {
 	Place string
 	VMs   []haven.VMID
@@ -30,8 +30,8 @@ func (p *play) lockEnd(l Lock) time.Duration {
 	return p.proved + l.Wait
 }
 
-// lockOn returns a lock that refuses the VM's start at that time. The short wait for a
-// release step is played as a delay instead.
+// lockOn returns a lock that makes the VM's start fail at that time, or nil. The short wait for a release step is
+// returned as a delay instead.
 func (p *play) lockOn(vm haven.VMID, after time.Duration) (refusing *Lock, delay time.Duration) {
 	for i, l := range p.s.Locks {
 		switch left := p.lockEnd(l) - after; {
@@ -55,7 +55,7 @@ func (l Lock) refusal() string {
 	return fmt.Sprintf("the dead host's locks on %s stay for up to %.0f s", l.Place, l.Wait.Seconds())
 }
 
-// longestLock is the longest wait that ends.
+// longestLock returns the longest finite wait for a lock.
 func (s *Scene) longestLock() (wait time.Duration) {
 	for _, l := range s.Locks {
 		wait = max(wait, l.Wait)

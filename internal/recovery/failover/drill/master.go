@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// HandOver prepares the scene for the failure of the master itself. Its successor is taken to have
-// seen what it has seen, since every voter runs the detector, and to act once it is elected.
+// HandOver prepares the scene for the failure of the master itself. Every voter runs the detector, so the
+// successor is assumed to have the master's evidence, and to act as soon as it is elected.
 func (s *Scene) HandOver(successor haven.HostID, election time.Duration) {
 	old := s.Self
 	s.Self, s.Election = successor, election

@@ -67,7 +67,7 @@ type tracked struct {
 
 	sent   string // names the last update that the master took
 	sentAt time.Time
-	// problem is what the master was last told to be wrong.
+	// problem is the last problem that was reported to the master.
 	problem string
 }
 

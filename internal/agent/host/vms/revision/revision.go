@@ -63,7 +63,7 @@ func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s ha
 	}
 	if info.State.Present() { // Only a running VM shows which images it does not use.
 		search, cancel := context.WithTimeout(ctx, describeTimeout)
-		found, _ := h.newerImages(search, drives) // One that is missed can only hold a start.
+		found, _ := h.newerImages(search, drives) // Errors are ignored: at worst, a missed image holds a start.
 		cancel()
 		for _, n := range found[:min(len(found), maxUnused)] {
 			s.Unused = append(s.Unused, n.version())
