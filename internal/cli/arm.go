@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// actionFlags holds the flags of every command that changes the cluster: which agent to use, and the operator's
+// actFlags holds the flags of every command that changes the cluster: which agent to use, and the operator's
 // name and reason for the audit log.
 type actFlags struct {
 	*target

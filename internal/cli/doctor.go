@@ -132,7 +132,7 @@ func (a *app) showReport(r doctor.Report) {
 	counts := map[doctor.Weight]int{}
 	for _, f := range r.Findings {
 		counts[f.Weight]++
-		a.hanging(strings.ToUpper(fmt.Sprintf("%-6s", f.Weight)), fmt.Sprintf("%s: %s", f.Check, found(f)))
+		a.hanging(strings.ToUpper(fmt.Sprintf("%-6s", f.Weight)), fmt.Sprintf("%s: %s", f.Check, findingText(f)))
 		if f.Why != "" {
 			a.wrapped("      ", f.Why)
 		}
@@ -150,7 +150,7 @@ func (a *app) showReport(r doctor.Report) {
 }
 
 // findingText returns the text of a finding, preceded by the affected hosts.
-func found(f doctor.Finding) string {
+func findingText(f doctor.Finding) string {
 	if len(f.Hosts) == 0 {
 		return f.Found
 	}

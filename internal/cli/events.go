@@ -15,7 +15,7 @@ import (
 )
 
 // reconnectDelay is the pause before a lost event stream is reopened.
-const comeBack = time.Second
+const reconnectDelay = time.Second
 
 func (a *app) events() *cobra.Command {
 	cmd := &cobra.Command{
@@ -73,7 +73,7 @@ func (a *app) follow(ctx context.Context, s *session, q client.EventQuery, each 
 			a.warnf("lost the connection to the agent; reconnecting: %s", s.explain(err))
 		}
 		q.After = last
-		if !sleep.For(ctx, comeBack) {
+		if !sleep.For(ctx, reconnectDelay) {
 			return nil
 		}
 	}

@@ -117,7 +117,7 @@ func (a *app) showActs(all []client.FenceAct) {
 // askToConfirm describes the host's state and the effect of confirming it off, and asks for the host's name. It
 // writes to standard error, which stays on the terminal when the output is redirected.
 func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force bool) error {
-	h, err := f.hostNow(cmd, name)
+	h, err := f.fetchHost(cmd, name)
 	if errors.Is(err, haven.ErrNotFound) && f.onlyInLedger(cmd, name) {
 		writeWrapped(a.Stderr, "", name+" is not configured, so Haven cannot check it. If it is still running, its VMs will run twice and corrupt their disks.", lineWidth)
 		return a.askFor("host", name)
@@ -146,7 +146,7 @@ func (a *app) askToConfirm(cmd *cobra.Command, f *actFlags, name string, force b
 }
 
 // fetchHost fetches the current state of a host.
-func (f *actFlags) hostNow(cmd *cobra.Command, name string) (client.Host, error) {
+func (f *actFlags) fetchHost(cmd *cobra.Command, name string) (client.Host, error) {
 	hosts, err := fetch[[]client.Host](cmd.Context(), f.target, "/v1/hosts")
 	if err != nil {
 		return client.Host{}, err

@@ -113,7 +113,7 @@ const removalGaps = 30
 
 // followRemoval shows what a removal waits for, line by line, until it has ended.
 func (a *app) followRemoval(ctx context.Context, to *target, host string) error {
-	for told, gaps := "", 0; ; {
+	for printed, gaps := "", 0; ; {
 		r, err := to.removal(ctx, host)
 		exit, _ := errors.AsType[exitError](err)
 		switch {
@@ -125,9 +125,9 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 			return nil
 		case r.State == client.RemovalNone:
 			return fmt.Errorf("the removal of %s was cancelled", host)
-		case r.Waiting != told:
+		case r.Waiting != printed:
 			a.progress(host + ": " + r.Waiting)
-			told, gaps = r.Waiting, 0
+			printed, gaps = r.Waiting, 0
 		default:
 			gaps = 0
 		}

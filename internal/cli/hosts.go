@@ -111,7 +111,7 @@ func (a *app) hostNotes(h client.Host) []string {
 	notes = append(notes, labelled("cannot be fenced, "+haven.HoldIdentity, h.WrongDevice))
 	notes = append(notes, labelled("held", a.hold(h.Hold, h.HoldText)), labelled("takes no VMs now", h.Refuses))
 	if left := h.CertificateEnds.Sub(a.Now()); !h.CertificateEnds.IsZero() && left < pki.EndsSoon {
-		notes = append(notes, "its certificate "+endText(h.CertificateEnds, left)+"; renew it with 'haven pki renew'")
+		notes = append(notes, "its certificate "+expiryText(h.CertificateEnds, left)+"; renew it with 'haven pki renew'")
 	}
 	if h.Incident != "" {
 		notes = append(notes, fmt.Sprintf("incident: 'haven explain %s'", h.Incident))
@@ -249,7 +249,7 @@ func (a *app) showHost(h client.Host, names plain.Names) {
 		a.field("UUID", h.UUID)
 	}
 	if !h.CertificateEnds.IsZero() {
-		a.field("Expires", "its certificate "+endText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
+		a.field("Expires", "its certificate "+expiryText(h.CertificateEnds, h.CertificateEnds.Sub(a.Now())))
 	}
 	if h.WrongDevice != "" {
 		a.field("Not fenced", h.WrongDevice)
@@ -317,7 +317,7 @@ func leftNames(m *client.Maintenance) string {
 }
 
 // expiryText describes when a certificate expires.
-func endText(end time.Time, left time.Duration) string {
+func expiryText(end time.Time, left time.Duration) string {
 	if left <= 0 {
 		return "expired on " + end.UTC().Format(time.DateOnly)
 	}

@@ -31,8 +31,8 @@ func (a *app) showIncidents(all []client.Incident) {
 	t := newTable("INCIDENT", "HOST", "VERDICT", "STEP", "PROOF", "OPENED", "TOOK", "VMS")
 	for _, in := range all {
 		t.row([]string{
-			string(in.ID), cmp.Or(string(in.Host), "all"), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", took(in), fmt.Sprint(len(in.VMs)),
-		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), in.Outcome, recorded(a, in))
+			string(in.ID), cmp.Or(string(in.Host), "all"), string(in.Verdict), string(in.Step), proofKind(in), ago(a.Now().Sub(in.OpenedAt)) + " ago", incidentDuration(in), fmt.Sprint(len(in.VMs)),
+		}, in.Summary.Title, labelled("held", a.hold(in.Hold, in.HoldText)), in.Outcome, recordingNote(a, in))
 	}
 	a.show(t)
 }
@@ -46,7 +46,7 @@ func proofKind(in client.Incident) string {
 }
 
 // recordingNote returns the location of an incident's recording with --wide, and otherwise "".
-func recorded(a *app, in client.Incident) string {
+func recordingNote(a *app, in client.Incident) string {
 	if in.Recording == nil || !a.wide {
 		return ""
 	}
@@ -55,7 +55,7 @@ func recorded(a *app, in client.Incident) string {
 
 // incidentDuration formats the time from the first suspicion to the close of an incident, or returns "" if it is
 // open.
-func took(in client.Incident) string {
+func incidentDuration(in client.Incident) string {
 	if in.Step != haven.StepClosed || in.ClosedAt.IsZero() {
 		return ""
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// keyOctets makes gossip use AES-256.
-const keyOctets = 32
+// keyBytes makes gossip use AES-256.
+const keyBytes = 32
 
 const defaultKeyFile = "/etc/haven/gossip.key"
 
@@ -37,7 +37,7 @@ different keys cannot gossip. An existing file is overwritten only with
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing file; every host then needs the new one")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		path := a.keyFile(args)
-		key := make([]byte, keyOctets)
+		key := make([]byte, keyBytes)
 		if _, err := rand.Read(key); err != nil {
 			return fmt.Errorf("cannot generate a key: %w", err)
 		}

@@ -102,7 +102,7 @@ lost power in the meantime, its VMs start elsewhere.`,
 }
 
 // guestShutdownWait is how long --wait gives guests to shut down. The agent keeps asking them after that.
-const shutdownPatience = 5 * time.Minute
+const guestShutdownWait = 5 * time.Minute
 
 // waitEvery is the polling interval of commands that wait for a result.
 const waitEvery = time.Second
@@ -110,7 +110,7 @@ const waitEvery = time.Second
 // waitEmpty prints the progress of draining a host, until it has no VMs or all remaining ones need an operator.
 // With whenPossible it also waits for obstacles to be fixed.
 func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossible bool) error {
-	told := map[haven.VMID]string{}
+	printed := map[haven.VMID]string{}
 	for {
 		hosts, err := to.allHosts(ctx)
 		if err != nil {
@@ -131,9 +131,9 @@ func (a *app) waitEmpty(ctx context.Context, to *target, host string, whenPossib
 		stuck := len(m.Left) > 0
 		for _, vm := range m.Left {
 			line, ends := leftLine(vm, m)
-			if told[vm.VM] != line {
+			if printed[vm.VM] != line {
 				a.progress(vm.Name + ": " + line)
-				told[vm.VM] = line
+				printed[vm.VM] = line
 			}
 			needsFix := vm.Migration != nil && vm.Migration.NeedsFix && !vm.Migration.BegunAt.Before(m.At)
 			stuck = stuck && (ends || needsFix && !whenPossible)
@@ -168,7 +168,7 @@ func leftLine(vm client.LeftVM, work *client.Maintenance) (line string, ends boo
 	switch {
 	case vm.Unprotected:
 		return cmp.Or(vm.Why, "it is not protected") + ": stop or move it by hand", true
-	case work.VMs == "shutdown" && time.Since(work.At) > shutdownPatience:
+	case work.VMs == "shutdown" && time.Since(work.At) > guestShutdownWait:
 		return "the guest ignores the requests to shut down; shut it down by hand", true
 	case work.VMs == "shutdown":
 		return "waiting for the guest to shut down", false

@@ -120,7 +120,7 @@ configuration.`,
 			return err
 		}
 		for _, h := range hosts {
-			if err := p.free(string(h.id)); err != nil {
+			if err := p.checkOverwrite(string(h.id)); err != nil {
 				return err // Fail before any certificate is issued.
 			}
 		}
@@ -220,7 +220,7 @@ appears in the audit log.`,
 
 // checkOverwrite returns an error if the named certificate or key exists and --replace is not set. sameSubject
 // restricts what --replace may overwrite.
-func (p *pkiFlags) free(name string) error {
+func (p *pkiFlags) checkOverwrite(name string) error {
 	cert, key := p.paths(name)
 	if !p.replace {
 		for _, path := range []string{cert, key} {
@@ -233,7 +233,7 @@ func (p *pkiFlags) free(name string) error {
 }
 
 func (a *app) savePair(p *pkiFlags, name string, pair pki.Pair) error {
-	if err := p.free(name); err != nil {
+	if err := p.checkOverwrite(name); err != nil {
 		return err
 	}
 	cert, key := p.paths(name)

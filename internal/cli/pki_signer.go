@@ -35,7 +35,7 @@ it. Copy that ca.pem to every host and operator before you install the signer.`,
 		if err != nil {
 			return err
 		}
-		if err := p.free(signerName); err != nil {
+		if err := p.checkOverwrite(signerName); err != nil {
 			return err
 		}
 		ca, err := p.loadCA()

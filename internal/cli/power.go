@@ -20,10 +20,10 @@ import (
 
 // powerVerb describes a subcommand of 'haven fence' that uses a host's fence devices.
 type powerVerb struct {
-	action            haven.FenceAction
-	short, long, mark string
-	reason            bool // the command asks for a reason
-	force, all, light bool // the command has --force; --all; --for and --off
+	action               haven.FenceAction
+	short, long, example string
+	reason               bool // the command asks for a reason
+	force, all, light    bool // the command has --force; --all; --for and --off
 }
 
 func (a *app) fencePower(v powerVerb) *cobra.Command {
@@ -31,7 +31,7 @@ func (a *app) fencePower(v powerVerb) *cobra.Command {
 	if v.all {
 		use = string(v.action) + " {HOST | --all}"
 	}
-	cmd := &cobra.Command{Use: use, Short: v.short, Long: v.long, Args: cobra.MaximumNArgs(1), Example: v.mark}
+	cmd := &cobra.Command{Use: use, Short: v.short, Long: v.long, Args: cobra.MaximumNArgs(1), Example: v.example}
 	var f *actFlags
 	if v.reason {
 		f = a.actAsking(cmd, "Reason for powering it "+string(v.action), v.action == haven.ActionOff)
@@ -96,7 +96,7 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 	}
 	defer s.close()
 	if len(hosts) == 0 {
-		if hosts, err = s.fencedHosts(); err != nil {
+		if hosts, err = s.hostsWithDevices(); err != nil {
 			return err
 		}
 		if len(hosts) == 0 {
@@ -120,7 +120,7 @@ func (a *app) askPower(cmd *cobra.Command, f *actFlags, action haven.FenceAction
 		} else {
 			a.showPower(answer.FenceAnswer)
 		}
-		if !answer.good() {
+		if !answer.succeeded() {
 			bad = append(bad, name)
 		}
 	}
@@ -161,18 +161,18 @@ type powerAnswer struct {
 }
 
 // succeeded reports whether the action did not fail and, for a test, whether all devices passed.
-func (p powerAnswer) good() bool {
-	return p.err == nil && p.Status != "failed" && (p.Action != haven.ActionTest || sound(p.Devices))
+func (p powerAnswer) succeeded() bool {
+	return p.err == nil && p.Status != "failed" && (p.Action != haven.ActionTest || devicesPassed(p.Devices))
 }
 
 // maxPowerRequests is the number of concurrent requests. An unreachable BMC takes seconds to fail, and all
 // requests share one timeout.
-const askedAtOnce = 16
+const maxPowerRequests = 16
 
 // askAll requests the action for several hosts concurrently. It returns one result channel per host, in order.
 func askAll(s *session, f *actFlags, action haven.FenceAction, hosts []string, act client.Act) []chan powerAnswer {
 	answers := make([]chan powerAnswer, len(hosts))
-	slots := make(chan struct{}, askedAtOnce)
+	slots := make(chan struct{}, maxPowerRequests)
 	for i, name := range hosts {
 		answers[i] = make(chan powerAnswer, 1)
 		go func() {
@@ -199,7 +199,7 @@ func askPowerOf(s *session, f *actFlags, action haven.FenceAction, name string, 
 }
 
 // devicesPassed reports whether there are devices, and each has answered and is trusted to confirm a power-off.
-func sound(devices []client.DeviceWord) bool {
+func devicesPassed(devices []client.DeviceWord) bool {
 	for _, d := range devices {
 		if d.Failed != "" || !d.Trusted {
 			return false
@@ -246,8 +246,8 @@ func powerOutcome(answer client.FenceAnswer) string {
 	return fmt.Sprintf("%s %s %s.", command, answer.Host, outcome)
 }
 
-// fencedHosts lists the hosts that have a fence device.
-func (s *session) fencedHosts() ([]string, error) {
+// hostsWithDevices lists the hosts that have a fence device.
+func (s *session) hostsWithDevices() ([]string, error) {
 	doc, err := s.get("/v1/hosts")
 	if err != nil {
 		return nil, err
@@ -270,25 +270,25 @@ func (s *session) fencedHosts() ([]string, error) {
 func powerVerbs() []powerVerb {
 	return []powerVerb{
 		{
-			action: haven.ActionStatus, short: "Read the power state from each of a host's fence devices", mark: "  haven fence status kvm-03",
+			action: haven.ActionStatus, short: "Read the power state from each of a host's fence devices", example: "  haven fence status kvm-03",
 			long: "Read the current power state from each of a host's fence devices. No power\ncommand is sent.",
 		},
 		{
-			action: haven.ActionTest, all: true, short: "Test fence devices without switching power", mark: "  haven fence test kvm-03\n  haven fence test --all",
+			action: haven.ActionTest, all: true, short: "Test fence devices without switching power", example: "  haven fence test kvm-03\n  haven fence test --all",
 			long: "Test each of a host's fence devices without switching power. The test finds a\nwrong password, a missing privilege, an unreachable or busy device, and a device\nthat belongs to another host. It also says whether the device's \"off\" would\ncount as a proof. Exits with 1 if a device is unusable.",
 		},
 		{
-			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", mark: "  haven fence off kvm-03 --reason \"smoke from the power supply\"\n  haven fence off kvm-03 --force --by maria --reason \"it is corrupting data\"",
+			action: haven.ActionOff, reason: true, force: true, short: "Power a host off immediately", example: "  haven fence off kvm-03 --reason \"smoke from the power supply\"\n  haven fence off kvm-03 --force --by maria --reason \"it is corrupting data\"",
 			long: "Power a host off through its fencing levels, and verify that it is off. Its VMs\nstart elsewhere once it is confirmed off, unless it is in maintenance. The\ncommand is refused while the host shows any sign of life, unless you pass\n--force and your name. It does not count towards fencing.limit.",
 		},
 		{
-			action: haven.ActionOn, reason: true, short: "Power a host on", mark: "  haven fence on kvm-03 --reason \"repaired\"",
+			action: haven.ActionOn, reason: true, short: "Power a host on", example: "  haven fence on kvm-03 --reason \"repaired\"",
 			long: "Power a host on through each of its fence devices that reports off. The command\nis refused while the host is being fenced.",
 		},
 		{
 			action: haven.ActionBlink, light: true, short: "Turn a host's identify light on or off",
-			mark: "  haven fence blink kvm-03\n  haven fence blink kvm-03 --for 4m\n  haven fence blink kvm-03 --off",
-			long: "Blink a host's identify light, to find it in the rack. With IPMI it blinks for\n255 s, which is the maximum, or for the time given by --for. Redfish devices and\nprograms have no timer; their light blinks until you turn it off with --off.",
+			example: "  haven fence blink kvm-03\n  haven fence blink kvm-03 --for 4m\n  haven fence blink kvm-03 --off",
+			long:    "Blink a host's identify light, to find it in the rack. With IPMI it blinks for\n255 s, which is the maximum, or for the time given by --for. Redfish devices and\nprograms have no timer; their light blinks until you turn it off with --off.",
 		},
 	}
 }

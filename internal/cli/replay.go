@@ -69,7 +69,7 @@ func (a *app) runReplay(ctx context.Context, to *target, path string, f *replayF
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	other, err := f.other(r.Header.Judge)
+	other, err := f.alternativeConfig(r.Header.Judge)
 	if err != nil {
 		return err
 	}
@@ -95,12 +95,12 @@ func findRecording(ctx context.Context, to *target, arg string) (io.ReadCloser, 
 	if !errors.Is(err, fs.ErrNotExist) || strings.Contains(arg, "/") || strings.HasSuffix(arg, ".gz") || strings.HasSuffix(arg, ".part") {
 		return nil, err
 	}
-	got := &fetched{ctx: ctx, to: to, id: haven.IncidentID(arg)}
+	got := &remoteRecording{ctx: ctx, to: to, id: haven.IncidentID(arg)}
 	return got, got.next()
 }
 
 // remoteRecording downloads a recording from an agent in pieces, as it is read. The timeout applies to each piece.
-type fetched struct {
+type remoteRecording struct {
 	ctx  context.Context //nolint:containedctx // a Reader is given none
 	to   *target
 	id   haven.IncidentID
@@ -110,7 +110,7 @@ type fetched struct {
 }
 
 // Read implements io.Reader.
-func (f *fetched) Read(p []byte) (int, error) {
+func (f *remoteRecording) Read(p []byte) (int, error) {
 	if len(f.rest) == 0 {
 		if err := f.next(); err != nil {
 			return 0, err
@@ -125,7 +125,7 @@ func (f *fetched) Read(p []byte) (int, error) {
 }
 
 // next downloads the next piece into f.rest, which is empty at the end of the recording.
-func (f *fetched) next() error {
+func (f *remoteRecording) next() error {
 	s, err := f.to.dial(f.ctx)
 	if err != nil {
 		return err
@@ -150,7 +150,7 @@ func (f *fetched) next() error {
 }
 
 // Close implements io.Closer.
-func (f *fetched) Close() error { return nil }
+func (f *remoteRecording) Close() error { return nil }
 
 // openRecording opens a recording, or its ".part" file if it is still being written.
 func openRecording(path string) (*os.File, error) {
@@ -165,19 +165,19 @@ func openRecording(path string) (*os.File, error) {
 
 // alternativeConfig returns the recorded detector settings with --profile and --set applied, or nil if neither
 // flag was given.
-func (f *replayFlags) other(was detector.Config) (*detector.Config, error) {
+func (f *replayFlags) alternativeConfig(was detector.Config) (*detector.Config, error) {
 	if f.profile == "" && len(f.sets) == 0 {
 		return nil, nil //nolint:nilnil // no other settings is what nil says
 	}
 	c := was
 	if f.profile != "" {
 		var err error
-		if c, err = profiled(was, f.profile); err != nil {
+		if c, err = withProfile(was, f.profile); err != nil {
 			return nil, err
 		}
 	}
 	for _, s := range f.sets {
-		if err := set(&c, s); err != nil {
+		if err := applySetting(&c, s); err != nil {
 			return nil, err
 		}
 	}
@@ -198,11 +198,11 @@ type replayView struct {
 
 	begun bool
 	zero  time.Duration // time of the first printed change; offsets count from it
-	last  map[haven.HostID]shown
+	last  map[haven.HostID]replayHostState
 }
 
 // replayHostState holds the parts of a host's result whose changes are printed.
-type shown struct {
+type replayHostState struct {
 	verdict   haven.Verdict
 	hold      string
 	suspected bool
@@ -210,7 +210,7 @@ type shown struct {
 }
 
 func (v *replayView) begin(r *flight.Reader) {
-	v.last = map[haven.HostID]shown{}
+	v.last = map[haven.HostID]replayHostState{}
 	if v.a.json() {
 		return
 	}
@@ -235,7 +235,7 @@ func (v *replayView) step(r flight.Round) error {
 	var news []*detector.Judgement
 	for i := range r.Output.Hosts {
 		j := &r.Output.Hosts[i]
-		is := shown{j.Verdict, j.Hold.Reason, j.Suspected, j.Rounds}
+		is := replayHostState{j.Verdict, j.Hold.Reason, j.Suspected, j.Rounds}
 		was, known := v.last[j.Host]
 		v.last[j.Host] = is
 		if v.wanted(j.Host) && (known && is != was || v.f.all && (v.f.host != "" || j.Verdict != haven.VerdictHealthy)) {

@@ -57,19 +57,19 @@ func (a *app) completeStores(*cobra.Command, []string, string) ([]cobra.Completi
 }
 
 // storeLocation identifies the store that the command line names.
-type place struct {
+type storeLocation struct {
 	kind, path string
 	options    map[string]string
 	cluster    string // empty if neither --cluster nor the configuration names one
 }
 
 // find resolves a store's name, path or RADOS pool to its location.
-func (f *storeFlags) find(arg string) (place, error) {
+func (f *storeFlags) find(arg string) (storeLocation, error) {
 	c, err := config.Load(f.a.configPath)
 	if err != nil {
 		f.a.reportConfig(err)
 	}
-	p := place{cluster: f.cluster}
+	p := storeLocation{cluster: f.cluster}
 	if p.cluster == "" && c != nil {
 		p.cluster = c.Cluster
 	}
@@ -87,7 +87,7 @@ func (f *storeFlags) find(arg string) (place, error) {
 	}
 	switch {
 	case p.path != "" && f.kind != "" && f.kind != p.kind:
-		return place{}, usagef("--type %s does not match the configuration, where %s has type %s", f.kind, arg, p.kind)
+		return storeLocation{}, usagef("--type %s does not match the configuration, where %s has type %s", f.kind, arg, p.kind)
 	case p.path != "":
 		return p, nil
 	case byPath:
@@ -98,13 +98,13 @@ func (f *storeFlags) find(arg string) (place, error) {
 		p.kind, p.path = f.kind, arg
 		return p, nil
 	case f.a.configReported:
-		return place{}, fmt.Errorf("cannot look up store %s; fix the configuration first", arg)
+		return storeLocation{}, fmt.Errorf("cannot look up store %s; fix the configuration first", arg)
 	case err != nil:
-		return place{}, fmt.Errorf("cannot look up store %s: %w", arg, err)
+		return storeLocation{}, fmt.Errorf("cannot look up store %s: %w", arg, err)
 	case c.Managed():
-		return place{}, fmt.Errorf("the cluster's settings have no store %s; 'haven store add' creates one%s", arg, storeHint(arg, known))
+		return storeLocation{}, fmt.Errorf("the cluster's settings have no store %s; 'haven store add' creates one%s", arg, storeHint(arg, known))
 	}
-	return place{}, fmt.Errorf("there is no store %s in %s%s", arg, f.a.configPath, storeHint(arg, known))
+	return storeLocation{}, fmt.Errorf("there is no store %s in %s%s", arg, f.a.configPath, storeHint(arg, known))
 }
 
 // storeHint suggests a configured store, or says how to name another.
@@ -134,7 +134,7 @@ func (f *storeFlags) kindOf(path string) (string, error) {
 
 // withChild calls do with a child process that performs the store's I/O, so that a hung store cannot hang the
 // command.
-func (f *storeFlags) with(ctx context.Context, p place, cluster string, do func(context.Context, *storagebeat.Child) error) error {
+func (f *storeFlags) withChild(ctx context.Context, p storeLocation, cluster string, do func(context.Context, *storagebeat.Child) error) error {
 	if f.timeout <= 0 {
 		return usagef("--timeout must be positive, not %s", f.timeout)
 	}
@@ -213,7 +213,7 @@ Agents ignore a recreated store until they see heartbeats on it again.`,
 			return setup.NotMounted(point)
 		}
 		var id storagebeat.Identity
-		err = f.with(cmd.Context(), p, "", func(ctx context.Context, c *storagebeat.Child) (err error) {
+		err = f.withChild(cmd.Context(), p, "", func(ctx context.Context, c *storagebeat.Child) (err error) {
 			id, err = c.Init(ctx, o)
 			return err
 		})
@@ -241,7 +241,7 @@ func (a *app) storeCheck() *cobra.Command {
 			return err
 		}
 		var r storagebeat.CheckReport
-		err = f.with(cmd.Context(), p, p.cluster, func(ctx context.Context, c *storagebeat.Child) (err error) {
+		err = f.withChild(cmd.Context(), p, p.cluster, func(ctx context.Context, c *storagebeat.Child) (err error) {
 			r, err = c.Check(ctx)
 			return err
 		})
@@ -294,7 +294,7 @@ store does not prove that its host read it, or that a master wrote it.`,
 			return err
 		}
 		var c storagebeat.Contents
-		err = f.with(cmd.Context(), p, p.cluster, func(ctx context.Context, child *storagebeat.Child) (err error) {
+		err = f.withChild(cmd.Context(), p, p.cluster, func(ctx context.Context, child *storagebeat.Child) (err error) {
 			c, err = child.ReadAll(ctx)
 			return err
 		})
@@ -335,14 +335,14 @@ func (a *app) showDump(d storeDump) {
 			vms += " or more"
 		}
 		t.row(append(slot(e),
-			e.Host, e.Writer, fmt.Sprint(b.Sequence), b.Interval.String(), string(b.Master), yesNo(b.Isolated), leftOf(b), vms))
+			e.Host, e.Writer, fmt.Sprint(b.Sequence), b.Interval.String(), string(b.Master), yesNo(b.Isolated), leaveReasonOf(b), vms))
 	}
 	a.show(t)
 	a.showPills(d)
 }
 
 // leaveReasonOf returns why the writer of a heartbeat stopped, or "" if it announced no stop.
-func leftOf(b *storagebeat.Beat) string {
+func leaveReasonOf(b *storagebeat.Beat) string {
 	if b.Resetting {
 		return "resetting"
 	}

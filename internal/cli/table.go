@@ -54,8 +54,8 @@ func (t *table) byName() *table {
 }
 
 const (
-	columnGap = "  "
-	leastCut  = 4 // no column is truncated below this width
+	columnGap      = "  "
+	minColumnWidth = 4 // no column is truncated below this width
 )
 
 // widths returns the column widths for lines of at most limit characters. A limit of 0 means unlimited.
@@ -80,7 +80,7 @@ func (t *table) widths(limit int) []int {
 				widest = i
 			}
 		}
-		if w[widest] <= leastCut {
+		if w[widest] <= minColumnWidth {
 			break
 		}
 		w[widest]--

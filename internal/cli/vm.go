@@ -39,7 +39,7 @@ It leaves out console passwords, and closes the ports of those consoles.`,
 		if *xml {
 			return view(a, cmd, to, client.PathVM(args[0])+"/definition", a.showDefinition)
 		}
-		return view(a, cmd, to, client.PathVM(args[0]), a.showTreatment)
+		return view(a, cmd, to, client.PathVM(args[0]), a.showPolicy)
 	}
 	return cmd
 }
@@ -85,7 +85,7 @@ may also be JSON. 'haven vm unset' clears a field.`,
 		if err != nil {
 			return usageError{err}
 		}
-		if err := a.sayOfVM(cmd, f, args[0], client.VMAct{Set: set}); err != nil {
+		if err := a.changePolicy(cmd, f, args[0], client.VMAct{Set: set}); err != nil {
 			return err
 		}
 		for _, host := range slices.Concat(set.AllowedHosts, set.PreferredHosts) {
@@ -125,7 +125,7 @@ definition, or the default, then applies.`,
 				return usagef("%s: %w", name, unknownField(name))
 			}
 		}
-		return a.sayOfVM(cmd, f, args[0], client.VMAct{Clear: fields})
+		return a.changePolicy(cmd, f, args[0], client.VMAct{Clear: fields})
 	}
 	return cmd
 }
@@ -146,7 +146,7 @@ the configuration decide again.`,
 		if *left {
 			word = "default"
 		}
-		return a.sayOfVM(cmd, f, args[0], client.VMAct{Protect: word})
+		return a.changePolicy(cmd, f, args[0], client.VMAct{Protect: word})
 	}
 	return cmd
 }
@@ -162,7 +162,7 @@ and stays off until a host has its definition again.`,
 	f := a.act(cmd, "the reason, for the audit log")
 	cmd.ValidArgsFunction = completeVMs(f.target)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return a.sayOfVM(cmd, f, args[0], client.VMAct{Protect: "no"})
+		return a.changePolicy(cmd, f, args[0], client.VMAct{Protect: "no"})
 	}
 	return cmd
 }
@@ -172,7 +172,7 @@ func completeVMs(to *target) cobra.CompletionFunc {
 }
 
 // changePolicy sends a change of a VM's policy or protection, and prints the effective policy.
-func (a *app) sayOfVM(cmd *cobra.Command, f *actFlags, vm string, act client.VMAct) error {
+func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act client.VMAct) error {
 	s, err := f.dial(cmd.Context())
 	if err != nil {
 		return err
@@ -191,22 +191,22 @@ func (a *app) sayOfVM(cmd *cobra.Command, f *actFlags, vm string, act client.VMA
 	if err != nil {
 		return err
 	}
-	a.showTreatment(v)
+	a.showPolicy(v)
 	if act.Protect == "no" && !v.Protected {
 		a.wrapped("", "If Haven had switched its autostart off, its host restores that in about 10 s. Do not reboot the host before then.")
 	}
 	return nil
 }
 
-func (a *app) showTreatment(v client.VMDetail) {
+func (a *app) showPolicy(v client.VMDetail) {
 	a.showVM(v.VM)
 	if v.Wish != nil {
 		a.field("Changed", fmt.Sprintf("by %s, %s", v.Wish.By, v.Wish.At.UTC().Format(clock)))
 	}
 	a.printf("\n")
 	t := newTable("FIELD", "VALUE", "FROM")
-	configured := policyWords(v.Configured)
-	for i, f := range policyWords(v.Policy.Policy) {
+	configured := policyFields(v.Configured)
+	for i, f := range policyFields(v.Policy.Policy) {
 		t.row([]string{f[0], orDash(cmp.Or(f[1], configured[i][1])), string(v.Policy.From[f[0]])})
 	}
 	a.show(t)
@@ -222,7 +222,7 @@ func (a *app) showTreatment(v client.VMDetail) {
 }
 
 // policyFields returns the names and values of a policy's fields in the syntax of 'haven vm set'.
-func policyWords(p haven.Policy) [][2]string {
+func policyFields(p haven.Policy) [][2]string {
 	var groups, after []string
 	for _, g := range p.Groups {
 		groups = append(groups, fmt.Sprintf("%s/%s/%s", g.Name, g.Rule, g.Strength))

@@ -20,7 +20,7 @@ func TestPolicyWords(t *testing.T) {
 		Heartbeat: haven.HeartbeatReset, Failback: haven.FailbackOff, NetworkLost: haven.NetworkLostMigrate,
 	}
 	var words, names []string
-	for _, f := range policyWords(want) {
+	for _, f := range policyFields(want) {
 		words, names = append(words, f[0]+"="+f[1]), append(names, f[0])
 	}
 	if !slices.Equal(names, haven.PolicyFields()) {

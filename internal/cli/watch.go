@@ -16,8 +16,8 @@ import (
 const (
 	// watchEvery is the refresh interval while no events arrive. watchDebounce is the delay between an event and the
 	// refresh.
-	watchEvery = 3 * time.Second
-	watchRest  = 200 * time.Millisecond
+	watchEvery    = 3 * time.Second
+	watchDebounce = 200 * time.Millisecond
 	// watchEvents is how many of the latest events a watch shows.
 	watchEvents = 5
 )
@@ -38,7 +38,7 @@ func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 	listener.Go(func() { listen(ctx, s, news) })
 	v := watchView{a: a, screen: a.terminal(), verbose: verbose}
 	for first := true; ctx.Err() == nil; first = false {
-		doc, err := s.again(ctx, to.timeout).get("/v1/status")
+		doc, err := s.withTimeout(ctx, to.timeout).get("/v1/status")
 		if err != nil && first && ctx.Err() == nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (a *app) watch(ctx context.Context, to *target, verbose bool) error {
 }
 
 // withTimeout returns a copy of the session with a new timeout. The copy need not be closed.
-func (s *session) again(ctx context.Context, timeout time.Duration) *session {
+func (s *session) withTimeout(ctx context.Context, timeout time.Duration) *session {
 	next := *s
 	next.ctx, next.cancel = context.WithTimeout(ctx, timeout)
 	context.AfterFunc(next.ctx, next.cancel)
@@ -74,17 +74,17 @@ func listen(ctx context.Context, s *session, news chan<- client.Event) {
 			return nil
 		})
 		q.After = last
-		sleep.For(ctx, comeBack)
+		sleep.For(ctx, reconnectDelay)
 	}
 }
 
 // watchView is the display state of a watch.
 type watchView struct {
-	a       *app
-	screen  bool
-	verbose bool
-	events  []client.Event
-	said    string
+	a        *app
+	screen   bool
+	verbose  bool
+	events   []client.Event
+	lastLine string
 }
 
 // wait collects events until the next refresh is due.
@@ -104,7 +104,7 @@ func (v *watchView) wait(ctx context.Context, news <-chan client.Event) {
 			}
 			if !soon {
 				soon = true
-				timer.Reset(watchRest) // Events arrive in bursts.
+				timer.Reset(watchDebounce) // Events arrive in bursts.
 			}
 		}
 	}
@@ -136,10 +136,10 @@ func (v *watchView) show(doc json.RawMessage, failed error) error {
 		if len(st.Summaries) > 0 && st.Summaries[0].Of != "readiness" && !strings.Contains(line, st.Summaries[0].Title) {
 			line += " " + severityLabel(st.Summaries[0]) + st.Summaries[0].Title + "."
 		}
-		if line != v.said {
+		if line != v.lastLine {
 			v.a.hanging(now+"  ", line)
 		}
-		v.said = line
+		v.lastLine = line
 		return nil
 	}
 	var page bytes.Buffer

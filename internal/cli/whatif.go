@@ -17,7 +17,7 @@ import (
 )
 
 // applySetting applies one --set KEY=VALUE to the detector's settings.
-func set(c *detector.Config, arg string) error {
+func applySetting(c *detector.Config, arg string) error {
 	key, text, ok := strings.Cut(arg, "=")
 	known := detectorcfg.Keys(c)
 	dst := known[key]
@@ -42,7 +42,7 @@ func set(c *detector.Config, arg string) error {
 }
 
 // withProfile returns the detector's settings under the named timing profile.
-func profiled(was detector.Config, name string) (detector.Config, error) {
+func withProfile(was detector.Config, name string) (detector.Config, error) {
 	switch p := config.Profile(name); p {
 	case config.ProfileFast, config.ProfileNormal, config.ProfileCalm:
 		return detectorcfg.Profiled(was, p), nil
@@ -155,7 +155,7 @@ func (d *difference) table(zero time.Duration) *table {
 	slices.SortStableFunc(d.rows, func(a, b *differenceRow) int { return cmp.Compare(a.first(), b.first()) })
 	t := newTable("HOST", "BECOMES", "RECORDED", "OTHER", "DIFFERENCE")
 	for _, r := range d.rows {
-		t.row([]string{string(r.host), r.what, offset(zero, r.times[0]), offset(zero, r.times[1]), r.says()})
+		t.row([]string{string(r.host), r.what, offset(zero, r.times[0]), offset(zero, r.times[1]), r.describe()})
 	}
 	return t
 }
@@ -167,7 +167,7 @@ func (r *differenceRow) first() time.Duration {
 	return *r.times[1]
 }
 
-func (r *differenceRow) says() string {
+func (r *differenceRow) describe() string {
 	was, is := r.times[0], r.times[1]
 	switch {
 	case is == nil:

@@ -68,7 +68,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	in.DiskSums = newestDiskSums(j.DiskSums, reports)
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {
-		if _, judged := in.Hosts[id]; !judged && cfg.PlatformName(id) != "" {
+		if _, evaluated := in.Hosts[id]; !evaluated && cfg.PlatformName(id) != "" {
 			in.Unjudged = append(in.Unjudged, id)
 		}
 	}

@@ -34,17 +34,17 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if vm.Manager != "" && ledger.Protection(q.Protect) == ledger.ProtectYes {
 		return nil, api.Refused("%s belongs to %s: if Haven restarted it too, it could run twice", vm.Name, vm.Manager.Title())
 	}
-	wish := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
-	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = wish.CheckLevel(s) })
+	override := ledger.SetWish{VM: vm.VM, Protect: ledger.Protection(q.Protect), Set: q.Set, Clear: q.Clear, By: q.By, At: time.Now()}
+	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { err = override.CheckLevel(s) })
 	if err != nil {
 		return nil, cm.audit.refusal(ctx, nil, err)
 	}
-	if err := cm.audit.commitOne(ctx, wish); err != nil {
+	if err := cm.audit.commitOne(ctx, override); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
 	cm.notifyActed(c, q.Act, auditOf(ctx).with)
-	if wish.Protect == ledger.ProtectNo {
+	if override.Protect == ledger.ProtectNo {
 		cm.awaitUnprotected(ctx, vm.VM)
 	}
 	cm.d.Planner.Replan(ctx)

@@ -156,19 +156,19 @@ func (cm *Commands) awaitCommand(
 // reasonOf returns the reason to store in the ledger. The identify light's duration is put into the
 // text because an older agent exits on an entry with an unknown field.
 func reasonOf(q client.Act) string {
-	said := ""
+	lightText := ""
 	switch {
 	case q.Light == nil:
 		return q.Reason
 	case *q.Light == 0:
-		said = "light out"
+		lightText = "light out"
 	default:
-		said = fmt.Sprintf("light for %d s", *q.Light)
+		lightText = fmt.Sprintf("light for %d s", *q.Light)
 	}
 	if q.Reason != "" {
-		said += ": " + q.Reason
+		lightText += ": " + q.Reason
 	}
-	return said
+	return lightText
 }
 
 // runPowerCommand sends the command, then logs and notifies its result.

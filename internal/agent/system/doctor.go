@@ -138,8 +138,8 @@ func (r Real) probePorts(ctx context.Context) []doctor.Reach {
 // testFences tests the fence devices of all hosts, because this host may have to use them.
 func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	secrets := r.cachedSecrets()
-	ladders, err := r.Fences(secrets)
-	defer power.CloseSessions(ladders)
+	levels, err := r.Fences(secrets)
+	defer power.CloseSessions(levels)
 	if err != nil {
 		return nil // The configuration check reports the error.
 	}
@@ -153,7 +153,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	var wg sync.WaitGroup
 	for i, id := range hosts {
 		all[i].Host = id
-		for l, level := range ladders[id] {
+		for l, level := range levels[id] {
 			for _, dev := range level {
 				all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Level: l + 1})
 			}
@@ -161,7 +161,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 		for _, dev := range storage[id] {
 			all[i].Devices = append(all[i].Devices, client.DeviceWord{Device: dev.Name, Storage: true})
 		}
-		for k, dev := range append(slices.Concat(ladders[id]...), storage[id]...) {
+		for k, dev := range append(slices.Concat(levels[id]...), storage[id]...) {
 			slots <- struct{}{}
 			wg.Go(func() {
 				r.testFence(ctx, id, dev, &all[i].Devices[k])

@@ -49,9 +49,9 @@ func (rp *Reporter) reportLeaving(ctx context.Context, master haven.HostID) erro
 	for {
 		_, err := rp.deliver(ctx, master, rp.makeReport(), rp.d.Peers.Report.Call)
 		rp.mu.Lock()
-		told := rp.leaveAccepted
+		accepted := rp.leaveAccepted
 		rp.mu.Unlock()
-		if told {
+		if accepted {
 			return nil
 		}
 		if !sleep.For(ctx, 50*time.Millisecond) {

@@ -47,7 +47,7 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	defer cancel()
 	fc.d.Tasks.Go(func() { fc.untilProved(ctx, act, devices); cancel() })
 	var notSilent error
-	levels := fc.rungs(act.Host, devices)
+	levels := fc.buildLevels(act.Host, devices)
 	fc.awaitSilence(levels, devices, act, &notSilent)
 	out, err := fencing.ExecuteClimb(ctx, fencing.DefaultClimbPolicy(), levels, func(ctx context.Context) error {
 		err := fc.mayPowerOff(ctx, m, act)
@@ -184,21 +184,21 @@ func (e *Unproved) Unwrap() error { return e.Err }
 
 // Levels returns a host's fencing levels in the order in which they are tried.
 func (fc *Fencer) Levels(host haven.HostID) [][]fencing.Rung {
-	return fc.rungs(host, fc.d.Power.Levels(host))
+	return fc.buildLevels(host, fc.d.Power.Levels(host))
 }
 
-func (fc *Fencer) rungs(host haven.HostID, devices [][]power.Device) (levels [][]fencing.Rung) {
+func (fc *Fencer) buildLevels(host haven.HostID, devices [][]power.Device) (levels [][]fencing.Rung) {
 	for _, level := range devices {
-		var rungs []fencing.Rung
+		var members []fencing.Rung
 		for _, dev := range level {
-			rungs = append(rungs, fc.Rung(host, dev))
+			members = append(members, fc.Rung(host, dev))
 		}
 		if proofOf(level) == haven.ProofPowerOff { // A host that is cut off its storage may well be on.
-			rungs[0].Confirm = func(ctx context.Context, since time.Time) error {
+			members[0].Confirm = func(ctx context.Context, since time.Time) error {
 				return fc.d.Power.CrossCheck(ctx, host, level, since)
 			}
 		}
-		levels = append(levels, rungs)
+		levels = append(levels, members)
 	}
 	return levels
 }

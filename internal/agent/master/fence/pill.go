@@ -32,7 +32,7 @@ const (
 // SendPill writes a pill for the host of a fence attempt while its devices are tried. The returned
 // function waits for the write and describes the outcome; it returns "" if the host does not obey
 // pills. A written pill proves nothing (P2).
-func (fc *Fencer) SendPill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) (told func() string) {
+func (fc *Fencer) SendPill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) (pillNote func() string) {
 	if !fc.d.SelfFence.ObeysPills(act.Host) {
 		return func() string { return "" }
 	}
@@ -164,11 +164,11 @@ func (fc *Fencer) ServeLeavePill(ctx context.Context, from haven.HostID, q peer.
 
 // WithPill adds the pill's outcome to the error of a failed fence attempt. An attempt that succeeded
 // does not wait for the pill.
-func WithPill(d *recovery.Done, told func() string) {
+func WithPill(d *recovery.Done, pillNote func() string) {
 	if d.Err == nil {
 		return
 	}
-	if note := told(); note != "" {
+	if note := pillNote(); note != "" {
 		d.Err = &withNote{d.Err, note}
 	}
 }

@@ -24,7 +24,7 @@ func (fc *Fencer) PowerOn(ctx context.Context, m *consensus.Leadership, act reco
 	defer release()
 	ctx, cancel := context.WithTimeout(ctx, turnOnLimit)
 	defer cancel()
-	d.Detail, d.Err = fencing.TurnOn(ctx, fc.rungs(act.Host, devices), func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
+	d.Detail, d.Err = fencing.TurnOn(ctx, fc.buildLevels(act.Host, devices), func(ctx context.Context) error { return fc.mayTurnOn(ctx, m, act) })
 }
 
 // mayTurnOn is checked right before a power-on is sent: this agent must be the master, the ledger must
@@ -56,5 +56,5 @@ func (fc *Fencer) Blink(ctx context.Context, m *consensus.Leadership, act recove
 		return
 	}
 	defer release()
-	d.Detail, d.Err = fencing.Blink(ctx, fc.rungs(act.Host, devices), nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
+	d.Detail, d.Err = fencing.Blink(ctx, fc.buildLevels(act.Host, devices), nil, func(ctx context.Context) error { return fc.d.Consensus.VerifyLeadership(ctx, m) })
 }

@@ -43,13 +43,13 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	unseen := pl.disksUnseen(m, others)
 	for _, id := range pl.d.Hosts.All() {
 		h := f.Hosts[id]
-		judged, _ := j.Host(id)
-		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), judged.Troubled(), unseen[id]
+		result, _ := j.Host(id)
+		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), result.Troubled(), unseen[id]
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
 		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
 			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
-		h.Flaps = judged.Flapping && pl.d.Clock.At(now)-judged.Since < dropoutWindow
+		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)
 		if h.StoreFlaps && h.Stores[f.VotingStore] == haven.No {
 			h.StoreVoteError = cmp.Or(h.StoreVoteError, "it keeps dropping out")

@@ -16,13 +16,13 @@ const certificateEvery = time.Hour
 func (mt *Metrics) RunCertificateWatch(ctx context.Context) {
 	tick := time.NewTicker(certificateEvery)
 	defer tick.Stop()
-	told := ""
+	warnedOn := ""
 	for {
 		now := time.Now()
 		today := now.UTC().Format(time.DateOnly)
 		end := mt.d.Credentials.NotAfter()
-		if text := views.EndingCertificate(mt.d.Host, end, now); text != "" && told != today {
-			told = today
+		if text := views.EndingCertificate(mt.d.Host, end, now); text != "" && warnedOn != today {
+			warnedOn = today
 			mt.d.Log.Warn("this host's certificate expires soon", "not_after", end)
 			mt.d.Notices.Notify(notify.Event{
 				Kind: notify.KindCertificateEnds, Host: mt.d.Host, Text: text, ID: notify.NewID(notify.KindCertificateEnds, string(mt.d.Host), today),

@@ -247,15 +247,15 @@ type holdCount struct {
 }
 
 func (mt *Metrics) countHolds(s *ledger.State) map[holdKey]holdCount {
-	var brakes []haven.Hold
+	var safetyLimits []haven.Hold
 	j := mt.d.Detector.Latest()
 	if j != nil {
 		for _, h := range j.Output.Holds {
-			brakes = append(brakes, mt.d.Detector.HoldOf(h))
+			safetyLimits = append(safetyLimits, mt.d.Detector.HoldOf(h))
 		}
 	}
 	all := map[holdKey]holdCount{}
-	for _, h := range append(views.HeldViews(recovery.Holds(s, brakes), time.Now()), mt.d.Views.HeldHosts(s, j)...) {
+	for _, h := range append(views.HeldViews(recovery.Holds(s, safetyLimits), time.Now()), mt.d.Views.HeldHosts(s, j)...) {
 		k := holdKey{h.Of, h.Hold.Reason}
 		c := all[k]
 		all[k] = holdCount{c.count + max(1, h.Count), max(c.oldest, h.Age.Duration())}

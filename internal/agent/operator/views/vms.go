@@ -175,9 +175,9 @@ func (vw *Views) FindVM(name string) (client.VM, error) {
 		}
 		return client.VM{}, api.Refused("%d VMs have the name %s; use one of these UUIDs: %s", len(found), name, strings.Join(ids, ", "))
 	}
-	said := false
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { said = notID == nil && s.Wishes[id] != nil })
-	if !said {
+	hasOverride := false
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { hasOverride = notID == nil && s.Wishes[id] != nil })
+	if !hasOverride {
 		return client.VM{}, fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
 	}
 	return client.VM{VM: id, State: haven.VMUnknown, Why: "no host that reports has it"}, nil

@@ -80,7 +80,7 @@ type askedNeighbours struct {
 }
 
 // recordRound records the neighbours that are asked in a new round.
-func (q *askedNeighbours) took(ids []haven.HostID) {
+func (q *askedNeighbours) recordRound(ids []haven.HostID) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.count++
@@ -143,7 +143,7 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	}
 	own, _ := pr.d.Config.Current().Host(pr.d.Host)
 	chosen := chooseNeighbours(candidates, own.Zone, n)
-	pr.asked.took(chosen)
+	pr.asked.recordRound(chosen)
 	return chosen
 }
 

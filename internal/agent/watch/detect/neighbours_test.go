@@ -93,7 +93,7 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 				in = append(in, c)
 			}
 			chosen := chooseNeighbours(in, "", 3)
-			q.took(chosen)
+			q.recordRound(chosen)
 			for _, id := range chosen {
 				count[id]++
 				q.answered(id, id != "k2", time.Now())

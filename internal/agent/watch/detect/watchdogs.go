@@ -174,16 +174,16 @@ func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []
 		if !v.Seen {
 			continue
 		}
-		sight := fencing.BeatSight{
+		observation := fencing.BeatSight{
 			Reader: lp.d.Host, Store: heartbeat.StoreID(s), Name: s.Store, Vouched: heartbeat.Verified(s, v), Moving: v.Moving == haven.Yes, Changed: v.Moving != haven.Unknown,
 			Boot: v.Beat.Boot, Watchdog: v.Beat.Watchdog, ReadAt: before.Add(-s.Health.ReadAge), ChangedAt: after.Add(-v.Age), ChangeTook: v.Took,
 			HelperUnread: !helper.Missing && !helper.Whole,
 		}
 		if helper.Seen {
-			sight.HelperWrote = after.Add(cmp.Or(helper.Took, readTimeout) - helper.Age)
-			sight.Moving = sight.Moving || helper.Moving == haven.Yes && helper.Beat.Boot == sight.Boot
+			observation.HelperWrote = after.Add(cmp.Or(helper.Took, readTimeout) - helper.Age)
+			observation.Moving = observation.Moving || helper.Moving == haven.Yes && helper.Beat.Boot == observation.Boot
 		}
-		all = append(all, sight)
+		all = append(all, observation)
 	}
 	return all
 }

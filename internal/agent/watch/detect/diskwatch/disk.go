@@ -62,8 +62,8 @@ type Reading struct {
 	Err string
 }
 
-// bad returns why a reading cannot show idleness, or "".
-func (r *Reading) bad() string {
+// whyUnusable returns why a reading cannot show idleness, or "".
+func (r *Reading) whyUnusable() string {
 	switch {
 	case r.Err != "":
 		return r.Err
@@ -80,5 +80,5 @@ func (f *Found) Problem() string {
 	if f.Err != nil {
 		return f.Err.Error()
 	}
-	return (&Reading{Attr: f.Attr}).bad()
+	return (&Reading{Attr: f.Attr}).whyUnusable()
 }

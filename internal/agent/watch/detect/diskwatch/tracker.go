@@ -33,9 +33,9 @@ type Tracker struct {
 
 // file is the reading history of one path.
 type file struct {
-	tried time.Duration // end of the last reading, usable or not; valid if attempted is set
-	any   bool
-	err   string // why the last reading was unusable
+	tried     time.Duration // end of the last reading, usable or not; valid if attempted is set
+	attempted bool
+	err       string // why the last reading was unusable
 
 	seen           bool // there was a usable reading; the next three fields describe the latest
 	attr           blockio.Attr
@@ -84,12 +84,12 @@ func (t *Tracker) Paths() []string {
 // Read records a reading. It drops a reading that began before the previous one ended.
 func (t *Tracker) Read(r Reading) {
 	f := t.files[r.Path]
-	if f == nil || r.Ended < r.Started || f.any && r.Started < f.tried {
+	if f == nil || r.Ended < r.Started || f.attempted && r.Started < f.tried {
 		return
 	}
-	f.tried, f.any = r.Ended, true
+	f.tried, f.attempted = r.Ended, true
 	whole := f.err == ""
-	if f.err = r.bad(); f.err != "" {
+	if f.err = r.whyUnusable(); f.err != "" {
 		return
 	}
 	related := f.seen && f.attr.SameFile(r.Attr) && r.Started-f.ended <= t.cfg.Gap
@@ -134,7 +134,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 	var last, changed *file
 	seen := 0
 	for _, f := range t.files {
-		if !f.any || f.tried > now {
+		if !f.attempted || f.tried > now {
 			continue
 		}
 		if f.err == "" {
@@ -224,7 +224,7 @@ func (t *Tracker) diskProblem(d Disk, now time.Duration) string {
 	switch {
 	case d.Blind != "":
 		return d.Blind
-	case f == nil || !f.any:
+	case f == nil || !f.attempted:
 		return "not read yet"
 	case f.err != "":
 		return f.err

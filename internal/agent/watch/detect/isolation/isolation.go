@@ -72,13 +72,13 @@ type Output struct {
 type Machine struct {
 	Window time.Duration // the zero value means DefaultWindow
 
-	out   Output
-	doubt time.Time // when direct contact was lost; zero while there is contact
-	asked map[string]*asked
+	out    Output
+	lostAt time.Time // when direct contact was lost; zero while there is contact
+	pings  map[string]*pingHistory
 }
 
 // pingHistory holds the results for one address since contact was lost.
-type asked struct {
+type pingHistory struct {
 	since    time.Time // start of the current unbroken series of pings
 	latest   Ping
 	answered time.Time // when the latest answer arrived
@@ -86,13 +86,13 @@ type asked struct {
 
 // Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) Output {
-	m.take(now, in)
+	m.recordPings(now, in)
 	state, why := m.decide(now, in)
 	if state != m.out.State {
 		m.out.Since = now
 	}
 	m.out.State, m.out.Why = state, why
-	m.out.Ask = !m.doubt.IsZero() && in.Unusable == "" && len(in.Addresses) > 0
+	m.out.Ask = !m.lostAt.IsZero() && in.Unusable == "" && len(in.Addresses) > 0
 	return m.out
 }
 
@@ -100,23 +100,23 @@ func (m *Machine) window() time.Duration { return cmp.Or(m.Window, DefaultWindow
 
 // recordPings records the pings that began after contact was lost. Pinging starts at that moment, so that the
 // window has passed by the time gossip declares all other hosts dead.
-func (m *Machine) take(now time.Time, in Input) {
+func (m *Machine) recordPings(now time.Time, in Input) {
 	if in.Direct || in.Majority == haven.Yes {
-		m.doubt, m.asked = time.Time{}, nil
+		m.lostAt, m.pings = time.Time{}, nil
 		return
 	}
-	if m.doubt.IsZero() {
-		m.doubt, m.asked = now, map[string]*asked{}
+	if m.lostAt.IsZero() {
+		m.lostAt, m.pings = now, map[string]*pingHistory{}
 	}
-	maps.DeleteFunc(m.asked, func(addr string, _ *asked) bool { return !slices.Contains(in.Addresses, addr) })
+	maps.DeleteFunc(m.pings, func(addr string, _ *pingHistory) bool { return !slices.Contains(in.Addresses, addr) })
 	for _, p := range in.Pings {
-		if p.Started.Before(m.doubt) || !slices.Contains(in.Addresses, p.Address) {
+		if p.Started.Before(m.lostAt) || !slices.Contains(in.Addresses, p.Address) {
 			continue
 		}
-		a := m.asked[p.Address]
+		a := m.pings[p.Address]
 		if a == nil {
-			a = &asked{since: p.Started}
-			m.asked[p.Address] = a
+			a = &pingHistory{since: p.Started}
+			m.pings[p.Address] = a
 		}
 		a.latest = p
 		switch p.Result {
@@ -138,7 +138,7 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	case in.Gossip:
 		// Gossip takes some seconds to declare the last host dead.
 		return Connected, "gossip lists some hosts, but not a majority"
-	case (in.Unusable != "" || len(in.Addresses) == 0) && now.Sub(m.doubt) < m.window():
+	case (in.Unusable != "" || len(in.Addresses) == 0) && now.Sub(m.lostAt) < m.window():
 		// An agent that has just started needs time to find the other hosts.
 		return Alone, "it has just lost all other hosts, and has no isolation address"
 	case in.Unusable != "":
@@ -146,16 +146,16 @@ func (m *Machine) decide(now time.Time, in Input) (State, string) {
 	case len(in.Addresses) == 0:
 		return Isolated, "no other host answers; no isolation address is configured"
 	}
-	return m.askAddresses(now, in.Addresses)
+	return m.evaluatePings(now, in.Addresses)
 }
 
-// askAddresses evaluates the pings. One answer within the window shows that this host's network works. To
+// evaluatePings evaluates the pings. One answer within the window shows that this host's network works. To
 // show the opposite, all addresses must be silent for the whole window. If an address cannot be pinged,
 // the loss of all other hosts decides alone.
-func (m *Machine) askAddresses(now time.Time, addresses []string) (State, string) {
+func (m *Machine) evaluatePings(now time.Time, addresses []string) (State, string) {
 	var open, unknown string
 	for _, addr := range addresses {
-		a := m.asked[addr]
+		a := m.pings[addr]
 		switch {
 		case a == nil || now.Sub(a.latest.Ended) >= m.window():
 			open = addr
@@ -170,7 +170,7 @@ func (m *Machine) askAddresses(now time.Time, addresses []string) (State, string
 	switch {
 	case unknown != "":
 		return Isolated, "no other host answers; an isolation address cannot be pinged: " + unknown
-	case open != "" && now.Sub(m.doubt) < 2*m.window():
+	case open != "" && now.Sub(m.lostAt) < 2*m.window():
 		return Alone, "no other host answers; pinging the isolation addresses"
 	case open != "":
 		return Isolated, "no other host answers; the ping of isolation address " + open + " hangs"

@@ -54,7 +54,7 @@ type Name struct {
 func nameOf(p storagebeat.Pill) Name { return Name{p.Incident, p.Attempt, p.Term} }
 
 // notAfter reports whether n belongs to the same incident as m, and was written no later.
-func (n Name) until(m Name) bool {
+func (n Name) notAfter(m Name) bool {
 	return n.Incident == m.Incident && cmp.Or(n.Term.Compare(m.Term), cmp.Compare(n.Attempt, m.Attempt)) <= 0
 }
 
@@ -98,12 +98,12 @@ type Ignored struct {
 
 // Machine tracks the pending pill and the void ones. It is not safe for concurrent use.
 type Machine struct {
-	cfg    Config
-	void   []Name // withdrawn, or rejected by a master
-	last   time.Time
-	name   Name      // of the pending pill
-	since  time.Time // start of the wait for a master; zero if no pill is pending
-	stands bool      // a master has confirmed the pending pill
+	cfg       Config
+	void      []Name // withdrawn, or rejected by a master
+	last      time.Time
+	name      Name      // of the pending pill
+	since     time.Time // start of the wait for a master; zero if no pill is pending
+	confirmed bool      // a master has confirmed the pending pill
 }
 
 // New returns a machine that knows of no pill.
@@ -121,15 +121,15 @@ func (m *Machine) Configure(enabled bool, fresh time.Duration) {
 
 // Step evaluates the input. now must not decrease between calls.
 func (m *Machine) Step(now time.Time, in Input) (out Output) {
-	stood := in.Slept || !m.last.IsZero() && now.Sub(m.last) > m.cfg.Gap
+	stalled := in.Slept || !m.last.IsZero() && now.Sub(m.last) > m.cfg.Gap
 	m.last = now
-	m.settle(in)
+	m.recordVoid(in)
 	var best *storagebeat.Pill
 	for _, l := range in.Letters {
 		if l.Pill.Withdrawn || l.Read.IsZero() || now.Sub(l.Read) > m.cfg.Fresh {
 			continue // A pill in an old reading may have been withdrawn since.
 		}
-		if why := m.ignores(l, in.Highest); why != "" {
+		if why := m.ignoreReason(l, in.Highest); why != "" {
 			out.Ignored = append(out.Ignored, Ignored{l.Store, l.Pill, why})
 			continue
 		}
@@ -142,19 +142,19 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 		return out
 	}
 	if name := nameOf(*best); m.since.IsZero() || name != m.name {
-		m.name, m.since, m.stands = name, now, false
-	} else if stood {
+		m.name, m.since, m.confirmed = name, now, false
+	} else if stalled {
 		m.since = now
 	}
 	for _, a := range in.Answers {
-		m.stands = m.stands || a.Name == m.name && a.Stands
+		m.confirmed = m.confirmed || a.Name == m.name && a.Stands
 	}
 	silent := now.Sub(m.since)
 	if in.Heard.After(m.since) {
 		silent = now.Sub(in.Heard)
 	}
 	switch {
-	case m.stands:
+	case m.confirmed:
 		out.Obey, out.Why = best, "the master confirmed it"
 	case silent >= m.cfg.Patience:
 		out.Obey, out.Why = best, fmt.Sprintf("no master was reached for %s", silent.Round(time.Millisecond))
@@ -166,24 +166,24 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 
 // recordVoid records the pills that were withdrawn or rejected. They stay void even if a store reverts to older
 // content.
-func (m *Machine) settle(in Input) {
+func (m *Machine) recordVoid(in Input) {
 	for _, l := range in.Letters {
 		if l.Sealed && l.Pill.Withdrawn {
-			m.forget(nameOf(l.Pill))
+			m.markVoid(nameOf(l.Pill))
 		}
 	}
 	for _, a := range in.Answers {
 		if !a.Stands {
-			m.forget(a.Name)
+			m.markVoid(a.Name)
 		}
 	}
 }
 
-func (m *Machine) forget(n Name) {
-	if slices.ContainsFunc(m.void, n.until) {
+func (m *Machine) markVoid(n Name) {
+	if slices.ContainsFunc(m.void, n.notAfter) {
 		return
 	}
-	m.void = append(slices.DeleteFunc(m.void, func(o Name) bool { return o.until(n) }), n)
+	m.void = append(slices.DeleteFunc(m.void, func(o Name) bool { return o.notAfter(n) }), n)
 	if len(m.void) > maxVoid {
 		m.void = slices.Delete(m.void, 0, 1)
 	}
@@ -191,7 +191,7 @@ func (m *Machine) forget(n Name) {
 
 // ignoreReason returns why a pill is rejected without asking a master, or "". The most informative reason comes
 // first.
-func (m *Machine) ignores(l Letter, highest haven.Term) string {
+func (m *Machine) ignoreReason(l Letter, highest haven.Term) string {
 	p := l.Pill
 	switch {
 	case !l.Sealed:
@@ -200,7 +200,7 @@ func (m *Machine) ignores(l Letter, highest haven.Term) string {
 		return "it is for boot " + string(p.Boot)
 	case p.Term.Older(highest):
 		return fmt.Sprintf("it is from term %s, which is older than %s", p.Term, highest)
-	case slices.ContainsFunc(m.void, nameOf(p).until):
+	case slices.ContainsFunc(m.void, nameOf(p).notAfter):
 		return "it was withdrawn, or a master reported that it is no longer valid"
 	case !m.cfg.Enabled:
 		return "fencing.poison_pill is off for this host"

@@ -249,12 +249,12 @@ func (w *twin) good(l Letter, now time.Time, in Input) bool {
 	}
 	for _, m := range w.past {
 		for _, o := range m.in.Letters {
-			if o.Sealed && o.Pill.Withdrawn && nameOf(p).until(nameOf(o.Pill)) {
+			if o.Sealed && o.Pill.Withdrawn && nameOf(p).notAfter(nameOf(o.Pill)) {
 				return false
 			}
 		}
 		for _, a := range m.in.Answers {
-			if !a.Stands && nameOf(p).until(a.Name) {
+			if !a.Stands && nameOf(p).notAfter(a.Name) {
 				return false
 			}
 		}
