@@ -105,12 +105,12 @@ func (al *alerter) stillDown(s *ledger.State, h Held) bool {
 func (al *alerter) holdBegins(h Held, since time.Time) {
 	switch {
 	case h.Of == HeldHost && h.Hold.Reason == haven.HoldIdentity:
-		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: begun("", since), Text: plain.About(h.Host, h.Hold.Detail)})
+		al.notice(Notice{Kind: "fence-device-mismatch", Alarm: true, Host: h.Host, About: holdInstance("", since), Text: plain.About(h.Host, h.Hold.Detail)})
 	case h.Hold.Reason == haven.HoldStorageCut: // Each of its steps has a notice.
 	case h.Of == HeldHost:
-		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: begun("", since), Text: plain.About(h.Host, h.Hold.Detail)})
+		al.notice(Notice{Kind: "awaits-release", Alarm: true, Host: h.Host, About: holdInstance("", since), Text: plain.About(h.Host, h.Hold.Detail)})
 	case h.Of == HeldCluster:
-		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: begun(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
+		al.notice(Notice{Kind: "brake-holds", Alarm: h.Hold.Reason != haven.HoldGrace, About: holdInstance(h.Hold.Reason, since), Text: plain.Hold(h.Hold, nil)})
 	}
 }
 
@@ -118,7 +118,7 @@ func (al *alerter) holdBegins(h Held, since time.Time) {
 func (al *alerter) holdOver(memo *holdRecord) {
 	h := memo.held
 	al.notice(Notice{
-		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: begun(h.Hold.Reason, memo.since),
+		Kind: "hold-over", Host: h.Host, VM: vmOf(h), Incident: incidentOf(h), About: holdInstance(h.Hold.Reason, memo.since),
 		Text: fmt.Sprintf("%s is no longer on hold after %s (was: %s)", cmp.Or(h.Name, string(h.Host), "Failover"), plain.Duration(memo.ended.Sub(memo.since)), plain.HoldTitle(h.Hold.Reason)),
 	})
 }
@@ -143,7 +143,7 @@ func (al *alerter) alarmHolds(s *ledger.State) {
 			memo.alarmed = al.now
 			h := memo.held
 			al.notice(Notice{
-				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: begun(key.reason, memo.since), Covered: hasIntervention(al.interventions(s), h),
+				Kind: "hold-lasts", Alarm: true, Host: h.Host, Incident: incidentOf(h), About: holdInstance(key.reason, memo.since), Covered: hasIntervention(al.interventions(s), h),
 				Text: fmt.Sprintf("%s has been on hold for %s. %s", cmp.Or(h.Host, "Failover"), plain.Duration(al.now.Sub(memo.since)), plain.Hold(h.Hold, nil)),
 			})
 		}
@@ -186,9 +186,9 @@ func (al *alerter) watchDisarm(s *ledger.State) {
 	}
 	switch {
 	case pending != "" && al.disarmWaitsFor == "":
-		al.notice(Notice{Kind: "disarm-pending", About: begun("", s.Disarm.At), Text: "Disarmed by " + s.Disarm.By + "; still in progress: " + pending})
+		al.notice(Notice{Kind: "disarm-pending", About: holdInstance("", s.Disarm.At), Text: "Disarmed by " + s.Disarm.By + "; still in progress: " + pending})
 	case pending == "" && al.disarmWaitsFor != "" && s.Disarm != nil:
-		al.notice(Notice{Kind: "disarmed", About: begun("", s.Disarm.At), Text: "Recovery is now fully disarmed: Haven fences and restarts nothing"})
+		al.notice(Notice{Kind: "disarmed", About: holdInstance("", s.Disarm.At), Text: "Recovery is now fully disarmed: Haven fences and restarts nothing"})
 	}
 	al.disarmWaitsFor = pending
 }
@@ -197,9 +197,9 @@ func compareKeys(a, b holdKey) int {
 	return cmp.Or(strings.Compare(a.of, b.of), strings.Compare(a.id, b.id), strings.Compare(a.reason, b.reason))
 }
 
-// begun returns a Notice.About value from a hold's reason and starting minute, so that a recurrence gets its own
+// holdInstance returns a Notice.About value from a hold's reason and starting minute, so that a recurrence gets its own
 // notice.
-func begun(reason string, since time.Time) string {
+func holdInstance(reason string, since time.Time) string {
 	return strings.TrimPrefix(reason+"/"+since.UTC().Format("20060102T1504Z"), "/")
 }
 

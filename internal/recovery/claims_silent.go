@@ -23,11 +23,11 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 		return ""
 	}
 	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // An older heartbeat has stopped.
-	said := ic.presenceOf(s, vm)
+	answers := ic.presenceOf(s, vm)
 	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
-		said = ic.passAgentless(s, vm, said, claimant)
+		answers = ic.passAgentless(s, vm, answers, claimant)
 	}
-	for _, id := range slices.Concat(said.unanswered, said.pending) {
+	for _, id := range slices.Concat(answers.unanswered, answers.pending) {
 		if id != claimant {
 			return id
 		}

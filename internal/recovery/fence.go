@@ -119,7 +119,7 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 		return disarmed(s)
 	}
 	if h.Maintenance != nil {
-		return maintenance(h)
+		return maintenanceHold(h)
 	}
 	if len(fc.in.Brakes) > 0 {
 		return fc.in.Brakes[0]

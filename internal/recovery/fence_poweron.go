@@ -85,8 +85,8 @@ func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered
 	return true
 }
 
-// onTries bounds the attempts to power a host on. It does not apply while VMs are waiting for a host.
-const onTries = 6
+// powerOnTries bounds the attempts to power a host on. It does not apply while VMs are waiting for a host.
+const powerOnTries = 6
 
 // powerOnBlocked reports whether a power-on must wait because the last one failed; the BMC may only
 // have been busy. It sets end when it gives up.
@@ -95,7 +95,7 @@ func (fc *fencer) powerOnBlocked(in *ledger.Incident, waiting int, end *ledger.E
 	switch {
 	case !failed:
 		return false
-	case r.n >= onTries && waiting == 0:
+	case r.n >= powerOnTries && waiting == 0:
 		*end = ledger.EndOn{ID: in.ID, Failed: true, Detail: r.why, At: fc.now}
 		fc.notice(Notice{Kind: "power-on-failed", Alarm: true, Host: in.Host, Incident: in.ID, About: "given up", Text: fmt.Sprintf("%s could not be powered on: %s. Its VMs are reassigned. To try again, run: haven fence on %[1]s", in.Host, r.why)})
 		return true

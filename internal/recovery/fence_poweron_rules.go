@@ -9,9 +9,9 @@ import (
 )
 
 const (
-	// leastOff is the shortest time for which a host stays off. It outlasts a lock release that a
+	// minOffTime is the shortest time for which a host stays off. It outlasts a lock release that a
 	// previous master had already sent.
-	leastOff = 5 * time.Second
+	minOffTime = 5 * time.Second
 	// onAfter is how long the power-on is delayed while VMs have no new host. It is bounded because they may need this
 	// very host.
 	onAfter = time.Minute
@@ -52,7 +52,7 @@ func (fc *fencer) powerOnDelay(in *ledger.Incident, waiting int) time.Duration {
 	case in.Proof.Kind != haven.ProofPowerOff: // The BMC may not have switched the host off yet.
 		return ledger.OffTakesEffect
 	}
-	return leastOff
+	return minOffTime
 }
 
 // staysOff returns why a host must not be powered on, or "".

@@ -30,7 +30,7 @@ type Held struct {
 
 // Holds lists all holds: the cluster-wide ones, including the given safety limits, and then those of incidents,
 // hosts and VMs.
-func Holds(s *ledger.State, brakes []haven.Hold) []Held {
+func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	var all []Held
 	if d := s.Disarm; d != nil {
 		all = append(all, Held{Of: HeldCluster, Hold: disarmed(s)})
@@ -38,7 +38,7 @@ func Holds(s *ledger.State, brakes []haven.Hold) []Held {
 	if hold := generation(s); hold.Reason != "" {
 		all = append(all, Held{Of: HeldCluster, Hold: hold})
 	}
-	for _, b := range brakes {
+	for _, b := range safetyLimits {
 		all = append(all, Held{Of: HeldCluster, Hold: b})
 	}
 	for _, in := range s.OpenIncidents() {
@@ -122,8 +122,8 @@ func generation(s *ledger.State) haven.Hold {
 	return haven.Hold{Reason: haven.HoldGeneration, Detail: "no report from " + plain.List(awaited) + " since the ledger was restored"}
 }
 
-// maintenance returns the hold of a host in maintenance.
-func maintenance(h *ledger.Host) haven.Hold {
+// maintenanceHold returns the hold of a host in maintenance.
+func maintenanceHold(h *ledger.Host) haven.Hold {
 	detail := fmt.Sprintf("operator %s put %s into maintenance", h.Maintenance.By, h.ID)
 	if h.Maintenance.Reason != "" {
 		detail += " (" + h.Maintenance.Reason + ")"

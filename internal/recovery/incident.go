@@ -51,27 +51,27 @@ func newIncidentHandler(
 
 // step opens or advances the incident of one host.
 func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
-	view, judged := ih.in.Hosts[h.ID]
-	judged = judged && view.Boot == h.Boot
+	view, evaluated := ih.in.Hosts[h.ID]
+	evaluated = evaluated && view.Boot == h.Boot
 	if ih.troubledBoot[h.ID] != h.Boot { // A new boot is suspect until its first report is evaluated.
 		ih.troubledBoot[h.ID] = h.Boot
 		delete(ih.troubledSince, h.ID)
 	}
 	trackSince(ih.troubledSince, h.ID, warrantsIncident(view.Verdict), ih.now)
 	ih.trackReboot(h, view)
-	if judged {
+	if evaluated {
 		ih.recordShutOff(s, h, view)
 	}
 	in := s.Incidents[h.Incident]
 	if in == nil {
-		if judged && !h.ProvedDead() {
+		if evaluated && !h.ProvedDead() {
 			ih.openIncident(s, h, view)
 		}
 		return
 	}
 	switch in.Step {
 	case haven.StepSuspected, haven.StepConfirmed, haven.StepFencing:
-		if judged {
+		if evaluated {
 			ih.advance(s, h, in, view)
 		}
 	case haven.StepProved, haven.StepPlacing, haven.StepRestarting, haven.StepClosed: // see settleAll

@@ -32,8 +32,8 @@ func (ih *incidentHandler) recordVerdicts(s *ledger.State) {
 	}
 	var all []ledger.Decision
 	for _, id := range ih.hostIDs {
-		view, judged := ih.in.Hosts[id]
-		if !judged || view.Verdict == "" {
+		view, evaluated := ih.in.Hosts[id]
+		if !evaluated || view.Verdict == "" {
 			continue
 		}
 		f := ih.verdicts[id]

@@ -121,7 +121,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 	before := al.announced
 	al.announced = map[Notice]announcement{}
 	for _, iv := range al.interventions(s) {
-		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: begun(iv.Reason, iv.Since)}
+		n := Notice{Kind: KindActionRequired, Alarm: true, Host: iv.Host, Incident: iv.Incident, About: holdInstance(iv.Reason, iv.Since)}
 		if step := iv.Advice.Step(); step == holds.StepRetry || step == holds.StepVirsh {
 			n.VM = iv.VMs[0].ID
 		}

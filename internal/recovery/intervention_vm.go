@@ -126,7 +126,7 @@ func (al *alerter) mayBeBooting(s *ledger.State, in *ledger.Incident) bool {
 // ownedIntervention returns the intervention for a VM that is still on its host.
 func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Intervention, bool) {
 	iv := Intervention{Host: vm.Owner, Down: true}
-	untreated := remedyFor(s, vm, vm.Hold.Reason) == ""
+	untreated := remediationFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
 	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // An older master sets the latter.
@@ -174,8 +174,8 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 		if _, ok := failed[id]; ok {
 			return id
 		}
-		view, judged := al.in.Hosts[id]
-		if silent == "" && judged && h.Role != haven.RoleWitness && !h.Over() && (!view.Connected || !view.Inventory.Complete) {
+		view, evaluated := al.in.Hosts[id]
+		if silent == "" && evaluated && h.Role != haven.RoleWitness && !h.Over() && (!view.Connected || !view.Inventory.Complete) {
 			silent = id
 		}
 	}

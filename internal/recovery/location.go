@@ -82,27 +82,27 @@ func (vl *vmLocator) elsewhere(vm *ledger.VM) haven.HostID {
 // nowhere reports whether every host confirms that it does not have a VM that its owner no longer
 // lists. A migration may have taken the definition along.
 func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
-	said := vl.inventories.presenceOf(s, vm).awaitingDark()
-	if len(said.present) > 0 {
+	answers := vl.inventories.presenceOf(s, vm).awaitingDark()
+	if len(answers.present) > 0 {
 		vl.followMove(s, vm)
 	}
-	return said.complete() && len(said.present) == 0
+	return answers.complete() && len(answers.present) == 0
 }
 
 // followMove follows a VM to the host that runs it now, once every other host confirms that it does
 // not have it. A VM that no host has is freed.
 func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
-	said := vl.inventories.presenceOf(s, vm)
-	if len(said.present) == 0 {
-		said = said.awaitingDark() // It may have migrated to a dark host.
+	answers := vl.inventories.presenceOf(s, vm)
+	if len(answers.present) == 0 {
+		answers = answers.awaitingDark() // It may have migrated to a dark host.
 	}
-	if !said.complete() {
-		if len(said.unanswered) > 0 {
-			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(said.unanswered)})
+	if !answers.complete() {
+		if len(answers.unanswered) > 0 {
+			vl.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: "it was migrating; no report from " + someOf(answers.unanswered)})
 		}
 		return
 	}
-	switch len(said.present) {
+	switch len(answers.present) {
 	case 0:
 		if vm.Desired != ledger.DesiredRunning {
 			return
@@ -124,7 +124,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 		vl.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: vl.now, Detail: "lost in migration: no host has it"})
 		vl.wake(time.Millisecond)
 	case 1:
-		vl.adopt(s, vm, said, "now")
+		vl.adopt(s, vm, answers, "now")
 	}
 }
 
@@ -179,8 +179,8 @@ func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 // adopt gives a VM to the one host that has it, unless that host has only the paused copy left by a
 // migration whose source died, or one that a storage cut may have left. Such a copy may be older
 // than the disks, and would corrupt them if it were resumed (P1). An operator must decide.
-func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since string) {
-	to := said.present[0]
+func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, since string) {
+	to := answers.present[0]
 	if h := s.Hosts[to]; to != vm.Owner && h.MayHaveForgottenCopies() {
 		vl.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 			"host %s is cut off from its storage, and its copy of the VM may be stale; %s", to, removeCopy(h, vm))})
@@ -201,14 +201,14 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, said presence, since 
 		return
 	}
 	delete(vl.pausedSince, vm.ID)
-	move := ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: said.absent, Dark: said.dark, Live: vl.arrivedLive(vm, to)}
+	move := ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: to, Boot: s.Hosts[to].Boot, Absent: answers.absent, Dark: answers.dark, Live: vl.arrivedLive(vm, to)}
 	text := fmt.Sprintf("%s is %s running on %s", vm.Name, since, to)
 	if !move.Live && hasOtherDisks(vm, vl.inventories.lastAnswer(to)) {
 		move.OtherDisks = true
 		text += fmt.Sprintf(", with other disks than it had on %s", vm.LastHost)
 	}
 	vl.propose(move)
-	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: text + ledger.ExplainDark(said.dark)})
+	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: text + ledger.ExplainDark(answers.dark)})
 }
 
 // leftByMigration reports whether a host has only the paused copy of an unfinished migration. Haven's own
@@ -229,9 +229,9 @@ func (vl *vmLocator) followManualStart(s *ledger.State, vm *ledger.VM) {
 	if info, _ := vl.in.Hosts[at[0]].Inventory.Find(vm.ID); info.State != haven.VMRunning {
 		return // a copy that a migration left, for example
 	}
-	said := vl.inventories.passAgentless(s, vm, vl.inventories.presenceOf(s, vm), at[0])
-	if said.complete() && slices.Equal(said.present, at) {
-		vl.adopt(s, vm, said, "already")
+	answers := vl.inventories.passAgentless(s, vm, vl.inventories.presenceOf(s, vm), at[0])
+	if answers.complete() && slices.Equal(answers.present, at) {
+		vl.adopt(s, vm, answers, "already")
 	}
 }
 

@@ -38,13 +38,13 @@ type Machine struct {
 	responses *responder
 
 	// VMs.
-	protection *protector
-	revisions  *reviser
-	monitor    *vmMonitor
-	remedies   *remediator
-	restarts   *restarter
-	migrations *migrator
-	shutdowns  *shutdownHandler
+	protection   *protector
+	revisions    *reviser
+	monitor      *vmMonitor
+	remediations *remediator
+	restarts     *restarter
+	migrations   *migrator
+	shutdowns    *shutdownHandler
 
 	alerts        *alerter
 	networkAlerts *networkAlerter
@@ -63,13 +63,13 @@ func New(cfg Config) *Machine {
 	m.writers = &writerTracker{stepContext: sc, unlisted: map[haven.VMID]time.Time{}}
 	m.placement = newPlacer(sc, func(vm *ledger.VM) int { return m.responses.stopRequests(vm) })
 	m.responses = newResponder(sc, m.inventories, m.locations, m.placement)
-	m.remedies = newRemediator(sc, m.locations, m.placement)
+	m.remediations = newRemediator(sc, m.locations, m.placement)
 	m.migrations = newMigrator(sc, m.inventories, m.locations, m.placement, m.responses,
 		func(vm *ledger.VM) bool { return m.shutdowns.shutdownRequested(vm) })
 	m.shutdowns = newShutdownHandler(sc, m.inventories, m.migrations)
 	m.incidents = newIncidentHandler(sc, m.inventories, m.fencing, m.responses, m.shutdowns)
 	m.protection = newProtector(sc, m.inventories, m.locations, m.migrations)
-	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remedies, m.shutdowns)
+	m.monitor = newVMMonitor(sc, m.inventories, m.locations, m.responses, m.remediations, m.shutdowns)
 	m.revisions = newReviser(sc, m.inventories)
 	m.restarts = newRestarter(sc, m.inventories, m.revisions, m.locations, m.placement, m.migrations)
 	m.restarts.disks = &diskGuard{stepContext: sc, inventories: m.inventories, writers: m.writers}
@@ -111,7 +111,7 @@ func (m *Machine) Step(s *ledger.State, in Input) Output {
 		m.protection.clearStale(s, s.VMs[id])
 		m.stepVM(s, s.VMs[id])
 	}
-	m.protection.stepPassengers(s)
+	m.protection.stepTracked(s)
 	m.placement.checkDisks(s)
 	m.locations.reportUnprotectedDuplicates(s)
 	m.restarts.step(s)
@@ -181,7 +181,7 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 	case Stop:
 		m.responses.stopDone(s, act, d)
 	case Remediate:
-		m.remedies.remedyDone(s, act, d)
+		m.remediations.remediationDone(s, act, d)
 	case CheckDisks:
 		m.placement.diskCheckDone(act, d)
 	case CheckMigration:
@@ -189,7 +189,7 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 	case Move:
 		m.migrations.moveDone(s, act, d)
 	case FinishMigration:
-		m.migrations.landDone(s, act, d)
+		m.migrations.finishDone(s, act, d)
 	case ShutDown:
 		m.shutdowns.shutDownDone(s, act, d)
 	}
@@ -211,7 +211,7 @@ func (m *Machine) prune(s *ledger.State) {
 		delete(m.holdRefreshed, id)
 		m.locations.pruneLocation(id)
 		m.monitor.pruneListing(id)
-		m.remedies.pruneRemedy(id)
+		m.remediations.pruneRemediation(id)
 	}
 	m.restarts.pruneOrders()
 	m.incidents.pruneIncidents(s)

@@ -81,7 +81,7 @@ const (
 	moveEvery     = time.Second
 	movePause     = 10 * time.Second // delay after a failure, multiplied by the attempts so far
 	deferredEvery = 30 * time.Second // minimum time between two records of why a VM waits
-	immobileFor   = 2 * time.Second  // how long a VM counts as blocked; it is checked every second
+	blockedFor    = 2 * time.Second  // how long a VM counts as blocked; it is checked every second
 )
 
 // migrationProgress is what this master knows of a VM's latest migration.
@@ -137,8 +137,8 @@ func (mg *migrator) moveDone(s *ledger.State, act Move, d Done) {
 	}
 }
 
-// landDone handles the result of resuming or discarding a paused copy.
-func (mg *migrator) landDone(s *ledger.State, act FinishMigration, d Done) {
+// finishDone handles the result of resuming or discarding a paused copy.
+func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != act.N {
 		return
@@ -243,7 +243,7 @@ func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migrat
 
 // pruneMigrations drops the state of migrations that the ledger no longer has.
 func (mg *migrator) pruneMigrations(s *ledger.State) {
-	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > immobileFor })
+	maps.DeleteFunc(mg.lastBlocked, func(_ haven.VMID, at time.Time) bool { return mg.now.Sub(at) > blockedFor })
 	maps.DeleteFunc(mg.checked, func(_ haven.VMID, c endedCheck) bool { return mg.now.Sub(c.at) > obstaclesEvery })
 	for id := range mg.progress {
 		if vm := s.VMs[id]; vm == nil || vm.Migration == nil {

@@ -159,9 +159,9 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 
 // awaitsBetterHost reports whether a host may have been chosen only because one with a better rank
 // has no free migration slot.
-func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, flying map[haven.HostID]int) bool {
+func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, inFlight map[haven.HostID]int) bool {
 	ranks := mg.lastChoices(l)
-	for host, n := range flying {
+	for host, n := range inFlight {
 		if n >= mg.cfg.MovesPerHost && host != l.vm.Owner && l.want.accepts(host) && ranks[host] < ranks[chosen] {
 			return true
 		}

@@ -73,15 +73,15 @@ type pendingMove struct {
 
 // beginAll begins as many migrations as the limits allow, highest priority first.
 func (mg *migrator) beginAll(s *ledger.State) {
-	flying := map[haven.HostID]int{}
+	inFlight := map[haven.HostID]int{}
 	total, failbacks := 0, 0
 	mg.failbacks.track(s)
 	var all []pendingMove
 	for _, id := range mg.vmIDs {
 		vm := s.VMs[id]
 		if mig := vm.Moving(); mig != nil {
-			flying[mig.From]++
-			flying[mig.To]++
+			inFlight[mig.From]++
+			inFlight[mig.To]++
 			total++
 			if mig.Errand.Cause == ledger.MoveFailback {
 				failbacks++
@@ -103,24 +103,24 @@ func (mg *migrator) beginAll(s *ledger.State) {
 	slices.SortStableFunc(all, func(a, b pendingMove) int {
 		return cmp.Or(cmp.Compare(a.want.rank(), b.want.rank()), cmp.Compare(s.PolicyOf(a.vm).Priority.Rank(), s.PolicyOf(b.vm).Priority.Rank()))
 	})
-	for i, p := range mg.planMoves(s, all, flying) {
+	for i, p := range mg.planMoves(s, all, inFlight) {
 		l := all[i]
 		switch {
 		case p.Host == "" && p.Hold != "":
 			if mg.obstaclesConfirmed(s, l) {
 				mg.deferMove(l, p.Hold, p.Why)
 			}
-		case p.Host == "" || total >= mg.cfg.MovesTotal || flying[l.vm.Owner] >= mg.cfg.MovesPerHost || flying[p.Host] >= mg.cfg.MovesPerHost:
+		case p.Host == "" || total >= mg.cfg.MovesTotal || inFlight[l.vm.Owner] >= mg.cfg.MovesPerHost || inFlight[p.Host] >= mg.cfg.MovesPerHost:
 			mg.wake(time.Second) // Wait for a free slot.
-		case mg.awaitsBetterHost(l, p.Host, flying):
+		case mg.awaitsBetterHost(l, p.Host, inFlight):
 			mg.wake(time.Second)
 		case l.want.Cause == ledger.MoveFailback && failbacks >= mg.cfg.FailbackMax:
 		default:
 			if l.want.Cause == ledger.MoveFailback {
 				failbacks++
 			}
-			flying[l.vm.Owner]++
-			flying[p.Host]++
+			inFlight[l.vm.Owner]++
+			inFlight[p.Host]++
 			total++
 			if mg.checkedWithGroup(s, l.vm, all) { // Meanwhile it keeps its slot.
 				mg.beginMove(s, l, p)
@@ -182,7 +182,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
 		return "", ""
 	}
-	r, treated := vm.Treated()
+	r, remediating := vm.Treated()
 	switch {
 	case info.State == haven.VMPaused:
 		return "paused", "it is paused, and a migration would resume it. Resume it or shut it down first"
@@ -191,7 +191,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	case mg.shuttingDown(vm):
 		// On the new host, the shutdown would be mistaken for the user's own.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
-	case treated:
+	case remediating:
 		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Do, plain.HoldTitle(r.For))
 	}
 	return "", ""
@@ -208,7 +208,7 @@ func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 
 // planMoves plans all migrations at once. The planner's starts per host stand for migration slots
 // here.
-func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[haven.HostID]int) []vmrestart.Placement {
+func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[haven.HostID]int) []vmrestart.Placement {
 	hosts := Candidates(s, mg.in, mg.cfg)
 	left := mg.placement.spareMemory(s, "")
 	// A running VM can wait for a slot on a stable host.
@@ -217,7 +217,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		if free, ok := left[hosts[i].ID]; ok {
 			hosts[i].FreeMiB = free // VMs that are down come first
 		}
-		hosts[i].Starting, hosts[i].Slow = flying[hosts[i].ID], !unstable
+		hosts[i].Starting, hosts[i].Slow = inFlight[hosts[i].ID], !unstable
 		if hosts[i].Refuses == "" && !mg.in.Hosts[hosts[i].ID].Inventory.Complete {
 			// After a boot the agent is up before libvirt, and a single failure would end an operator's request.
 			hosts[i].Refuses = "libvirt does not answer completely there"
@@ -226,7 +226,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 	vms := make([]vmrestart.PlanVM, len(all))
 	fixed := map[int]vmrestart.Placement{}
 	for i, l := range all {
-		leaving(s, hosts, l.vm)
+		discountLeaving(s, hosts, l.vm)
 		vms[i] = wantedLive(s, l.vm, mg.cfg)
 		vms[i].Lacks = migrationObstacles(s, mg.in, mg.lacking, l)
 		vms[i].Failed = mg.lastChoices(l)
@@ -234,7 +234,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, flying map[hav
 		targets := mg.targets(hosts, l, vms[i].Allowed)
 		if len(targets) == 0 {
 			vms[i].Priority = haven.PriorityOff
-			fixed[i] = vmrestart.Placement{VM: l.vm.ID, Hold: haven.HoldNoHost, Why: cmp.Or(vms[i].AllowedWhy, bound(l, vms[i].Allowed))}
+			fixed[i] = vmrestart.Placement{VM: l.vm.ID, Hold: haven.HoldNoHost, Why: cmp.Or(vms[i].AllowedWhy, whyNoTarget(l, vms[i].Allowed))}
 			continue
 		}
 		if p, refused := mg.refuseAll(s, l, targets); refused {
@@ -297,8 +297,8 @@ func (mg *migrator) targets(hosts []vmrestart.PlanHost, l pendingMove, allowed [
 	return all
 }
 
-// bound returns the message for a VM that has no permitted migration target.
-func bound(l pendingMove, allowed []haven.HostID) string {
+// whyNoTarget returns the message for a VM that has no permitted migration target.
+func whyNoTarget(l pendingMove, allowed []haven.HostID) string {
 	if l.want.to != "" {
 		return fmt.Sprintf("%s is not one of the hosts on which it may run", l.want.to)
 	}
@@ -344,5 +344,5 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 // recentlyBlocked reports whether a VM was found unable to migrate a moment ago.
 func (mg *migrator) recentlyBlocked(id haven.VMID) bool {
 	at, found := mg.lastBlocked[id]
-	return found && mg.now.Sub(at) <= immobileFor
+	return found && mg.now.Sub(at) <= blockedFor
 }

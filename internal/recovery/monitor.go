@@ -14,11 +14,11 @@ import (
 // crashed, moved or been undefined.
 type vmMonitor struct {
 	*stepContext
-	inventories *inventoryCache
-	locations   *vmLocator
-	responses   *responder
-	remedies    *remediator
-	shutdowns   *shutdownHandler
+	inventories  *inventoryCache
+	locations    *vmLocator
+	responses    *responder
+	remediations *remediator
+	shutdowns    *shutdownHandler
 
 	listedInBoot   map[haven.VMID]haven.BootID // the boot in which the owner last listed a VM
 	definedInEpoch map[haven.VMID]haven.Epoch  // the epoch in which the owner last had its definition
@@ -26,14 +26,14 @@ type vmMonitor struct {
 
 func newVMMonitor(
 	sc *stepContext, inventories *inventoryCache, locations *vmLocator,
-	responses *responder, remedies *remediator, shutdowns *shutdownHandler,
+	responses *responder, remediations *remediator, shutdowns *shutdownHandler,
 ) *vmMonitor {
 	return &vmMonitor{
 		stepContext:    sc,
 		inventories:    inventories,
 		locations:      locations,
 		responses:      responses,
-		remedies:       remedies,
+		remediations:   remediations,
 		shutdowns:      shutdowns,
 		listedInBoot:   map[haven.VMID]haven.BootID{},
 		definedInEpoch: map[haven.VMID]haven.Epoch{},
@@ -79,7 +79,7 @@ func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 		if vm.Desired != ledger.DesiredRunning || vm.Migrating != migrating {
 			mon.propose(ledger.ObserveVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, Desired: ledger.DesiredRunning, Migrating: migrating})
 		} else if vm.Hold.Reason != haven.HoldRunsTwice && !mon.responses.stopping(s, vm) {
-			mon.remedies.step(s, vm, info) // This also clears an outdated hold.
+			mon.remediations.step(s, vm, info) // This also clears an outdated hold.
 		}
 	case present == haven.No && (vm.Desired == ledger.DesiredRunning || mon.locations.elsewhere(vm) != ""):
 		mon.checkVanished(s, vm, view)
@@ -219,7 +219,7 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 // freeReleased frees a VM that its host stopped for a response or a remediation.
 func (mon *vmMonitor) freeReleased(vm *ledger.VM) {
 	by := ledger.FreedByStop
-	if r, treated := vm.Treated(); treated && r.Do == ledger.TreatStop {
+	if r, remediating := vm.Treated(); remediating && r.Do == ledger.TreatStop {
 		by = ledger.FreedByRemedy
 	}
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})

@@ -60,8 +60,8 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 	for _, id := range pl.vmIDs {
 		vm := s.VMs[id]
 		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !hasRoom[id] && pl.startsElsewhere(s, vm)
-		r, treated := vm.Treated()
-		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || treated && r.Do == ledger.TreatStop
+		r, remediating := vm.Treated()
+		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || remediating && r.Do == ledger.TreatStop
 		if waits || vm.Phase == ledger.PhaseOwned && stops {
 			left.take(vm.MemoryMiB)
 		}
@@ -87,7 +87,7 @@ func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 // must stay together keeps it there.
 func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
 	all := Candidates(s, pl.in, pl.cfg)
-	leaving(s, all, vm)
+	discountLeaving(s, all, vm)
 	for i := range all {
 		all[i].Starting = 0
 		if all[i].ID == vm.Owner {

@@ -65,8 +65,8 @@ func planGroups(groups []haven.Group) []vmrestart.PlanGroup {
 // elsewhere.
 const startPatience = 10 * time.Second
 
-// tenancy sums up the VMs that the ledger assigns to one host.
-type tenancy struct {
+// hostAllocation sums up the VMs that the ledger assigns to one host.
+type hostAllocation struct {
 	starting int
 	slow     bool // one of the starts has exceeded startPatience
 	// promised is the memory, and vcpus the vCPUs, of VMs that the host's own report
@@ -80,18 +80,18 @@ type tenancy struct {
 }
 
 // join counts a VM as a member of its groups on this host.
-func (t *tenancy) join(s *ledger.State, vm *ledger.VM) {
+func (t *hostAllocation) join(s *ledger.State, vm *ledger.VM) {
 	for _, g := range groupsOf(s, vm) {
 		t.groups[g]++
 	}
 }
 
-// tenancies sums up, for each host, the VMs that run, start or arrive there.
-func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy {
-	all := map[haven.HostID]*tenancy{}
-	at := func(id haven.HostID) *tenancy {
+// hostAllocations sums up, for each host, the VMs that run, start or arrive there.
+func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*hostAllocation {
+	all := map[haven.HostID]*hostAllocation{}
+	at := func(id haven.HostID) *hostAllocation {
 		if all[id] == nil {
-			all[id] = &tenancy{groups: map[vmrestart.PlanGroup]int{}}
+			all[id] = &hostAllocation{groups: map[vmrestart.PlanGroup]int{}}
 		}
 		return all[id]
 	}
@@ -145,7 +145,7 @@ func tenancies(s *ledger.State, in Input, cfg Config) map[haven.HostID]*tenancy 
 
 // Candidates describes the hypervisors for the planner, from the ledger and the master's current views.
 func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
-	there := tenancies(s, in, cfg)
+	there := hostAllocations(s, in, cfg)
 	outage := slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldStorageOutage })
 	var hosts []vmrestart.PlanHost
 	for _, id := range s.HostIDs() {
@@ -155,7 +155,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		}
 		view, t := in.Hosts[id], there[id]
 		if t == nil {
-			t = &tenancy{}
+			t = &hostAllocation{}
 		}
 		if outage && view.Verdict == haven.VerdictStorageLost {
 			// The heartbeat store has failed for all hosts, which implies nothing about this host or the VMs' disks. The
@@ -170,7 +170,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 				running++
 			}
 		}
-		free := unpromised(view, cfg.MemoryPercent)
+		free := unallocatedMiB(view, cfg.MemoryPercent)
 		returning, reserved := t.reserve(h, &cfg)
 		used := t.promised + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
@@ -183,9 +183,9 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 	return hosts
 }
 
-// unpromised returns the memory in MiB that is not allocated to a host's VMs, if they may use percent of the
+// unallocatedMiB returns the memory in MiB that is not allocated to a host's VMs, if they may use percent of the
 // total.
-func unpromised(view HostView, percent uint64) uint64 {
+func unallocatedMiB(view HostView, percent uint64) uint64 {
 	if percent == 0 || percent == 100 {
 		return view.Load.MemoryFreeMiB
 	}
@@ -211,9 +211,9 @@ func foundRunning(s *ledger.State, cmd ledger.Command) (*ledger.VM, haven.HostID
 	return nil, ""
 }
 
-// asMoved corrects the hosts' group counts for VMs that this step found migrated or started by hand. The ledger
+// withManualMoves corrects the hosts' group counts for VMs that this step found migrated or started by hand. The ledger
 // does not show them yet, so a placement could otherwise break a strict rule.
-func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command) []vmrestart.PlanHost {
+func withManualMoves(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command) []vmrestart.PlanHost {
 	for _, c := range found {
 		vm, host := foundRunning(s, c)
 		if vm == nil {
@@ -240,9 +240,9 @@ func asMoved(s *ledger.State, hosts []vmrestart.PlanHost, found []ledger.Command
 	return hosts
 }
 
-// leaving removes VMs from the affinity counts of their hosts, so that a departing VM ties neither itself nor its
+// discountLeaving removes VMs from the affinity counts of their hosts, so that a departing VM ties neither itself nor its
 // group to that host. They still count for anti-affinity, because they may stay after all.
-func leaving(s *ledger.State, hosts []vmrestart.PlanHost, vms ...*ledger.VM) {
+func discountLeaving(s *ledger.State, hosts []vmrestart.PlanHost, vms ...*ledger.VM) {
 	for _, vm := range vms {
 		i := slices.IndexFunc(hosts, func(h vmrestart.PlanHost) bool { return h.ID == vm.Owner })
 		if i < 0 || hosts[i].Groups == nil {

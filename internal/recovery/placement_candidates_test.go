@@ -131,7 +131,7 @@ func TestRulesHoldForVMsJustFound(t *testing.T) {
 	w.tell("db", together)
 	count := func(found ...ledger.Command) string {
 		said := ""
-		for _, h := range asMoved(w.state, Candidates(w.state, w.m.in, w.cfg), found) {
+		for _, h := range withManualMoves(w.state, Candidates(w.state, w.m.in, w.cfg), found) {
 			n := 0
 			for _, members := range h.Groups {
 				n += members

@@ -19,25 +19,25 @@ type CheckDisks struct {
 }
 
 // Key allows one disk check per host at a time.
-func (a CheckDisks) Key() string { return examineKey + string(a.Host) }
+func (a CheckDisks) Key() string { return diskCheckKey + string(a.Host) }
 
-const examineKey = "examine/"
+const diskCheckKey = "examine/"
 
 // MaxExamined is the maximum number of disks in one request.
 const MaxExamined = 64
 
 const (
-	// examineAtOnce is how many hosts are asked at a time.
-	examineAtOnce = 8
-	// maxQuestions is the limit on disks times hosts up to which every host checks every disk. Above it, a host checks
+	// diskChecksAtOnce is how many hosts are asked at a time.
+	diskChecksAtOnce = 8
+	// maxDiskChecks is the limit on disks times hosts up to which every host checks every disk. Above it, a host checks
 	// one disk per directory, and the rest of the directory only if it cannot read that one.
-	maxQuestions = 4096
-	// examinedFor is the interval between checks of a disk. lackedFor applies instead if the disk was not found
+	maxDiskChecks = 4096
+	// recheckDiskAfter is the interval between checks of a disk. recheckUnreadableAfter applies instead if the disk was not found
 	// readable and its VM is waiting for a host.
-	examinedFor = 5 * time.Minute
-	lackedFor   = 15 * time.Second
-	// examineKept is how long a result stays valid.
-	examineKept = 2 * examinedFor
+	recheckDiskAfter       = 5 * time.Minute
+	recheckUnreadableAfter = 15 * time.Second
+	// diskCheckValidFor is how long a result stays valid.
+	diskCheckValidFor = 2 * recheckDiskAfter
 )
 
 // diskChecks holds which disks the hosts can read.
@@ -64,8 +64,8 @@ func (pl *placer) checkDisks(s *ledger.State) {
 	pl.disks.wanted = pl.wantedDisks(s)
 	pl.disks.samples = samplesOf(pl.disks.wanted)
 	for host, seen := range pl.disks.byHost {
-		for disk, sight := range seen {
-			if pl.now.Sub(sight.at) > examineKept {
+		for disk, result := range seen {
+			if pl.now.Sub(result.at) > diskCheckValidFor {
 				delete(seen, disk)
 			}
 		}
@@ -84,13 +84,13 @@ func (pl *placer) checkDisks(s *ledger.State) {
 	}
 	underWay := 0
 	for key := range pl.inFlight {
-		if strings.HasPrefix(key, examineKey) {
+		if strings.HasPrefix(key, diskCheckKey) {
 			underWay++
 		}
 	}
-	sample := len(pl.disks.wanted)*len(hosts) > maxQuestions
+	sample := len(pl.disks.wanted)*len(hosts) > maxDiskChecks
 	for _, id := range hosts {
-		if underWay >= examineAtOnce {
+		if underWay >= diskChecksAtOnce {
 			return // Each finished check triggers another step.
 		}
 		if disks := pl.uncheckedDisks(id, sample); len(disks) > 0 && pl.begin(CheckDisks{Host: id, Disks: disks}) {
@@ -139,8 +139,8 @@ func samplesOf(wanted []wantedDisk) (samples []wantedDisk) {
 // lacksAny reports whether a host has reported any disk as unreadable. That is rare, so callers use it to skip
 // work for thousands of disks.
 func (e *diskChecks) lacksAny(host haven.HostID) bool {
-	for _, sight := range e.byHost[host] {
-		if sight.readable == haven.No {
+	for _, result := range e.byHost[host] {
+		if result.readable == haven.No {
 			return true
 		}
 	}
@@ -156,17 +156,17 @@ func (pl *placer) uncheckedDisks(host haven.HostID, sample bool) (disks []string
 		wanted = pl.disks.samples
 	}
 	for _, d := range wanted {
-		sight, known := seen[d.path]
-		if said, sampled := first[d.dir]; !sampled {
-			first[d.dir] = sight.readable
-		} else if sample && said != haven.No {
+		result, known := seen[d.path]
+		if firstResult, sampled := first[d.dir]; !sampled {
+			first[d.dir] = result.readable
+		} else if sample && firstResult != haven.No {
 			continue
 		}
-		lasts := examinedFor
-		if d.now && sight.readable != haven.Yes {
-			lasts = lackedFor
+		lasts := recheckDiskAfter
+		if d.now && result.readable != haven.Yes {
+			lasts = recheckUnreadableAfter
 		}
-		if known && pl.now.Sub(sight.at) < lasts {
+		if known && pl.now.Sub(result.at) < lasts {
 			continue
 		}
 		if disks = append(disks, d.path); len(disks) == MaxExamined {
@@ -184,11 +184,11 @@ func (pl *placer) diskCheckDone(act CheckDisks, d Done) {
 	}
 	seen := pl.disks.byHost[act.Host]
 	for i, disk := range act.Disks {
-		sight := diskCheck{at: pl.now}
+		result := diskCheck{at: pl.now}
 		if d.Err == nil && i < len(d.Readable) {
-			sight.readable = d.Readable[i]
+			result.readable = d.Readable[i]
 		}
-		seen[disk] = sight
+		seen[disk] = result
 	}
 }
 

@@ -98,8 +98,8 @@ func TestExaminationIsBounded(t *testing.T) {
 	w.needDisks("big", disks...)
 	w.hosts["h07"].lacks = lacks
 	w.script(t, "silent h00", "run 5s")
-	if w.mostExamining != examineAtOnce {
-		t.Errorf("%d hosts were asked at once, want %d", w.mostExamining, examineAtOnce)
+	if w.mostExamining != diskChecksAtOnce {
+		t.Errorf("%d hosts were asked at once, want %d", w.mostExamining, diskChecksAtOnce)
 	}
 	for id, h := range w.hosts {
 		want := 2

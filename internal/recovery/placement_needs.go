@@ -33,8 +33,8 @@ func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
 	return s.Level >= ledger.FirmwareLevel && (vm.NeedsEpoch == 0 || vm.NeedsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
 }
 
-// needsNews reports whether a freshly fetched list of needs should be committed.
-func needsNews(s *ledger.State, vm *ledger.VM, d Done) bool {
+// shouldRecordNeeds reports whether a freshly fetched list of needs should be committed.
+func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
 	fresh := d.Facts.Needs
 	if s.Level < ledger.FirmwareLevel {
 		return false

@@ -31,7 +31,7 @@ func keepsRoom(s *ledger.State, in *Input, vm *ledger.VM) bool {
 //
 // A VM that was stopped on purpose gave its room up, and other VMs may have it now. It gets it back
 // only if the host's VMs then have no more memory than they once had together.
-func (t *tenancy) reserve(h *ledger.Host, cfg *Config) (returning []haven.VMID, mib uint64) {
+func (t *hostAllocation) reserve(h *ledger.Host, cfg *Config) (returning []haven.VMID, mib uint64) {
 	slices.SortFunc(t.waiting, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
 	for _, inOutage := range []bool{true, false} {
 		for _, vm := range t.waiting {

@@ -15,12 +15,12 @@ import (
 // is the machine's check for that command.
 func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
 	// The check returns only its first hold, so those of the whole cluster are listed apart.
-	s, brakes := *f.s, f.m.in.Brakes
+	s, safetyLimits := *f.s, f.m.in.Brakes
 	all := slices.Clone(f.unconfirmed)
 	if s.Disarm != nil {
 		all = append(all, Obstacle{Hold: disarmed(f.s)})
 	}
-	for _, hold := range brakes {
+	for _, hold := range safetyLimits {
 		all = append(all, Obstacle{Hold: hold, Pending: hold.Reason == haven.HoldGrace})
 	}
 	added := 0
@@ -34,7 +34,7 @@ func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Inci
 	}
 	s.Disarm, f.m.in.Brakes = nil, nil
 	hold := check(&s, f.h, &ledger.Incident{Host: f.h.ID}, HostView{})
-	f.m.in.Brakes = brakes
+	f.m.in.Brakes = safetyLimits
 	if hold.Reason != "" {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: hold})
 	}

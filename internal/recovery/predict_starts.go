@@ -39,16 +39,16 @@ func (p *Predictor) askAboutAnyVM() {
 func (p *Predictor) awaitedBy(vm *ledger.VM) (all Obstacles, dark []ledger.DarkHost) {
 	ic := p.m.inventories
 	ic.atOwner[vm.ID] = p.m.now.Add(-p.f.Detector.Silence - 2*p.m.cfg.AbsenceAge) // An older heartbeat has stopped.
-	said := ic.presenceOf(p.s, vm)
-	for i, id := range slices.Concat(said.unanswered, said.pending) {
+	answers := ic.presenceOf(p.s, vm)
+	for i, id := range slices.Concat(answers.unanswered, answers.pending) {
 		o := obstacle(id, haven.HoldMaybeElsewhere, "")
 		if view := p.m.in.Hosts[id]; view.Connected {
 			o.Fault, o.Hold.Detail = FaultLibvirt, view.Inventory.Why
 		}
-		o.Pending = i >= len(said.unanswered)
+		o.Pending = i >= len(answers.unanswered)
 		all = append(all, o)
 	}
-	return all, said.dark
+	return all, answers.dark
 }
 
 // Dark reports whether a host shows no sign of life, so that only its own VMs wait for it.
@@ -78,7 +78,7 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 		all = append(all, Obstacle{Hold: f.restored})
 	}
 	if f.h.WouldKeep(p.First.Proof) {
-		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenance(f.h)})
+		all = append(all, Obstacle{Host: f.h.ID, Hold: maintenanceHold(f.h)})
 	}
 	return append(all, f.ofSurvivors(f.silent)...)
 }

@@ -51,9 +51,9 @@ const (
 	UnprotectedUnread    Unprotected = "not-in-ledger" // its definition and policy are not committed yet
 )
 
-// chosen returns why a VM is not selected for protection, or "" if it is. An operator's override takes precedence
+// whyNotSelected returns why a VM is not selected for protection, or "" if it is. An operator's override takes precedence
 // over restart.protect. With opt-in, a policy in the VM's definition selects it.
-func chosen(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unprotected {
+func whyNotSelected(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unprotected {
 	w := s.Wishes[id]
 	switch {
 	case s.OptedOut(id):
@@ -72,7 +72,7 @@ func WhyUnprotected(s *ledger.State, protectAll bool, info haven.VMInfo) Unprote
 	if !info.Persistent && !s.OptedIn(info.ID) && !info.HasPolicy {
 		return UnprotectedTransient
 	}
-	if why := chosen(s, protectAll, info.ID, info.HasPolicy); why != "" {
+	if why := whyNotSelected(s, protectAll, info.ID, info.HasPolicy); why != "" {
 		return why
 	}
 	if info.State != haven.VMRunning {
@@ -120,7 +120,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		return false
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
-	return vm.Definition.SHA != info.DefinitionSHA || unread(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
+	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
 		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
 }
 
@@ -138,15 +138,15 @@ func foundOnArrival(vm *ledger.VM, sum haven.DiskSum) bool {
 	return vm != nil && (vm.Facts.Source.StoredSHA == "" || vm.Facts.Source.AbandonedSum == sum)
 }
 
-// toldWithin is how long a newly registered agent needs to learn which VMs it owns. It restores the autostart only
+// ownershipKnownAfter is how long a newly registered agent needs to learn which VMs it owns. It restores the autostart only
 // of those.
-const toldWithin = 2 * time.Second
+const ownershipKnownAfter = 2 * time.Second
 
 // unprotect releases a VM that is no longer to be protected. Its record stays until a host reports
 // the same definition as the ledger's, which may be the only one left. Meanwhile it is not started
 // if an operator opted it out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
-	why := chosen(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || unread(vm))
+	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
 	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
 		return
 	}
@@ -162,7 +162,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		if !view.Connected || !kept || vm.Phase == ledger.PhaseOwned && host != vm.Owner {
 			continue
 		}
-		if left := toldWithin - pr.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= toldWithin {
+		if left := ownershipKnownAfter - pr.now.Sub(s.Hosts[host].RegisteredAt); left > 0 && left <= ownershipKnownAfter {
 			pr.wake(left)
 			return
 		}
@@ -184,8 +184,8 @@ func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	})
 }
 
-// unread reports whether a VM's facts were extracted by an older version, which read less of the definition.
-func unread(vm *ledger.VM) bool { return vm.Facts.Version < haven.FactsVersion }
+// factsOutdated reports whether a VM's facts were extracted by an older version, which read less of the definition.
+func factsOutdated(vm *ledger.VM) bool { return vm.Facts.Version < haven.FactsVersion }
 
 const (
 	// fetchesPerHost and fetchesTotal bound the concurrent requests for definitions, so that a master that finds
@@ -237,28 +237,28 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 	if d.Err != nil || d.Definition.SHA == "" {
 		return
 	}
-	enters, passenger := pr.shouldRecord(s, act.Host, d.Info)
+	enters, trackOnly := pr.shouldRecord(s, act.Host, d.Info)
 	switch vm := s.VMs[act.VM]; {
 	case d.Info.DefinitionSHA != d.Definition.SHA:
 		return // The name and size belong to another version of the definition.
 	case vm == nil && !enters, vm != nil && lostLiveChanges(vm, d.Info):
 		return
-	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !needsNews(s, vm, d) && !sourceNews(s, vm, d) &&
+	case vm != nil && vm.Definition.SHA == d.Definition.SHA && vm.Facts.Version >= d.Facts.Version && !shouldRecordNeeds(s, vm, d) && !shouldRecordSource(s, vm, d) &&
 		!s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:
-		passenger = passenger && vm.Passenger
+		trackOnly = trackOnly && vm.Passenger
 	}
 	if !foundOnArrival(s.VMs[act.VM], d.Facts.Source.AbandonedSum) {
 		d.Facts.Source.AbandonedSum = 0
 	}
-	pr.protectVM(s, act.Record(d, passenger))
+	pr.protectVM(s, act.Record(d, trackOnly))
 }
 
 // Record returns the command that stores a fetched VM in the ledger.
-func (a FetchDefinition) Record(d Done, passenger bool) ledger.ProtectVM {
+func (a FetchDefinition) Record(d Done, trackOnly bool) ledger.ProtectVM {
 	return ledger.ProtectVM{
-		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: passenger,
+		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: trackOnly,
 		MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	}
 }

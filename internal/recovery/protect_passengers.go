@@ -9,10 +9,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// restFor is how long a tracked VM's record is kept after its migration, while all hosts report. By then its host
+// keepTrackedFor is how long a tracked VM's record is kept after its migration, while all hosts report. By then its host
 // has learnt that it must restore the autostart, the other hosts that they must not (P1), and a waiting command
 // has seen the result.
-const restFor = 15 * time.Second
+const keepTrackedFor = 15 * time.Second
 
 // WhyNoPassenger returns why an unprotected VM cannot be tracked and migrated for planned work, or "".
 func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
@@ -29,22 +29,22 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	return ""
 }
 
-// isEmptied reports whether a host's maintenance applies to unprotected VMs too.
-func isEmptied(h *ledger.Host) bool {
+// drainsUnprotected reports whether a host's maintenance applies to unprotected VMs too.
+func drainsUnprotected(h *ledger.Host) bool {
 	return h != nil && h.Maintenance != nil && h.Maintenance.Passengers
 }
 
 // shouldRecord reports whether to add a VM to the ledger, and whether it is only tracked rather than protected.
-func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, passenger bool) {
+func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven.VMInfo) (yes, trackOnly bool) {
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
-	return isEmptied(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
+	return drainsUnprotected(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
 }
 
-// stepPassengers advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned
+// stepTracked advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned
 // work, such as draining a host. The ledger marks them as Passenger.
-func (pr *protector) stepPassengers(s *ledger.State) {
+func (pr *protector) stepTracked(s *ledger.State) {
 	rested, lingers := pr.idleSince, pr.nextReminder
 	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
 	for _, id := range pr.vmIDs {
@@ -53,11 +53,11 @@ func (pr *protector) stepPassengers(s *ledger.State) {
 			continue
 		}
 		if vm.Phase == ledger.PhaseFreed {
-			pr.findPassenger(s, vm)
+			pr.locateTracked(s, vm)
 		}
-		if !pr.hasPlannedWork(s, vm) && !pr.awaitsHistory(vm) && pr.allKnow(s, vm) {
+		if !pr.hasPlannedWork(s, vm) && !pr.awaitsHistory(vm) && pr.ownerKnownToAll(s, vm) {
 			pr.releaseIfIdle(s, vm, rested[id])
-		} else if vm.Autostart && !vm.Underway() && !isEmptied(s.Hosts[vm.Owner]) {
+		} else if vm.Autostart && !vm.Underway() && !drainsUnprotected(s.Hosts[vm.Owner]) {
 			pr.remindAutostart(s, vm, lingers[id])
 		}
 	}
@@ -70,22 +70,22 @@ func (pr *protector) awaitsHistory(vm *ledger.VM) bool {
 	return len(vm.History.Data) > 0 && vm.History.Holder == "" && vm.Runs() && pr.now.Sub(pr.inventories.phaseSince(vm.ID)) < patience
 }
 
-// If a tracked VM's autostart stays disabled, that is reported after lingerFor, and then every lingerAgain.
+// If a tracked VM's autostart stays disabled, that is reported after remindAutostartAfter, and then every remindAutostartEvery.
 const (
-	lingerFor   = 10 * time.Minute
-	lingerAgain = 24 * time.Hour
+	remindAutostartAfter = 10 * time.Minute
+	remindAutostartEvery = 24 * time.Hour
 )
 
 // remindAutostart raises an alarm for a tracked VM whose record cannot be removed. A timeout must not remove it,
 // because another host may still have the VM's definition (P1).
 func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Time) {
 	if due.IsZero() {
-		due = pr.now.Add(lingerFor)
+		due = pr.now.Add(remindAutostartAfter)
 	}
 	if pr.nextReminder[vm.ID] = due; pr.now.Before(due) {
 		return
 	}
-	pr.nextReminder[vm.ID] = pr.now.Add(lingerAgain)
+	pr.nextReminder[vm.ID] = pr.now.Add(remindAutostartEvery)
 	pr.notice(Notice{
 		Kind: "vm-autostart-waits", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch),
 		Text: fmt.Sprintf("%s is not protected, and its autostart is still off after planned work: it waits %s", vm.Name, pr.whyRecordStays(s, vm)),
@@ -94,10 +94,10 @@ func (pr *protector) remindAutostart(s *ledger.State, vm *ledger.VM, due time.Ti
 
 // whyRecordStays describes what the removal of a tracked VM's record waits for, if the VM is not migrating.
 func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
-	switch errand := pr.hasPlannedWork(s, vm); {
-	case errand && vm.Move != nil:
+	switch planned := pr.hasPlannedWork(s, vm); {
+	case planned && vm.Move != nil:
 		return "for the migration that an operator asked for"
-	case errand && vm.Left != nil:
+	case planned && vm.Left != nil:
 		return "to go back to " + string(vm.Left.Host)
 	case vm.Runs() && vm.Migration != nil && vm.Migration.From != vm.Owner:
 		if _, listed := pr.in.Hosts[vm.Migration.From].Inventory.Find(vm.ID); listed {
@@ -107,9 +107,9 @@ func (pr *protector) whyRecordStays(s *ledger.State, vm *ledger.VM) string {
 	return "for all hosts to report, and none but its own to have it"
 }
 
-// findPassenger locates a tracked VM that has lost its owner. Such a VM gets no start order, so the target's
+// locateTracked locates a tracked VM that has lost its owner. Such a VM gets no start order, so the target's
 // report must end its migration.
-func (pr *protector) findPassenger(s *ledger.State, vm *ledger.VM) {
+func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
 	if vm.Moving() == nil {
 		pr.locations.followManualStart(s, vm)
 	} else if !pr.migrations.checkTarget(s, vm) {
@@ -135,12 +135,12 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 		back := ledger.Errand{Cause: ledger.MoveBack, Since: vm.Left.At}
 		returns = !pr.migrations.exhausted(vm, back) && !pr.migrations.waitedForFix(vm, back)
 	}
-	return vm.Underway() || isEmptied(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
+	return vm.Underway() || drainsUnprotected(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 
-// allKnow reports whether every host can learn who owns a tracked VM, and the host that it left has set its
+// ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that it left has set its
 // definition aside. A host that is down restores no autostart in its next boot.
-func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
+func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
 	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
 	}
@@ -155,12 +155,12 @@ func (pr *protector) allKnow(s *ledger.State, vm *ledger.VM) bool {
 	})
 }
 
-// releaseIfIdle removes a tracked VM's record once nothing has needed it for restFor.
+// releaseIfIdle removes a tracked VM's record once nothing has needed it for keepTrackedFor.
 func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Time) {
 	if since.IsZero() {
 		since = pr.now
 	}
-	if pr.idleSince[vm.ID] = since; pr.now.Sub(since) >= restFor {
+	if pr.idleSince[vm.ID] = since; pr.now.Sub(since) >= keepTrackedFor {
 		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: s.Hosts[vm.Owner].Boot})
 	}
 }

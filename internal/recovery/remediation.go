@@ -17,7 +17,7 @@ type remediator struct {
 	locations *vmLocator
 	placement *placer
 
-	attempts map[haven.VMID]remedyAttempts // of the remediations in progress
+	attempts map[haven.VMID]remediationAttempts // of the remediations in progress
 }
 
 func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *remediator {
@@ -25,7 +25,7 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 		stepContext: sc,
 		locations:   locations,
 		placement:   placement,
-		attempts:    map[haven.VMID]remedyAttempts{},
+		attempts:    map[haven.VMID]remediationAttempts{},
 	}
 }
 
@@ -44,10 +44,10 @@ func (a Remediate) Key() string { return "treat/" + string(a.VM) }
 
 // Limits of remediations.
 const (
-	treatEvery = 5 * time.Second // delay before an unanswered request is repeated
-	treatTries = 6               // requests before a resume or reset is given up
-	// treatmentsPerHour bounds the resets or stops of one VM for the same reason.
-	treatmentsPerHour = 3
+	remediationRetry = 5 * time.Second // delay before an unanswered request is repeated
+	remediationTries = 6               // requests before a resume or reset is given up
+	// remediationsPerHour bounds the resets or stops of one VM for the same reason.
+	remediationsPerHour = 3
 	// ioErrorPatience is how long a VM stays paused on an I/O error before it is stopped for a restart elsewhere. A
 	// brief outage ends within that time.
 	ioErrorPatience = 10 * time.Second
@@ -105,15 +105,15 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 // policy it is only held (P4).
 func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(vm, info)
-	r, treated := vm.Treated()
-	if info.Standing() == haven.StandingUnknown && (!treated || r.Do != ledger.TreatStop) {
+	r, remediating := vm.Treated()
+	if info.Standing() == haven.StandingUnknown && (!remediating || r.Do != ledger.TreatStop) {
 		return // The process exists but its state is unknown, so holds and remediations stay as they are (P5).
 	}
-	if treated {
-		rm.continueRemedy(vm, r, hold)
+	if remediating {
+		rm.continueRemediation(vm, r, hold)
 		return
 	}
-	do := remedyFor(s, vm, hold.Reason)
+	do := remediationFor(s, vm, hold.Reason)
 	if hold.Reason == "" && vm.Unclaimed() && !s.Claimable(vm) {
 		hold = haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("it runs, and is not protected: host %[1]s, where a restored copy of the ledger has it, may start it at its next boot; it is protected when %[1]s has joined, or after 'haven host remove %[1]s'", vm.GaveUp.Host)}
 	}
@@ -121,8 +121,8 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		rm.holdVM(vm, hold)
 		return
 	}
-	n, last := rm.recentRemedies(vm, hold.Reason)
-	if do != ledger.TreatResume && n >= treatmentsPerHour {
+	n, last := rm.recentRemediations(vm, hold.Reason)
+	if do != ledger.TreatResume && n >= remediationsPerHour {
 		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s again, after %s within an hour", plain.HoldTitle(hold.Reason), plain.Count(n, "remediation"))})
 		return
 	}
@@ -162,8 +162,8 @@ func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	return rm.placement.spareMemory(s, vm.Owner).take(vm.MemoryMiB) && rm.placement.whyNoHost(s, vm, rm.placement.othersFor(s, vm)) == ""
 }
 
-// remedyFor returns the remediation that a VM's policy sets for a hold reason, or "" if the VM is only held.
-func remedyFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
+// remediationFor returns the remediation that a VM's policy sets for a hold reason, or "" if the VM is only held.
+func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	if reason != haven.HoldIOError && reason != haven.HoldGuestHung {
 		return "" // Avoid merging the policies of the many healthy VMs.
 	}
@@ -181,9 +181,9 @@ func remedyFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
 	return ""
 }
 
-// recentRemedies counts the remediations for one hold reason in the last hour, by the masters' timestamps, and
+// recentRemediations counts the remediations for one hold reason in the last hour, by the masters' timestamps, and
 // returns when the last one ended.
-func (rm *remediator) recentRemedies(vm *ledger.VM, reason string) (n int, last time.Time) {
+func (rm *remediator) recentRemediations(vm *ledger.VM, reason string) (n int, last time.Time) {
 	for _, r := range vm.Remedies {
 		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
@@ -205,7 +205,7 @@ func (rm *remediator) delay(vm *ledger.VM, do ledger.Treatment, n int, last time
 	case vm.Hold.Reason == haven.HoldGuestHung && n == 0:
 		return 0
 	case vm.Hold.Reason == haven.HoldGuestHung: // A report in transit may predate the last reset.
-		return treatEvery - rm.now.Sub(last)
+		return remediationRetry - rm.now.Sub(last)
 	}
 	return time.Second // Wait until the hold is committed.
 }
@@ -217,43 +217,43 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 	disks := vm.Facts.Needs.Disks[:min(len(vm.Facts.Needs.Disks), MaxExamined)]
 	some := len(disks) == 0
 	for _, disk := range disks {
-		sight, known := rm.placement.diskState(vm.Owner, disk)
-		if !known || rm.now.Sub(sight.at) > treatEvery || sight.at.Before(vm.Hold.Since) {
+		result, known := rm.placement.diskState(vm.Owner, disk)
+		if !known || rm.now.Sub(result.at) > remediationRetry || result.at.Before(vm.Hold.Since) {
 			rm.begin(CheckDisks{Host: vm.Owner, Disks: disks})
-			rm.wake(treatEvery)
+			rm.wake(remediationRetry)
 			return false
 		}
-		if sight.readable == haven.Unknown {
-			rm.wake(treatEvery)
+		if result.readable == haven.Unknown {
+			rm.wake(remediationRetry)
 			return false
 		}
-		some = some || sight.readable == haven.Yes
+		some = some || result.readable == haven.Yes
 	}
 	if !some {
-		rm.wake(treatEvery)
+		rm.wake(remediationRetry)
 	}
 	return some
 }
 
-// continueRemedy advances a remediation that is in the ledger, whichever master began it.
-func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
+// continueRemediation advances a remediation that is in the ledger, whichever master began it.
+func (rm *remediator) continueRemediation(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
 	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
 	try := rm.attempts[vm.ID]
 	if try.n != r.N {
-		try = remedyAttempts{n: r.N}
+		try = remediationAttempts{n: r.N}
 	}
 	_, inFlight := rm.inFlight[act.Key()]
 	switch {
 	case inFlight, try.endedAt.Equal(rm.now):
 		return
 	case hold.Reason == "" && r.Do != ledger.TreatStop:
-		rm.endRemedy(vm, r, false, "it is running again")
+		rm.endRemediation(vm, r, false, "it is running again")
 		return
-	case try.times >= treatTries && r.Do != ledger.TreatStop: // A stop may be half done, so it is never given up.
-		rm.endRemedy(vm, r, true, "its host does not answer")
+	case try.times >= remediationTries && r.Do != ledger.TreatStop: // A stop may be half done, so it is never given up.
+		rm.endRemediation(vm, r, true, "its host does not answer")
 		return
-	case try.times > 0 && rm.now.Sub(try.at) < treatEvery:
-		rm.wake(treatEvery - rm.now.Sub(try.at))
+	case try.times > 0 && rm.now.Sub(try.at) < remediationRetry:
+		rm.wake(remediationRetry - rm.now.Sub(try.at))
 		return
 	}
 	try.times, try.at = try.times+1, rm.now
@@ -261,22 +261,22 @@ func (rm *remediator) continueRemedy(vm *ledger.VM, r ledger.Remedy, hold haven.
 	rm.begin(act)
 }
 
-// remedyAttempts counts the requests to the owner for remediation number n.
-type remedyAttempts struct {
+// remediationAttempts counts the requests to the owner for remediation number n.
+type remediationAttempts struct {
 	n, times int
 	at       time.Time
 	endedAt  time.Time // the step in which its end was proposed
 }
 
-func (rm *remediator) endRemedy(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
-	rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
+func (rm *remediator) endRemediation(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
+	rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
 	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
 	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Do), failed, detail)})
 }
 
-// remedyDone handles the result of a remediation. A stopped VM is freed only when its host has confirmed that it
+// remediationDone handles the result of a remediation. A stopped VM is freed only when its host has confirmed that it
 // is gone (P1).
-func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
+func (rm *remediator) remediationDone(s *ledger.State, act Remediate, d Done) {
 	vm := s.VMs[act.VM]
 	if vm == nil {
 		return
@@ -286,11 +286,11 @@ func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
 	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
 	case d.Err != nil && !d.Refused: // The remediation stays in the ledger, so the request is repeated.
 	case d.Err != nil:
-		rm.endRemedy(vm, r, true, plain.Error(d.Err))
+		rm.endRemediation(vm, r, true, plain.Error(d.Err))
 	case act.Do != ledger.TreatStop:
-		rm.endRemedy(vm, r, false, d.Detail)
+		rm.endRemediation(vm, r, false, d.Detail)
 	case d.Gone == haven.Yes:
-		rm.attempts[vm.ID] = remedyAttempts{n: r.N, endedAt: rm.now}
+		rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
 		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: rm.now, Detail: d.Detail})
 		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy requires: " + d.Detail})
 		rm.wake(time.Millisecond)
@@ -299,4 +299,4 @@ func (rm *remediator) remedyDone(s *ledger.State, act Remediate, d Done) {
 	}
 }
 
-func (rm *remediator) pruneRemedy(id haven.VMID) { delete(rm.attempts, id) }
+func (rm *remediator) pruneRemediation(id haven.VMID) { delete(rm.attempts, id) }

@@ -181,10 +181,10 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.stopRequests(y), rp.stopRequests(x)) })
 	left, others := rp.placement.spareMemory(s, h.ID), rp.placement.others(s, h)
 	for _, vm := range vms {
-		r, treated := vm.Treated()
+		r, remediating := vm.Treated()
 		switch why := rp.placement.whyNoHost(s, vm, others); {
 		case vm.OnTheMove():
-		case treated && r.Do == ledger.TreatStop:
+		case remediating && r.Do == ledger.TreatStop:
 			rp.stop(h, vm) // spareMemory has counted it already
 		case why != "" && rp.stopRequests(vm) == 0:
 			rp.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
@@ -202,7 +202,7 @@ func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView
 	case s.Disarm != nil:
 		return disarmed(s)
 	case h.Maintenance != nil:
-		return maintenance(h)
+		return maintenanceHold(h)
 	case len(rp.in.Brakes) > 0:
 		return rp.in.Brakes[0]
 	case view.Hold.Reason != "":

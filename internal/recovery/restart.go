@@ -46,9 +46,9 @@ func newRestarter(
 // queued is a VM that may be given to a host now, with the hosts' confirmations that they do not
 // have it.
 type queued struct {
-	vm   *ledger.VM
-	turn vmrestart.Turn
-	said presence
+	vm      *ledger.VM
+	turn    vmrestart.Turn
+	answers presence
 }
 
 // planAtOnce is the size of a planning batch, enough for the VMs of dozens of hosts. After a large power cut,
@@ -61,8 +61,8 @@ func (rs *restarter) step(s *ledger.State) {
 	var queue []queued
 	for _, turn := range rs.turns(s) {
 		vm := s.VMs[turn.VM]
-		if said, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) && !rs.placement.awaitsNetworks(s, vm) {
-			queue = append(queue, queued{vm, turn, said})
+		if answers, ok := rs.ready(s, vm, turn); ok && !rs.groupIsMigrating(s, vm) && !rs.disks.holds(s, vm) && !rs.placement.awaitsNetworks(s, vm) {
+			queue = append(queue, queued{vm, turn, answers})
 		}
 	}
 	if len(queue) > planAtOnce && rs.startsLeft(s) == 0 {
@@ -118,10 +118,10 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 	for i, q := range queue {
 		vms[i], byID[q.vm.ID] = rs.wanted(s, q.vm), q
 		vms[i].Priority = q.turn.Priority
-		keepOnLastHost(&vms[i], q.vm, q.said)
+		keepOnLastHost(&vms[i], q.vm, q.answers)
 	}
 	left := rs.startsLeft(s)
-	hosts := asMoved(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands)
+	hosts := withManualMoves(s, Candidates(s, rs.in, rs.cfg), rs.out.Commands)
 	for _, p := range vmrestart.Plan(vms, rs.placement.withDisks(s, vms, hosts), rs.cfg.Limits) {
 		q := byID[p.VM]
 		taken = taken || p.Host != ""
@@ -131,7 +131,7 @@ func (rs *restarter) placeTogether(s *ledger.State, queue []queued) (taken bool,
 		if p.Host != "" && left > 0 && rs.disks.claim(s, q.vm) {
 			left--
 			rs.reportSkipped(s, q.vm, q.turn)
-			rs.order(s, q.vm, p, q.said)
+			rs.order(s, q.vm, p, q.answers)
 			continue
 		}
 		if p.Host == "" && p.Hold != "" {
@@ -207,7 +207,7 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 	case s.Kept(vm):
 		// Powering off a host in maintenance is not a request to restart its VMs elsewhere. The operator must ask for
 		// that.
-		hold = maintenance(s.Hosts[vm.Freed.Host])
+		hold = maintenanceHold(s.Hosts[vm.Freed.Host])
 	default:
 		if hold = rs.contradictionHold(s, vm); hold.Reason == "" {
 			hold = rs.inventories.lapsedCutHold(s, vm)
@@ -221,8 +221,8 @@ func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bo
 		return false
 	}
 	next := nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now)
-	if next.spent != "" || vm.GaveUp != nil {
-		rs.giveUp(vm, next.spent)
+	if next.giveUpReason != "" || vm.GaveUp != nil {
+		rs.giveUp(vm, next.giveUpReason)
 		return false
 	}
 	if left := rs.pause(vm, next); left > 0 {
@@ -247,9 +247,9 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 		rs.locations.followManualStart(s, vm)
 		return presence{}, false
 	}
-	said := rs.inventories.presenceOfFreed(s, vm)
-	if len(said.passable) > 0 && (len(said.present) > 0 || rs.lastHostAccepts(s, vm)) {
-		said = rs.inventories.passAgentless(s, vm, said, vm.LastHost)
+	answers := rs.inventories.presenceOfFreed(s, vm)
+	if len(answers.passable) > 0 && (len(answers.present) > 0 || rs.lastHostAccepts(s, vm)) {
+		answers = rs.inventories.passAgentless(s, vm, answers, vm.LastHost)
 	}
 	if rs.migrations.checkTarget(s, vm) {
 		return presence{}, false
@@ -258,23 +258,23 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case vm.Moving() != nil && s.NeverOrdered(vm):
 		rs.migrations.lostWithSource(s, vm)
 		return presence{}, false
-	case len(said.unanswered) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
+	case len(answers.unanswered) > 0 && rs.now.Sub(dueSince) > 2*rs.cfg.AbsenceAge:
 		// A host that goes silent for a moment is not worth a hold.
-		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(said.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, said.unanswered) +
-			rs.inventories.whyAwaited(s, vm, said.unanswered) + rs.inventories.shutdownAdvice(said.unanswered)})
+		rs.holdVM(vm, haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: "waiting for " + someOf(answers.unanswered) + " to confirm that the VM is not running there" + rs.inventories.whyUnknown(s, vm.ID, answers.unanswered) +
+			rs.inventories.whyAwaited(s, vm, answers.unanswered) + rs.inventories.shutdownAdvice(answers.unanswered)})
 		return presence{}, false
-	case !said.complete():
+	case !answers.complete():
 		return presence{}, false
-	case len(said.present) == 1:
-		rs.locations.adopt(s, vm, said, "already")
+	case len(answers.present) == 1:
+		rs.locations.adopt(s, vm, answers, "already")
 		return presence{}, false
 	case !turn.Start: // It was due only because an outdated report listed it.
 		rs.holdForDependencies(vm, turn)
 		return presence{}, false
-	case len(said.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
+	case len(answers.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
 		return presence{}, false
 	}
-	return said, true
+	return answers, true
 }
 
 // contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from

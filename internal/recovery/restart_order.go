@@ -16,7 +16,7 @@ import (
 const sendEvery = time.Second
 
 // order commits the order that gives a VM to a host.
-func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, said presence) {
+func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement, answers presence) {
 	h := s.Hosts[p.Host]
 	epoch := vm.Epoch + 1
 	o := haven.Order{
@@ -24,9 +24,9 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 		Target: h.ID, TargetBoot: h.Boot, TargetState: h.State, Term: rs.in.Term,
 		DefinitionSHA: vm.Definition.SHA, MemoryMiB: vm.MemoryMiB,
 	}
-	listed, roll := s.Fold(vm, said.absent)
-	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: said.dark, At: rs.now, Displaced: displacedByFailure(vm)})
-	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(said.dark)})
+	listed, roll := s.Fold(vm, answers.absent)
+	rs.propose(ledger.CommitOrder{Order: o, Absent: listed, Roll: roll, Dark: answers.dark, At: rs.now, Displaced: displacedByFailure(vm)})
+	rs.notice(Notice{Kind: "vm-ordered", Host: h.ID, VM: vm.ID, Incident: vm.Incident, About: fmt.Sprint(epoch), Text: fmt.Sprintf("%s is being %s on %s: %s", vm.Name, vm.StartVerb(), h.ID, p.Why) + ledger.ExplainDark(answers.dark)})
 	rs.wake(time.Millisecond)
 }
 

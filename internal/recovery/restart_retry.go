@@ -49,8 +49,8 @@ type nextTry struct {
 	pause time.Duration // counted from when the VM was freed
 	// inPlace is set if the VM should restart on the same host.
 	inPlace bool
-	// spent is set to the reason if no attempts are left.
-	spent string
+	// giveUpReason is set to the reason if no attempts are left.
+	giveUpReason string
 }
 
 // nextTryOf decides, from the ledger alone, when and where a freed VM is started again. restarts is the number of
@@ -99,7 +99,7 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 		} else if ended > 0 {
 			why = crashes + ", and " + why
 		}
-		return nextTry{spent: fmt.Sprintf("%s; the last time on %s: %s", why, last.Host, last.Detail)}
+		return nextTry{giveUpReason: fmt.Sprintf("%s; the last time on %s: %s", why, last.Host, last.Detail)}
 	}
 	return nextTry{pause: delays[n-1]}
 }

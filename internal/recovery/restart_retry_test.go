@@ -63,7 +63,7 @@ func TestNextTry(t *testing.T) {
 			vm.Queued = now
 		}
 		got := nextTryOf(vm, haven.DefaultRestartsInPlace, now)
-		if spent := got.spent != ""; spent != tt.wantSpent || got.pause != tt.want.pause || got.inPlace != tt.want.inPlace {
+		if spent := got.giveUpReason != ""; spent != tt.wantSpent || got.pause != tt.want.pause || got.inPlace != tt.want.inPlace {
 			t.Errorf("%s: %+v, want %+v", tt.name, got, tt.want)
 		}
 	}

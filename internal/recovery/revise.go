@@ -230,9 +230,9 @@ func sourceChanged(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	return s.Level >= ledger.RevisionLevel && (info.SourceSHA != "" && info.SourceSHA != vm.Facts.Source.SHA || vm.Revision.Outdated)
 }
 
-// sourceNews reports whether to commit an unchanged definition because its source has changed. It returns false if
+// shouldRecordSource reports whether to commit an unchanged definition because its source has changed. It returns false if
 // that would drop the VM's list of needs.
-func sourceNews(s *ledger.State, vm *ledger.VM, d Done) bool {
+func shouldRecordSource(s *ledger.State, vm *ledger.VM, d Done) bool {
 	return sourceChanged(s, vm, d.Info) && (d.Facts.Needs.Listed || !vm.Facts.Needs.Listed)
 }
 

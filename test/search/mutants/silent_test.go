@@ -25,7 +25,7 @@ func silentMutants() []mutant {
 		},
 		{
 			name: "a VM beside a silent host is planned for another host", promise: "P1", file: "internal/recovery/restart.go",
-			old: `keepOnLastHost(&vms[i], q.vm, q.said)`, new: "", tests: "internal/recovery", only: "TestSilentHost",
+			old: `keepOnLastHost(&vms[i], q.vm, q.answers)`, new: "", tests: "internal/recovery", only: "TestSilentHost",
 		},
 		{
 			name: "a broken configuration turns the hook off", promise: "P1", file: "internal/daemon/hook/files.go",

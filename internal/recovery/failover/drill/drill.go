@@ -119,33 +119,33 @@ type VM struct {
 
 // Limits of a simulation, in simulated time.
 const (
-	pace    = 100 * time.Millisecond
-	longest = 3 * time.Minute
-	// quiet ends a simulation in which nothing has changed for that long. It exceeds the retry delays of fencing and
+	stepInterval = 100 * time.Millisecond
+	maxDuration  = 3 * time.Minute
+	// idleLimit ends a simulation in which nothing has changed for that long. It exceeds the retry delays of fencing and
 	// starts that are worth waiting for.
-	quiet = 45 * time.Second
+	idleLimit = 45 * time.Second
 )
 
-// play is the state of one running drill.
-type play struct {
-	s       Scene
-	cause   recovery.Cause
-	judge   *detector.Machine
-	rec     *recovery.Machine
-	ledger  *ledger.Store
-	index   uint64
-	silence silence
-	due     []event
-	done    []recovery.Done
-	hosts   map[haven.HostID]recovery.HostView // the surviving hosts
-	runs    map[haven.VMID]time.Duration
-	sent    map[haven.OrderID]bool
-	proved  time.Duration // when the host was confirmed off; 0 until then
-	refused time.Duration // when the recovery last heard of a start that met a lock
-	changed time.Duration // when the ledger last accepted a command
-	wake    time.Duration // when the recovery's next step is due
-	last    concluded
-	braked  haven.Hold // what last kept the detector or the recovery from acting
+// simulation is the state of one running drill.
+type simulation struct {
+	s        Scene
+	cause    recovery.Cause
+	detector *detector.Machine
+	rec      *recovery.Machine
+	ledger   *ledger.Store
+	index    uint64
+	silence  silence
+	due      []event
+	done     []recovery.Done
+	hosts    map[haven.HostID]recovery.HostView // the surviving hosts
+	runs     map[haven.VMID]time.Duration
+	sent     map[haven.OrderID]bool
+	proved   time.Duration // when the host was confirmed off; 0 until then
+	refused  time.Duration // when the recovery last heard of a start that met a lock
+	changed  time.Duration // when the ledger last accepted a command
+	wake     time.Duration // when the recovery's next step is due
+	last     detectorResult
+	lastHold haven.Hold // what last kept the detector or the recovery from acting
 }
 
 type event struct {
@@ -159,10 +159,10 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 	for i, b := range s.Devices {
 		s.Devices[i].Answers = b.Answers && (!b.BMC || cause != recovery.MainsLost)
 	}
-	p := &play{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
+	p := &simulation{s: s, cause: cause, rec: recovery.New(s.Recovery), ledger: ledger.NewStore(), silence: silence{s: s, cause: cause}, hosts: map[haven.HostID]recovery.HostView{}, runs: map[haven.VMID]time.Duration{}}
 	p.sent = map[haven.OrderID]bool{}
 	var err error
-	if p.judge, err = detector.Restore(s.Detector, s.Memory); err != nil {
+	if p.detector, err = detector.Restore(s.Detector, s.Memory); err != nil {
 		return Result{}, fmt.Errorf("copy the detector: %w", err)
 	}
 	if err := p.ledger.Restore(s.Ledger); err != nil {
@@ -174,7 +174,7 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 			p.hosts[id] = v
 		}
 	}
-	for after := pace; after <= longest+s.WatchdogDeadline+s.Recovery.DumpWait+s.longestLock(); after += pace {
+	for after := stepInterval; after <= maxDuration+s.WatchdogDeadline+s.Recovery.DumpWait+s.longestLock(); after += stepInterval {
 		if err := ctx.Err(); err != nil {
 			return Result{}, fmt.Errorf("simulate the failure of %s: %w", s.Host, err)
 		}
@@ -190,7 +190,7 @@ func Play(ctx context.Context, s Scene, cause recovery.Cause) (Result, error) {
 
 // step runs the events that are due, then the detector, and then the recovery if its input has changed or its
 // timer is due.
-func (p *play) step(ctx context.Context, after time.Duration) error {
+func (p *simulation) step(ctx context.Context, after time.Duration) error {
 	now := p.s.Now.Add(after)
 	news := after >= p.wake
 	for len(p.due) > 0 && p.due[0].at <= after {
@@ -198,7 +198,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 		p.due, news = p.due[1:], true
 		e.do()
 	}
-	out := p.judge.Step(p.s.At+after, p.silence.at(after))
+	out := p.detector.Step(p.s.At+after, p.silence.at(after))
 	if after < p.s.Election {
 		return nil // Only a master decides.
 	}
@@ -209,12 +209,12 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 			continue
 		}
 		p.silence.answer(p.s.At+after, j)
-		is := concluded{j.Verdict, j.Hold.Reason, j.MayFence(), j.PowerOff}
+		is := detectorResult{j.Verdict, j.Hold.Reason, j.MayFence(), j.PowerOff}
 		news, p.last = news || is != p.last, is
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
 		v.Boot, v.Beat, v.Inventory, v.Load, v.Offers = last.Boot, last.Beat, last.Inventory, last.Load, last.Offers
-		in.Hosts[j.Host], p.braked = v, cmp.Or(append([]haven.Hold{v.Hold}, in.Brakes...)...)
+		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.Brakes...)...)
 	}
 	if !news {
 		return nil
@@ -224,7 +224,7 @@ func (p *play) step(ctx context.Context, after time.Duration) error {
 }
 
 // countDown adds the state of the host's watchdog to its view.
-func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostView, boot haven.BootID) {
+func (p *simulation) countDown(after time.Duration, now time.Time, v *recovery.HostView, boot haven.BootID) {
 	switch {
 	case p.s.WatchdogDeadline == 0:
 	case after < p.s.WatchdogDeadline:
@@ -236,7 +236,7 @@ func (p *play) countDown(after time.Duration, now time.Time, v *recovery.HostVie
 }
 
 // decide steps the recovery until it makes no more progress at this instant.
-func (p *play) decide(ctx context.Context, after time.Duration, in recovery.Input) error {
+func (p *simulation) decide(ctx context.Context, after time.Duration, in recovery.Input) error {
 	for range 20 {
 		var out recovery.Output
 		p.ledger.View(func(s *ledger.State, _ ledger.Position) { out = p.rec.Step(s, in) })
@@ -253,16 +253,16 @@ func (p *play) decide(ctx context.Context, after time.Duration, in recovery.Inpu
 		if !taken {
 			return nil
 		}
-		if p.changed = after; out.Wake >= pace && !slices.ContainsFunc(out.Commands, leadsOn) {
+		if p.changed = after; out.Wake >= stepInterval && !slices.ContainsFunc(out.Commands, needsAnotherStep) {
 			return nil
 		}
 	}
 	return nil
 }
 
-// leadsOn reports whether a command does more than record history. A step examines every VM of the cluster, so
+// needsAnotherStep reports whether a command does more than record history. A step examines every VM of the cluster, so
 // history alone does not trigger another.
-func leadsOn(c ledger.Command) bool {
+func needsAnotherStep(c ledger.Command) bool {
 	switch c.(type) {
 	case ledger.RecordDecisions, ledger.NoteIncident:
 		return false
@@ -271,7 +271,7 @@ func leadsOn(c ledger.Command) bool {
 }
 
 // noteProof records when the incident got its proof.
-func (p *play) noteProof(after time.Duration) {
+func (p *simulation) noteProof(after time.Duration) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := p.incident(s); p.proved == 0 && in != nil && in.Proof != nil && in.OpenedAt.After(p.s.Now) {
 			p.proved = after
@@ -279,8 +279,8 @@ func (p *play) noteProof(after time.Duration) {
 	})
 }
 
-// concluded holds the parts of the detector's result on which the recovery acts.
-type concluded struct {
+// detectorResult holds the parts of the detector's result on which the recovery acts.
+type detectorResult struct {
 	verdict haven.Verdict
 	hold    string
 	fence   bool
@@ -288,38 +288,38 @@ type concluded struct {
 }
 
 // commit applies commands to the copy of the ledger, and reports whether any was accepted.
-func (p *play) commit(cmds []ledger.Command) (taken bool, err error) {
+func (p *simulation) commit(cmds []ledger.Command) (taken bool, err error) {
 	for _, c := range cmds {
 		data, err := ledger.Encode(c)
 		if err != nil {
 			return taken, err
 		}
 		p.index++
-		switch said := p.ledger.Apply(p.index, p.s.Term.Term, data).(type) {
+		switch applied := p.ledger.Apply(p.index, p.s.Term.Term, data).(type) {
 		case error:
-			return taken, said
+			return taken, applied
 		case []error:
-			taken = taken || errors.Join(said...) == nil
+			taken = taken || errors.Join(applied...) == nil
 		}
 	}
 	return taken, nil
 }
 
-func (p *play) in(at time.Duration, do func()) {
+func (p *simulation) schedule(at time.Duration, do func()) {
 	p.due = append(p.due, event{at, do})
 	slices.SortStableFunc(p.due, func(a, b event) int { return int(a.at - b.at) })
 }
 
 // end schedules the result of an action that begins at after and lasts for takes.
-func (p *play) end(after, takes time.Duration, d recovery.Done) {
+func (p *simulation) end(after, takes time.Duration, d recovery.Done) {
 	d.Begun = p.s.Now.Add(after)
-	p.in(after+takes, func() { p.done = append(p.done, d) })
+	p.schedule(after+takes, func() { p.done = append(p.done, d) })
 }
 
 var errNotDone = errors.New("not simulated in a drill")
 
 // act simulates an action of the recovery. Actions that are unrelated to the failure return an error.
-func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
+func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.Act) {
 	d := recovery.Done{Act: act}
 	takes := p.s.Ask
 	switch act := act.(type) {
@@ -340,7 +340,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 			}
 		}
 	case recovery.ListVMs:
-		if v, lives := p.hosts[act.Host]; lives && v.Connected {
+		if v, survives := p.hosts[act.Host]; survives && v.Connected {
 			inv := v.Inventory
 			d.Inventory = &inv
 		} else {
@@ -362,7 +362,7 @@ func (p *play) act(ctx context.Context, after time.Duration, act recovery.Act) {
 
 // send simulates a start order, which the target accepts and completes in Scene.Start. The start fails while the
 // VM's disks are locked. It reports whether the order had been sent before.
-func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Done) (repeated bool) {
+func (p *simulation) send(after time.Duration, act recovery.SendOrder, d *recovery.Done) (repeated bool) {
 	var o haven.Order
 	var info haven.VMInfo
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -379,11 +379,11 @@ func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Don
 	p.sent[o.ID] = true
 	lock, delay := p.lockOn(act.VM, after)
 	ends := after + delay + p.s.Ask + p.s.Start
-	p.in(ends, func() {
+	p.schedule(ends, func() {
 		v := p.hosts[act.Host]
 		if lock != nil {
 			report.Status, report.Locked, report.Detail = haven.OrderFailed, true, lock.refusal()
-			p.refused = ends + pace
+			p.refused = ends + stepInterval
 		} else {
 			report.Status, p.runs[act.VM] = haven.OrderStarted, ends
 			v.Inventory.VMs = append(slices.DeleteFunc(slices.Clone(v.Inventory.VMs), func(i haven.VMInfo) bool { return i.ID == info.ID }), info)
@@ -395,7 +395,7 @@ func (p *play) send(after time.Duration, act recovery.SendOrder, d *recovery.Don
 }
 
 // incident returns the failed host's newest incident, or nil.
-func (p *play) incident(s *ledger.State) (found *ledger.Incident) {
+func (p *simulation) incident(s *ledger.State) (found *ledger.Incident) {
 	for _, in := range s.Incidents {
 		if in.Host == p.s.Host && (found == nil || in.OpenedAt.After(found.OpenedAt)) {
 			found = in
@@ -406,7 +406,7 @@ func (p *play) incident(s *ledger.State) (found *ledger.Incident) {
 
 // over reports whether the simulation can make no more progress. Blocked fencing counts as final, because the
 // simulated devices would answer a retry in the same way.
-func (p *play) over(after time.Duration) bool {
+func (p *simulation) over(after time.Duration) bool {
 	closed, blocked := false, false
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if in := p.incident(s); in != nil && in.OpenedAt.After(p.s.Now) {
@@ -417,14 +417,14 @@ func (p *play) over(after time.Duration) bool {
 			}
 		}
 	})
-	return closed || after > p.s.WatchdogDeadline+time.Second && (blocked || len(p.due) == 0 && after-p.changed > quiet+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
+	return closed || after > p.s.WatchdogDeadline+time.Second && (blocked || len(p.due) == 0 && after-p.changed > idleLimit+p.s.DisksIdle+p.s.Recovery.DumpWait+p.s.longestLock())
 }
 
-func (p *play) result() (r Result) {
+func (p *simulation) result() (r Result) {
 	p.ledger.View(func(s *ledger.State, _ ledger.Position) {
 		in := p.incident(s)
 		if in == nil || !in.Open() && !in.ClosedAt.After(p.s.Now) {
-			r.Held, r.Hold = []string{"no incident was opened"}, p.braked
+			r.Held, r.Hold = []string{"no incident was opened"}, p.lastHold
 			return
 		}
 		ended := p.steps(in, &r)
@@ -456,7 +456,7 @@ func (p *play) result() (r Result) {
 }
 
 // steps adds the timeline entries since the failure to r, and returns the time of the last one.
-func (p *play) steps(in *ledger.Incident, r *Result) (last time.Duration) {
+func (p *simulation) steps(in *ledger.Incident, r *Result) (last time.Duration) {
 	if in.SuspectedAt.After(p.s.Now) {
 		last = in.SuspectedAt.Sub(p.s.Now)
 		r.Steps = append(r.Steps, Step{last, last, "the host's network heartbeats have stopped"})

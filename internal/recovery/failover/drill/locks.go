@@ -23,7 +23,7 @@ type Lock struct {
 
 // lockEnd returns when a lock ends, counted from the failure. A host without power
 // renews no lease; one that seems hung may renew it until it is powered off.
-func (p *play) lockEnd(l Lock) time.Duration {
+func (p *simulation) lockEnd(l Lock) time.Duration {
 	if p.cause != recovery.Hung && !l.Released {
 		return l.Wait
 	}
@@ -32,7 +32,7 @@ func (p *play) lockEnd(l Lock) time.Duration {
 
 // lockOn returns a lock that makes the VM's start fail at that time, or nil. The short wait for a release step is
 // returned as a delay instead.
-func (p *play) lockOn(vm haven.VMID, after time.Duration) (refusing *Lock, delay time.Duration) {
+func (p *simulation) lockOn(vm haven.VMID, after time.Duration) (refusing *Lock, delay time.Duration) {
 	for i, l := range p.s.Locks {
 		switch left := p.lockEnd(l) - after; {
 		case !slices.Contains(l.VMs, vm):
@@ -65,7 +65,7 @@ func (s *Scene) longestLock() (wait time.Duration) {
 
 // onlyLockedForever reports whether all VMs of the incident that do not run have met a
 // lock that never ends. Their retries would add nothing.
-func (p *play) onlyLockedForever(s *ledger.State, in *ledger.Incident) bool {
+func (p *simulation) onlyLockedForever(s *ledger.State, in *ledger.Incident) bool {
 	stuck := false
 	for _, id := range in.VMs {
 		vm := s.VMs[id]
@@ -81,7 +81,7 @@ func (p *play) onlyLockedForever(s *ledger.State, in *ledger.Incident) bool {
 }
 
 // addLockSteps puts the ends of the locks into the timeline of a recovery that got that far.
-func (p *play) addLockSteps(r *Result) {
+func (p *simulation) addLockSteps(r *Result) {
 	for _, l := range p.s.Locks {
 		if end := p.lockEnd(l); p.proved > 0 && !l.Forever && end > p.proved && end <= r.Took {
 			r.Steps = append(r.Steps, Step{After: end, What: "the dead host's locks on " + l.Place + " end"})

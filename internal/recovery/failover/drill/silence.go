@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// playedSessions is added to the numbers of simulated BMC sessions, so that they differ from real ones.
-const playedSessions = 1 << 40
+// simulatedSessionBase is added to the numbers of simulated BMC sessions, so that they differ from real ones.
+const simulatedSessionBase = 1 << 40
 
-// kept is how long probe results and power readings are retained.
-const kept = 30 * time.Second
+// keepResultsFor is how long probe results and power readings are retained.
+const keepResultsFor = 30 * time.Second
 
 // silence generates the detector's input after the failure: the failed host is silent, while the others keep
 // reporting and writing heartbeats.
@@ -39,7 +39,7 @@ func (e *silence) at(after time.Duration) detector.Input {
 			continue
 		}
 		o.At += after
-		if after > e.s.Detector.StaleAfter && !e.writersBeside(o.Host) {
+		if after > e.s.Detector.StaleAfter && !e.hasOtherWriters(o.Host) {
 			o.Stores = slices.Clone(o.Stores)
 			for i := range o.Stores {
 				o.Stores[i].Others = haven.No
@@ -53,22 +53,22 @@ func (e *silence) at(after time.Duration) detector.Input {
 			continue
 		}
 		h.Report.At += after
-		h.Beats = e.beats(h.Beats, after, true)
+		h.Beats = e.advanceHeartbeats(h.Beats, after, true)
 		in.Hosts[i] = h
 	}
 	return in
 }
 
-// writersBeside reports whether a host other than the reader and the failed host writes heartbeats.
-func (e *silence) writersBeside(reader haven.HostID) bool {
+// hasOtherWriters reports whether a host other than the reader and the failed host writes heartbeats.
+func (e *silence) hasOtherWriters(reader haven.HostID) bool {
 	return slices.ContainsFunc(e.s.Evidence.Hosts, func(h detector.Host) bool {
 		return h.ID != reader && h.ID != e.s.Host && !h.Storeless && !h.Proved
 	})
 }
 
-// beats advances the readings of one host's heartbeats, which keep changing only if live is set. It drops the
+// advanceHeartbeats advances the readings of one host's heartbeats, which keep changing only if live is set. It drops the
 // readings made by the failed host.
-func (e *silence) beats(all []detector.Beat, after time.Duration, live bool) []detector.Beat {
+func (e *silence) advanceHeartbeats(all []detector.Beat, after time.Duration, live bool) []detector.Beat {
 	all = slices.DeleteFunc(slices.Clone(all), func(b detector.Beat) bool { return b.Reader == e.s.Host })
 	for i := range all {
 		b := &all[i]
@@ -83,7 +83,7 @@ func (e *silence) beats(all []detector.Beat, after time.Duration, live bool) []d
 }
 
 func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Host {
-	h.Beats = e.beats(h.Beats, after, false)
+	h.Beats = e.advanceHeartbeats(h.Beats, after, false)
 	if h.Gossip.State == detector.GossipAlive && after >= e.s.GossipDead {
 		h.Gossip = detector.Gossip{State: detector.GossipDead, Since: e.s.At + e.s.GossipDead}
 	}
@@ -92,8 +92,8 @@ func (e *silence) silent(h detector.Host, now, after time.Duration) detector.Hos
 		h.Disks = []detector.Disk{{Observer: e.s.Self, Active: haven.No, At: now, Span: after}}
 	}
 	// Drop old results, as a real agent does.
-	e.probes = slices.DeleteFunc(e.probes, func(p detector.Probe) bool { return now-p.Finished > kept })
-	e.power = slices.DeleteFunc(e.power, func(r detector.PowerReading) bool { return now-r.Finished > kept })
+	e.probes = slices.DeleteFunc(e.probes, func(p detector.Probe) bool { return now-p.Finished > keepResultsFor })
+	e.power = slices.DeleteFunc(e.power, func(r detector.PowerReading) bool { return now-r.Finished > keepResultsFor })
 	h.Probes, h.Power = slices.Clone(h.Probes), slices.Clone(h.Power)
 	for _, p := range e.probes {
 		if p.Finished <= now {
@@ -134,7 +134,7 @@ func (e *silence) answer(now time.Duration, j *detector.Judgement) {
 		}
 		e.session++
 		e.power = append(e.power, detector.PowerReading{
-			Device: b.Device, Session: playedSessions + e.session, By: e.s.Self, State: state, Started: now, Finished: now + b.Took,
+			Device: b.Device, Session: simulatedSessionBase + e.session, By: e.s.Self, State: state, Started: now, Finished: now + b.Took,
 			Trusted: b.Trusted, Why: b.Why, GUID: b.GUID,
 		})
 	}
