@@ -14,6 +14,17 @@ var ErrUnsafeServer = errors.New("the server failed Haven's safety test")
 
 func unsafeServer(cause error) error { return fmt.Errorf("%w: %w", ErrUnsafeServer, cause) }
 
+type unfinishedTrialError struct{ error }
+
+func (e unfinishedTrialError) Unwrap() error { return e.error }
+
+// TrialUnfinished reports whether Verify failed because the server was busy or away during the trial
+// with the throwaway client. No owner was sent then.
+func TrialUnfinished(err error) bool {
+	_, unfinished := errors.AsType[unfinishedTrialError](err)
+	return unfinished
+}
+
 // Ping checks that the server answers. It calls the NULL procedure, which names no client.
 func (c Caller) Ping(ctx context.Context, server netip.AddrPort) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
@@ -37,11 +48,11 @@ func (c Caller) Verify(ctx context.Context, server netip.AddrPort, minor uint32,
 	throwaway := fmt.Sprintf("Haven test %016x%016x", rand.Uint64(), rand.Uint64())
 	conn, err := c.connect(ctx, Client{Server: server, Minor: minor, Owner: throwaway})
 	if err != nil {
-		return nil, err
+		return nil, unfinishedTrialError{err}
 	}
 	defer conn.close()
 	if err := conn.trial(ctx); inconclusive(err) {
-		return nil, err
+		return nil, unfinishedTrialError{err}
 	} else if err != nil {
 		return nil, unsafeServer(err)
 	}

@@ -14,6 +14,10 @@ import (
 // It is also the longest pause between attempts to verify an identity.
 const trialInterval = time.Hour
 
+// maxQuickRetries is how many attempts at a busy server are repeated without a pause. The first attempt
+// comes when a VM starts, which loads host and server. Until one succeeds, the host's locks cannot be released.
+const maxQuickRetries = 10
+
 // clientKey names one NFS client of this host. All mounts of a server with one minor version share it.
 type clientKey struct {
 	server netip.AddrPort
@@ -32,6 +36,9 @@ type identity struct {
 
 	next  time.Time     // when a verification is due
 	pause time.Duration // doubles with each failure
+	// retrySoon is set if the latest attempt is to be repeated without a pause, and retries counts those attempts.
+	retrySoon bool
+	retries   int
 }
 
 // settled reports whether the server has confirmed the only name that the client can have.
@@ -39,7 +46,9 @@ func (id *identity) settled() bool { return len(id.candidates) == 1 && id.owner 
 
 // update pings the server, and verifies the identity if that is due.
 func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
+	id.retrySoon = false
 	if id.unreachable = caller.Ping(ctx, id.server); id.unreachable != nil {
+		id.planQuickRetry()
 		if id.settled() {
 			id.next = time.Time{} // Another server may come back at this address.
 		}
@@ -49,6 +58,7 @@ func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
 		return
 	}
 	switch id.failure = id.verify(ctx, caller); {
+	case nfs4.TrialUnfinished(id.failure) && id.planQuickRetry(): // The host's name was not sent.
 	case id.failure != nil:
 		id.pause = min(max(2*id.pause, retryInterval), trialInterval)
 		id.next = time.Now().Add(id.pause)
@@ -57,6 +67,14 @@ func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
 	default: // A renamed host takes its new name when it mounts the storage again.
 		id.pause, id.next = 0, time.Now().Add(testInterval)
 	}
+}
+
+// planQuickRetry sets and returns retrySoon. A confirmed identity needs no haste.
+func (id *identity) planQuickRetry() bool {
+	if id.retrySoon = id.owner == "" && id.retries < maxQuickRetries; id.retrySoon {
+		id.retries++
+	}
+	return id.retrySoon
 }
 
 // verify asks the server which of the candidates it knows. If it knows several, one may be another

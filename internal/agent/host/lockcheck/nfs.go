@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/haven-ha/haven/internal/api/peer"
 	"github.com/haven-ha/haven/internal/explain/doctor"
@@ -71,6 +72,11 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 		results.Owners, results.Mounts = t.test(ctx, c.d.NFS, mounts, holding, *results, in.Unsafe)
 		return true // It is mostly one ping, and a prediction must not rest on an old result.
 	}, mounts, holding, in.Unsafe)
+	for _, id := range t.identities {
+		if id.retrySoon {
+			t.verify.next = time.Time{}
+		}
+	}
 	results.Unsafe = nil
 	if in.Level >= ledger.UnsafeServersLevel {
 		results.Unsafe = t.unsafe.all()

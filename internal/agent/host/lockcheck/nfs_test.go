@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/haven-ha/haven/internal/api/peer"
+	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/ledger"
 	"github.com/haven-ha/haven/internal/testkit/nfs4fake"
 )
@@ -202,5 +204,48 @@ func TestUnsafeServerIsSavedWhenDiskWorksAgain(t *testing.T) {
 		h.after(retryInterval, "", "safety test")
 		h.tests = nfsTests{}
 		h.after(retryInterval, "", "safety test")
+	})
+}
+
+// pollWithStalls polls as Run does, until the identity is confirmed or the limit has passed. The server
+// does not answer on the connections whose numbers stalls selects. It returns the number of connections.
+func (h *nfsHost) pollWithStalls(limit time.Duration, stalls func(connection int) bool) (connections int) {
+	server, dial := h.server, h.nfs.Dial
+	h.nfs.Dial = func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+		connections++
+		if h.server = server; stalls(connections) {
+			h.server = nil
+		}
+		return dial(ctx, to)
+	}
+	h.nfs.Holding = func(context.Context, []string) ([]string, bool) { return []string{"/vms"}, false }
+	cfg := &config.Config{}
+	cfg.Restart.ReleaseNFSLocks = true
+	c := New(Deps{Config: config.NewLive(cfg), NFS: h.nfs})
+	for began := time.Now(); time.Since(began) < limit; time.Sleep(pollInterval) {
+		if c.updateNFS(h.t.Context(), &h.tests, h.nfs.mounts(), peer.LockInputs{}, &h.last); h.last.Mounts[0].Owner != "" {
+			break
+		}
+	}
+	return connections
+}
+
+// With the usual pauses, two timeouts would leave the locks unreleasable for 70 to 110 s.
+func TestIdentityIsConfirmedSoonAfterTimeouts(t *testing.T) {
+	for name, stalled := range map[string][]int{"pings": {1, 2}, "trials": {2, 4}} {
+		onHost(t, mounted(nfs4fake.New()), func(t *testing.T, h *nfsHost) {
+			h.pollWithStalls(retryInterval, func(connection int) bool { return slices.Contains(stalled, connection) })
+			if m := h.last.Mounts[0]; m.Owner != first || m.Problem != "" || h.named != 1 {
+				t.Errorf("after two stalled %s: %+v, and the name was sent %d times", name, m, h.named)
+			}
+		})
+	}
+}
+
+func TestQuickRetriesAtASilentServerEnd(t *testing.T) {
+	onHost(t, nfs4fake.New(), func(t *testing.T, h *nfsHost) {
+		if n := h.pollWithStalls(100*retryInterval, func(int) bool { return true }); n > 100+maxQuickRetries {
+			t.Errorf("%d connections", n)
+		}
 	})
 }
