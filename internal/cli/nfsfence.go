@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/haven-ha/haven/internal/cli/nfsd"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/plain/suggest"
 )
 
@@ -23,8 +24,9 @@ type nfsFenceRequest struct {
 	statdDir       string
 	timeout        time.Duration
 
-	action string
-	addrs  []netip.Addr
+	action  string
+	addrs   []netip.Addr
+	mounted []string // see nfsd.Server.Mounted
 }
 
 func (a *app) nfsFence() *cobra.Command {
@@ -82,7 +84,9 @@ func (q *nfsFenceRequest) parse(args []string, getenv func(string) string) (err 
 		case len(q.allow) == 0:
 			return usagef("--ssh needs --allow, or the key could deny any client of this server")
 		}
-		args = strings.Fields(getenv("SSH_ORIGINAL_COMMAND"))
+		if args, q.mounted, err = client.ParseNFSFenceCommand(getenv("SSH_ORIGINAL_COMMAND")); err != nil {
+			return usageError{err}
+		}
 		if len(args) > 2 && args[1] == "--denial" {
 			q.denial = args[2]
 			args = slices.Delete(args, 1, 3)
@@ -107,7 +111,7 @@ func (q *nfsFenceRequest) parse(args []string, getenv func(string) string) (err 
 
 func (a *app) runNFSFence(ctx context.Context, q nfsFenceRequest) error {
 	server := nfsd.Local(q.statdDir)
-	server.Only = q.exports
+	server.Only, server.Mounted = q.exports, q.mounted
 	var released []nfsd.Client
 	var err error
 	switch q.action {

@@ -14,21 +14,23 @@ func TestNFSFenceRequest(t *testing.T) {
 		}
 	}
 	for sent, want := range map[string]string{
-		"deny 10.0.1.12 ::ffff:10.0.1.12": "deny  [10.0.1.12] <nil>",
-		"status 10.0.1.11":                "status  [10.0.1.11] <nil>",
-		"admit --denial AB2 10.0.1.11":    "admit AB2 [10.0.1.11] <nil>",
-		"":                                "give deny, status or admit",
-		"deny":                            "give deny, status or admit",
-		"10.0.1.12 10.0.1.13":             "give deny, status or admit",
-		"admit --denial AB2":              "give deny, status or admit",
-		"deny --denial AB2 10.0.1.12":     "only for admit",
-		"deny --export /srv 10.0.1.12":    "not an IP address",
-		"admit 10.0.2.12":                 "not covered by --allow",
-		"deny 10.0.1.12 10.0.1.11":        "that client is running",
+		"deny 10.0.1.12 ::ffff:10.0.1.12":   "deny  [10.0.1.12] <nil>",
+		"status 10.0.1.11":                  "status  [10.0.1.11] <nil>",
+		"admit --denial AB2 10.0.1.11":      "admit AB2 [10.0.1.11] <nil>",
+		"":                                  "give deny, status or admit",
+		"deny":                              "give deny, status or admit",
+		"10.0.1.12 10.0.1.13":               "give deny, status or admit",
+		"admit --denial AB2":                "give deny, status or admit",
+		"deny --denial AB2 10.0.1.12":       "only for admit",
+		"deny --export /srv 10.0.1.12":      "not an IP address",
+		"deny 10.0.1.12 --mounted=%2Fa%20b": "deny  [10.0.1.12] <nil> [/a b]",
+		"deny 10.0.1.12 --mounted=%2":       "absolute path",
+		"admit 10.0.2.12":                   "not covered by --allow",
+		"deny 10.0.1.12 10.0.1.11":          "that client is running",
 	} {
 		q := nfsFenceRequest{allow: []string{"10.0.1.0/24"}, ssh: true, timeout: time.Second}
 		err := q.parse(nil, env(sent))
-		if got := fmt.Sprintf("%s %s %v %v", q.action, q.denial, q.addrs, err); !strings.Contains(got, want) {
+		if got := fmt.Sprintf("%s %s %v %v %v", q.action, q.denial, q.addrs, err, q.mounted); !strings.Contains(got, want) {
 			t.Errorf("%q: got %q, want %q", sent, got, want)
 		}
 	}

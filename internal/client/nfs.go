@@ -1,6 +1,13 @@
 package client
 
-import "github.com/haven-ha/haven"
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/haven-ha/haven"
+)
 
 // Routes that set up NFS fencing. The NFS server must authorize the cluster's key between the two.
 const (
@@ -53,4 +60,48 @@ type NFSExport struct {
 	Root    bool   `json:"root,omitempty"`     // NFSv4 clients mount it as /
 	Async   bool   `json:"async,omitempty"`    // writes are acknowledged before they are on disk
 	LeftOut bool   `json:"left_out,omitempty"` // it would stay writable during a denial
+}
+
+// NFSExportsAt returns the exports that a mount of a server's directory leads to: the nearest one above
+// it, and all below it.
+func NFSExportsAt(dir string, exports []NFSExport) []NFSExport {
+	within := func(inner, outer string) bool {
+		return strings.HasPrefix(inner+"/", strings.TrimSuffix(outer, "/")+"/")
+	}
+	nearest := ""
+	for _, e := range exports {
+		if within(dir, e.Path) && len(e.Path) > len(nearest) {
+			nearest = e.Path
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(exports), func(e NFSExport) bool { return e.Path != nearest && !within(e.Path, dir) })
+}
+
+const mountedPrefix = "--mounted="
+
+// NFSFenceCommand returns what an agent sends over SSH to "haven nfs fence". mounted are the server's
+// directories that a denial must cover. They are escaped as in a URL, because spaces separate the words.
+func NFSFenceCommand(args, mounted []string) string {
+	words := slices.Clone(args)
+	for _, dir := range mounted {
+		words = append(words, mountedPrefix+url.PathEscape(dir))
+	}
+	return strings.Join(words, " ")
+}
+
+// ParseNFSFenceCommand is the reverse of NFSFenceCommand.
+func ParseNFSFenceCommand(command string) (args, mounted []string, _ error) {
+	for word := range strings.FieldsSeq(command) {
+		escaped, found := strings.CutPrefix(word, mountedPrefix)
+		if !found {
+			args = append(args, word)
+			continue
+		}
+		dir, err := url.PathUnescape(escaped)
+		if err != nil || !strings.HasPrefix(dir, "/") {
+			return nil, nil, fmt.Errorf("%q does not name an absolute path", word)
+		}
+		mounted = append(mounted, dir)
+	}
+	return args, mounted, nil
 }

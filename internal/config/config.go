@@ -300,6 +300,8 @@ type Host struct {
 	OtherAddresses []netip.Addr `json:",omitempty"`
 	// PlatformName is empty unless configured; use Config.PlatformName.
 	PlatformName string `json:",omitempty"`
+	// CheckedNFSMounts are the host's mounts that have passed the checks of "haven nfs enable".
+	CheckedNFSMounts []NFSMount `json:",omitempty"`
 }
 
 // HostFencing is the effective fencing configuration of one host.

@@ -28,6 +28,7 @@ func (c *Config) hostKeys(n string) ([]field, func()) {
 		must(address("address", &h.Address, "The host's address on the management network. When it changes, the host's agent restarts by itself.")),
 		addresses("other_addresses", &h.OtherAddresses, MaxOtherAddresses, "The host's addresses on other networks, such as the storage network, in order of preference. Agents use them while its first address does not answer. See docs/reference/network-paths.md."),
 		addresses("storage_addresses", &h.StorageAddresses, maxStorageAddresses, "The addresses from which this host reaches its storage, as the storage server sees them. The lock_release steps get them as {addresses}. No other machine may use them. The default is the host's address."),
+		checkedNFSMountsKey(&h.CheckedNFSMounts),
 		platformNameKey(&h),
 		name("zone", &h.Zone, "Failure domain, such as a rack. Voters and VMs are spread over zones."),
 		enum("role", &h.Role, []haven.Role{haven.RoleHypervisor, haven.RoleWitness}, nil, "hypervisor: runs VMs. witness: votes and observes only, and is never fenced."),

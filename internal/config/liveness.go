@@ -69,7 +69,7 @@ func keyClasses() []keyClass {
 		{class: live, keys: below("migration", "max_per_host max_total network bandwidth timeout failback failback_after_failure failback_delay failback_max rebalance")},
 		{class: live, keys: below("response", "isolation storage_lost network_lost shutdown guest_hung")},
 		{class: live, keys: "platform hosts.*.platform_name"},
-		{class: live, keys: below("hosts.*", "address other_addresses storage_addresses zone fencing response")},
+		{class: live, keys: below("hosts.*", "address other_addresses storage_addresses checked_nfs_mounts zone fencing response")},
 	}
 }
 

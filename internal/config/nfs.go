@@ -7,7 +7,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
+
+	"go.yaml.in/yaml/v4"
 
 	"github.com/haven-ha/haven"
 )
@@ -42,12 +45,54 @@ func IsSSHFingerprint(text string) bool { return sshFingerprintPattern.MatchStri
 
 var sshFingerprintPattern = regexp.MustCompile(`^SHA256:[A-Za-z0-9+/]{43}$`)
 
-// AwaitsStorageAddresses reports whether the master has yet to find the host's storage_addresses. It
-// can do that only if "haven nfs enable" has made all of the host's devices in fencing.storage.
-func (h Host) AwaitsStorageAddresses() bool {
-	f := h.Fencing
-	return h.Role != haven.RoleWitness && len(h.StorageAddresses) == 0 && len(f.Storage) > 0 &&
-		!slices.ContainsFunc(f.Storage, func(name string) bool { return f.Devices[name].NFS.KeyFile != SecretPrefix+NFSKeyName })
+// NFSMount is a directory of an NFS server that a host has mounted.
+type NFSMount struct {
+	Server netip.Addr
+	Dir    string // the absolute path on the server
+}
+
+func (m NFSMount) String() string { return m.Server.String() + ":" + m.Dir }
+
+const maxCheckedNFSMounts = 256
+
+func checkedNFSMountsKey(dst *[]NFSMount) field {
+	var entries []string
+	f := texts("checked_nfs_mounts", &entries, maxCheckedNFSMounts, "Set by Haven when the host has passed the checks of \"haven nfs enable\": the directories that it mounts, as ADDRESS:/PATH. A denial counts only if it covers them. Do not set or copy this key yourself.")
+	readEntries := f.set
+	f.set = func(d *decoder, path string, n *yaml.Node) {
+		readEntries(d, path, n)
+		var mounts []NFSMount
+		for _, entry := range entries {
+			address, dir, found := strings.Cut(entry, ":/")
+			server, err := netip.ParseAddr(address)
+			if !found || err != nil {
+				d.bad(n, path, fmt.Sprintf("has the entry %q, which is not ADDRESS:/PATH", entry), "remove the key, and Haven sets it again")
+				return
+			}
+			mounts = append(mounts, NFSMount{server, filepath.Clean("/" + dir)})
+		}
+		*dst = mounts
+	}
+	return f
+}
+
+// CheckedNFSDirs returns the directories of a device's server that a denial of the host must cover.
+func (h Host) CheckedNFSDirs(device string) (dirs []string) {
+	for _, m := range h.CheckedNFSMounts {
+		if m.Server == h.Fencing.Devices[device].NFS.Address {
+			dirs = append(dirs, m.Dir)
+		}
+	}
+	return dirs
+}
+
+// AwaitsNFSCheck reports whether "haven nfs enable" has made a device, and the master has yet to check
+// the host's mounts and address for it. Until then, the device neither acts nor proves anything.
+func (h Host) AwaitsNFSCheck(device string) bool {
+	n := h.Fencing.Devices[device].NFS
+	inUse := h.Role != haven.RoleWitness && slices.Contains(h.Fencing.Storage, device)
+	checked := len(h.StorageAddresses) > 0 && len(h.CheckedNFSDirs(device)) > 0
+	return inUse && n.Address.IsValid() && n.KeyFile == SecretPrefix+NFSKeyName && !checked
 }
 
 // defaultNFSTimeout leaves room for SSH around the 15 s after which the server gives up.

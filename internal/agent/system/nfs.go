@@ -14,6 +14,7 @@ import (
 	"github.com/haven-ha/haven/fencing/command"
 	"github.com/haven-ha/haven/fencing/nfs"
 	"github.com/haven-ha/haven/internal/agent/watch/power"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/internal/config"
 	"github.com/haven-ha/haven/internal/netx"
 	"github.com/haven-ha/haven/internal/netx/sshcall"
@@ -22,8 +23,8 @@ import (
 
 // nfsDevice returns the device that has a Linux NFS server deny a host.
 func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secretText) (power.Device, error) {
-	timeout := d.NFS.RunTimeout()
-	server, target, err := r.nfsServer(name, d.NFS, key)
+	host, timeout := r.Config.Hosts[id], d.NFS.RunTimeout()
+	server, target, err := r.nfsServer(name, d.NFS, host.CheckedNFSDirs(name), key)
 	if err != nil {
 		return power.Device{}, err
 	}
@@ -36,8 +37,7 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secre
 	if err != nil {
 		return power.Device{}, err
 	}
-	host := r.Config.Hosts[id]
-	if host.AwaitsStorageAddresses() { // Its mounts are not checked yet, so a denial must not count (P2).
+	if host.AwaitsNFSCheck(name) { // A denial could miss some of its mounts, so it must not count (P2).
 		server = func(context.Context, ...string) (string, error) {
 			return "", fmt.Errorf("the mounts of %s have not passed their check yet; if this lasts, 'haven nfs enable --dry-run' shows why", id)
 		}
@@ -72,7 +72,8 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secre
 }
 
 // nfsServer returns a function that runs "haven nfs fence" on the server, and a text that names the server.
-func (r Real) nfsServer(name string, n config.NFS, key secretText) (run func(context.Context, ...string) (string, error), target string, _ error) {
+// mounted are the server's directories that a denial must cover.
+func (r Real) nfsServer(name string, n config.NFS, mounted []string, key secretText) (run func(context.Context, ...string) (string, error), target string, _ error) {
 	if !n.Address.IsValid() {
 		program, err := command.NewProgram(r.FenceLauncher, n.Command, n.RunTimeout())
 		return func(ctx context.Context, args ...string) (string, error) { return program.With(args...).Run(ctx) }, strings.Join(n.Command, " "), err
@@ -85,7 +86,7 @@ func (r Real) nfsServer(name string, n config.NFS, key secretText) (run func(con
 		}
 		ctx, cancel := context.WithTimeout(ctx, n.RunTimeout())
 		defer cancel()
-		out, err := server.Run(ctx, private, strings.Join(args, " "))
+		out, err := server.Run(ctx, private, client.NFSFenceCommand(args, mounted))
 		if other, changed := errors.AsType[*sshcall.HostKeyError](err); changed {
 			err = fmt.Errorf("%w; if that is the server's new key, run 'haven config set fencing.devices.%s.nfs.host_key=%s'", err, name, other.Got)
 		} else if errors.Is(err, sshcall.ErrKeyRefused) {

@@ -35,6 +35,7 @@ func TestNFSDeviceOfAnUncheckedHostProvesNothing(t *testing.T) {
 	local := netip.MustParseAddr("127.0.0.1")
 	d := config.Device{Driver: "nfs", NFS: config.NFS{Address: local, KeyFile: config.SecretPrefix + config.NFSKeyName}}
 	host := config.Host{Address: local, Fencing: config.HostFencing{Storage: []string{"nfs1"}, Devices: map[string]config.Device{"nfs1": d}}}
+	host.StorageAddresses = []netip.Addr{local} // Setting them by hand is no check.
 	r := Real{FenceLauncher: []string{"sh"}, Config: &config.Config{Hosts: map[haven.HostID]config.Host{"a": host}}}
 	errLogin := errors.New("tried to log in")
 	dev, err := r.nfsDevice("a", "nfs1", d, func() (string, error) { return "", errLogin })

@@ -113,6 +113,9 @@ func (s Server) plan(addrs []netip.Addr) ([]denial, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkMountsCovered(addrs); err != nil {
+		return nil, err
+	}
 	var denials []denial
 	for _, addr := range addrs {
 		earlier, err := s.readDenial(addr)
@@ -142,6 +145,9 @@ func (s Server) Status(ctx context.Context, addrs []netip.Addr) (Status, error) 
 		return Status{}, err
 	}
 	var status Status
+	if err := s.checkMountsCovered(addrs); err != nil {
+		status.Reason = err.Error()
+	}
 	for _, addr := range addrs {
 		d, err := s.readDenial(addr)
 		if err != nil {

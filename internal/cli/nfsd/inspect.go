@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/haven-ha/haven/internal/client"
+	"github.com/haven-ha/haven/internal/plain"
 )
 
 // Check fails if this server could not deny the hosts at these addresses, now or after a reboot.
@@ -55,17 +56,37 @@ func (s Server) Inspect(ctx context.Context, addrs []netip.Addr) (view client.NF
 			view.Seen = append(view.Seen, addr.String())
 		}
 	}
+	view.Exports, err = s.exportsFor(addrs)
+	return view, err
+}
+
+// exportsFor returns the active exports that a host may use, including those that Only leaves out.
+func (s Server) exportsFor(addrs []netip.Addr) (exports []client.NFSExport, _ error) {
 	whole := s
 	whole.Only = nil
 	table, err := whole.activeExports()
 	for _, e := range table {
 		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return e.match(a) != noMatch }) {
-			view.Exports = append(view.Exports, client.NFSExport{
+			exports = append(exports, client.NFSExport{
 				Path: e.directory(), Root: e.has("fsid=0"), Async: e.has("rw") && e.has("async"), LeftOut: e.has("rw") && s.leavesOut(e),
 			})
 		}
 	}
-	return view, err
+	return exports, err
+}
+
+// checkMountsCovered fails if a denial would leave one of the host's mounts writable (P2).
+func (s Server) checkMountsCovered(addrs []netip.Addr) error {
+	exports, err := s.exportsFor(addrs)
+	for _, dir := range s.Mounted {
+		for _, e := range client.NFSExportsAt(dir, exports) {
+			if e.LeftOut {
+				return fmt.Errorf("the key does not cover the export %s, which the host uses; repeat 'haven nfs authorize' on the server, and add --export %s",
+					e.Path, plain.ShellWord(e.Path))
+			}
+		}
+	}
+	return err
 }
 
 // checkAlone fails if a program runs that moves an NFS service between machines.

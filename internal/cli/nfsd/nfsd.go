@@ -31,6 +31,8 @@ type Server struct {
 	TrueNASMarker string
 	// Only limits a denial to these exported paths. If it is empty, all are covered.
 	Only []string
+	// Mounted are directories that the host has mounted. It never counts as denied while Only leaves one writable.
+	Mounted []string
 }
 
 // DefaultStatdDir is where rpc.statd keeps its state on Debian and SUSE. Red Hat

@@ -113,3 +113,27 @@ func TestProgramInAWritableDirectoryIsRefused(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestKeyThatLeavesOutAMountProvesNothing(t *testing.T) {
+	const others = "\n/b *(rw)\n/c *(ro)\n/c/below *(rw)\n/a/elsewhere 10.9.0.0/24(rw)\n"
+	host := []netip.Addr{netip.MustParseAddr("10.0.0.2")}
+	for dir, advice := range map[string]string{"/b": "--export /b", "/b/vms": "--export /b", "/c": "--export /c/below"} {
+		covered, put := denyServer(t)
+		covered.Only, covered.Mounted = []string{"/a"}, []string{"/a"}
+		narrow := covered
+		narrow.Mounted = []string{"/a", dir}
+		put("etab", networkEntry+others)
+		if _, err := narrow.Status(t.Context(), host); !strings.Contains(fmt.Sprint(err), advice) {
+			t.Errorf("status with %s: %v", dir, err)
+		}
+		if _, err := narrow.Deny(t.Context(), host); !strings.Contains(fmt.Sprint(err), advice) || len(narrow.DeniedAddresses()) > 0 {
+			t.Errorf("deny with %s: %v", dir, err)
+		}
+		if _, err := covered.Deny(t.Context(), host); err != nil {
+			t.Fatal(err)
+		}
+		put("etab", hostEntry+networkEntry+others)
+		wantAccess(t, covered, Denied)
+		wantAccess(t, narrow, Partial)
+	}
+}

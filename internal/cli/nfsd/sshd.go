@@ -138,10 +138,10 @@ func (d SSHD) PlanKey(key, command string) (c KeyChange, err error) {
 	return c, nil
 }
 
-// checkNotNarrower refuses a command that leaves out an export of the key's present lines. The cluster
-// would still take a denial as proof for that export (P2).
+// checkNotNarrower refuses a command that leaves out an export of the key's present lines. A host
+// that mounts that export could no longer be denied.
 func checkNotNarrower(lines []string, command string) error {
-	const risk = "so a denied host could still write where the cluster believes that it cannot"
+	const risk = "which can stop NFS fencing from working"
 	flag := regexp.MustCompile(` --export (?:'[^']*'|[^\s"]+)`)
 	given := flag.FindAllString(command, -1)
 	if len(given) == 0 {

@@ -298,6 +298,9 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 		return d, nil, errors.Join(err, child.Close())
 	}
 	d.Disks = vmDisks{share, h, reader}
+	if h.isWitness() {
+		d.Hypervisor, d.Stores = nil, nil
+	}
 	return d, func() {
 		if err := errors.Join(child.Close(), reader.Close()); err != nil {
 			log.Warn("store child did not close", "error", err)
@@ -305,13 +308,15 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 	}, nil
 }
 
+func (h *Host) isWitness() bool { return h.c.config.Hosts[h.ID].Role == haven.RoleWitness }
+
 // startHelper starts what stands for the host helper: a process beside the
 // agent with a beat of its own.
 func (h *Host) startHelper() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	on, boot := h.Machine.On()
-	if !on || h.helper != nil {
+	if !on || h.helper != nil || h.isWitness() {
 		return nil
 	}
 	h.lives++

@@ -32,6 +32,9 @@ type plan struct {
 	paths    []string
 	networks []netip.Prefix
 	warnings []string
+	// checked has each host's mounts once checkView has passed them. It is indexed like hosts, so that
+	// hosts can be checked concurrently.
+	checked [][]config.NFSMount
 }
 
 // chooseServer checks the given server, or returns the only one if none is given.
@@ -58,6 +61,7 @@ func (s survey) chooseServer(given netip.Addr) (netip.Addr, error) {
 // newPlan covers the mount points that all surveyed hosts have from a server.
 func newPlan(cfg *config.Config, s survey, server netip.AddrPort) (*plan, error) {
 	p := &plan{cfg: cfg, server: server, hosts: slices.Sorted(maps.Keys(s)), mounts: map[haven.HostID][]peer.NFSMount{}}
+	p.checked = make([][]config.NFSMount, len(p.hosts))
 	users := map[string]int{}
 	for _, id := range p.hosts {
 		for _, m := range s[id].Mounts {
@@ -190,7 +194,7 @@ func (p *plan) warnOfLimits() {
 	}
 }
 
-// checkView compares a host's address and mounts with what the server reports.
+// checkView compares a host's address and mounts with what the server reports, and records the mounts if they pass.
 func (p *plan) checkView(id haven.HostID, view client.NFSServerView) error {
 	switch source := p.source(id); {
 	case view.Denied:
@@ -198,11 +202,14 @@ func (p *plan) checkView(id haven.HostID, view client.NFSServerView) error {
 	case !slices.Contains(view.Seen, source.String()):
 		return fmt.Errorf("the server has no NFS client at %s, so a denial would miss the host; check that its mount works, and that no NAT is in between", source)
 	}
+	var checked []config.NFSMount
 	for _, m := range p.mounts[id] {
 		if !p.covers(m.Point) {
 			continue
 		}
-		exports := exportsOf(m, view.Exports)
+		dir := serverDir(m, view.Exports)
+		checked = append(checked, config.NFSMount{Server: m.Server, Dir: dir})
+		exports := client.NFSExportsAt(dir, view.Exports)
 		if len(exports) == 0 {
 			return fmt.Errorf("%s is mounted from %s, which the server does not export; check 'exportfs -s' there", m.Point, m.Export)
 		}
@@ -215,21 +222,16 @@ func (p *plan) checkView(id haven.HostID, view client.NFSServerView) error {
 			}
 		}
 	}
+	p.checked[slices.Index(p.hosts, id)] = checked
 	return nil
 }
 
-// exportsOf returns the exports that a mount leads to: the nearest one above it, and all below it.
-func exportsOf(m peer.NFSMount, exports []client.NFSExport) []client.NFSExport {
-	dir, nearest := path.Clean(m.Export), ""
+// serverDir returns the path that a mounted directory has on the server.
+func serverDir(m peer.NFSMount, exports []client.NFSExport) string {
 	if i := slices.IndexFunc(exports, func(e client.NFSExport) bool { return e.Root }); i >= 0 && strings.HasPrefix(m.Version, "4") {
-		dir = path.Join(exports[i].Path, dir)
+		return path.Join(exports[i].Path, m.Export)
 	}
-	for _, e := range exports {
-		if within(dir, e.Path) && len(e.Path) > len(nearest) {
-			nearest = e.Path
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(exports), func(e client.NFSExport) bool { return e.Path != nearest && !within(e.Path, dir) })
+	return path.Clean(m.Export)
 }
 
 // storageAddresses returns a host's storage_addresses with the one that was found.
@@ -262,6 +264,20 @@ func (p *plan) settings(hostKey string) map[string]string {
 		h := p.cfg.Hosts[id]
 		if own := config.HostKey(id, "fencing.storage"); present[own] != "" {
 			addDevice(own, h.Fencing.Storage)
+		}
+	}
+	maps.Copy(set, p.hostSettings())
+	return set
+}
+
+// hostSettings returns the keys that record each host's address and checked mounts.
+func (p *plan) hostSettings() map[string]string {
+	set := map[string]string{}
+	for i, id := range p.hosts {
+		h := p.cfg.Hosts[id]
+		elsewhere := slices.DeleteFunc(slices.Clone(h.CheckedNFSMounts), func(m config.NFSMount) bool { return m.Server == p.server.Addr() })
+		if mounts := slices.Concat(elsewhere, p.checked[i]); len(mounts) > 0 {
+			set[config.HostKey(id, "checked_nfs_mounts")] = yamlList(texts(mounts))
 		}
 		if !slices.Contains(h.StorageAddresses, p.source(id)) {
 			set[config.HostKey(id, "storage_addresses")] = yamlList(texts(p.storageAddresses(id)))

@@ -158,3 +158,21 @@ func TestOutdatedSettingsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckedMountsAreRecordedByTheirPathOnTheServer(t *testing.T) {
+	before := map[string]string{"hosts.a.checked_nfs_mounts": "['fd00::5:/other', '10.2.0.5:/old']", "hosts.b.storage_addresses": "10.2.0.12"}
+	p := must(planWith(t, configWith(before), usualMounts, ""))
+	if err := p.checkView("a", client.NFSServerView{Seen: []string{"10.2.0.11"}, Exports: []client.NFSExport{{Path: "/my root", Root: true}}}); err != nil {
+		t.Fatal(err)
+	}
+	cfg := configWith(before, p.settings("SHA256:"+strings.Repeat("A", 43)))
+	if a := cfg.Hosts["a"]; fmt.Sprint(a.CheckedNFSMounts) != "[10.2.0.5:/my root/srv/vms fd00::5:/other]" || a.AwaitsNFSCheck("nfs1") {
+		t.Errorf("a has %v", a.CheckedNFSMounts)
+	}
+	if !cfg.Hosts["b"].AwaitsNFSCheck("nfs1") {
+		t.Error("b counts as checked because it has storage_addresses")
+	}
+	if _, err := cfg.Settings().Set("hosts.b.checked_nfs_mounts", "[/srv]"); !strings.Contains(fmt.Sprint(err), "ADDRESS:/PATH") {
+		t.Errorf("an entry without a server: %v", err)
+	}
+}

@@ -21,6 +21,11 @@ type HostDevices struct {
 // All lists the devices: those of the levels, then those of fencing.storage.
 func (h HostDevices) All() []Device { return append(slices.Concat(h.Levels...), h.Storage...) }
 
+// testable lists the devices except those that await the master's check of the host's NFS mounts.
+func (h HostDevices) testable(host config.Host) []Device {
+	return slices.DeleteFunc(h.All(), func(dev Device) bool { return host.AwaitsNFSCheck(dev.Name) })
+}
+
 // mapped returns a copy in which each device is replaced by f's result.
 func (h HostDevices) mapped(f func(dev Device, storage bool) Device) (out HostDevices) {
 	for _, level := range h.Levels {
@@ -78,6 +83,9 @@ func targetOf(h config.Host, name string) string {
 		d.NFS.HostKey, d.NFS.KeyFile = "", ""
 		what = append(what, c, d.NFS, d.Ceph, d.Covers, h.Address, slices.SortedFunc(slices.Values(h.StorageAddresses), netip.Addr.Compare))
 	}
+	if dirs := h.CheckedNFSDirs(name); len(dirs) > 0 {
+		what = append(what, dirs)
+	}
 	data, _ := json.Marshal(what) //nolint:errchkjson // plain data
 	sum := sha256.Sum256(data)
 	return hex.EncodeToString(sum[:8])
@@ -88,7 +96,7 @@ func sameDevice(a, b *config.Config, self, host haven.HostID, name string) bool 
 	ha, hb := a.Hosts[host], b.Hosts[host]
 	da, db := ha.Fencing.Devices[name], hb.Fencing.Devices[name]
 	return reflect.DeepEqual(da, db) && slices.Equal(ha.StorageAddrs(), hb.StorageAddrs()) &&
-		(da.Driver != "nfs" || ha.AwaitsStorageAddresses() == hb.AwaitsStorageAddresses()) &&
+		(da.Driver != "nfs" || targetOf(ha, name) == targetOf(hb, name)) &&
 		(a.AllowsDevice(da) == nil) == (b.AllowsDevice(db) == nil) &&
 		slices.Contains(ha.Fencing.Storage, name) == slices.Contains(hb.Fencing.Storage, name) &&
 		(da.Driver != "ceph" || slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs()))

@@ -27,13 +27,26 @@ func (pw *Devices) CheckCuts(next *config.Config) (err error) {
 				continue
 			}
 			for _, name := range cut.Names() {
-				if slices.Contains(was.Fencing.Storage, name) && (!slices.Contains(now.Fencing.Storage, name) || targetOf(was, name) != targetOf(now, name)) {
+				if breaksCut(was, now, name) {
 					err = fmt.Errorf("%[1]s is cut off through device %[2]s, so only its login and timeouts can change; first run: haven fence readmit %[1]s", id, name)
 				}
 			}
 		}
 	})
 	return err
+}
+
+// breaksCut reports whether a change of a host's settings removes or redirects a device of its cut.
+func breaksCut(was, now config.Host, device string) bool {
+	switch {
+	case !slices.Contains(was.Fencing.Storage, device):
+		return false
+	case !slices.Contains(now.Fencing.Storage, device):
+		return true
+	case was.AwaitsNFSCheck(device): // It has denied nothing, and cannot readmit the host until the check is recorded.
+		return false
+	}
+	return targetOf(was, device) != targetOf(now, device)
 }
 
 // TestCandidate reads every device that next adds or changes, or that uses one of the changed secrets.
@@ -80,10 +93,7 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 	if err != nil {
 		return []string{err.Error()}
 	}
-	if next.Hosts[host].AwaitsStorageAddresses() {
-		built.Storage = nil // They are tested when the master has found the addresses.
-	}
-	devices := built.All()
+	devices := built.testable(next.Hosts[host])
 	defer pw.d.Tasks.Go(func() { closeSessions(devices) })
 	problems := make([]string, len(devices))
 	var wg sync.WaitGroup
@@ -97,7 +107,7 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 			if old, ok := pw.directDevice(host, dev.Key); ok && old.target != dev.target {
 				lane += " as a candidate" // It need not wait for a fence at the old address.
 			}
-			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(lane, dev.Driver)}, true)
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(lane, dev.Driver))}, true)
 			err := pw.candidateProblem(dev, r)
 			if fencing.PresentedPin(r.Err) != "" && f.Devices[dev.Name].Redfish.Pin != pw.d.Config.Current().Hosts[host].Fencing.Devices[dev.Name].Redfish.Pin {
 				err = r.Err // A wrong pin is refused even if the present one is wrong too.

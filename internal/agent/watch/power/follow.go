@@ -120,7 +120,7 @@ func (pw *Devices) testChanged(ctx context.Context, hosts []haven.HostID) {
 		var wg sync.WaitGroup
 		for _, dev := range pw.devicesOf(host) {
 			wg.Go(func() {
-				if leave, err := pw.testQueue.enter(ctx, dev.Server); err == nil {
+				if leave, err := pw.testQueue.enter(ctx, dev.Server, backgroundTests); err == nil {
 					defer leave()
 					pw.readDevice(ctx, host, dev, &client.DeviceWord{})
 				}

@@ -27,15 +27,12 @@ func (pw *Devices) TestNewHost(ctx context.Context, next *config.Config, secrets
 	}
 	ctx, cancel := context.WithTimeout(ctx, OperatorWait)
 	defer cancel()
-	if next.Hosts[host].AwaitsStorageAddresses() {
-		built.Storage = nil // The master tests them once the host has joined.
-	}
-	devices := built.All()
+	devices := built.testable(next.Hosts[host])
 	tests := make([]NewHostTest, len(devices))
 	var wg sync.WaitGroup
 	for i, dev := range devices {
 		wg.Go(func() {
-			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
+			r := fencing.TestDevice(ctx, fencing.Device{Host: host, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
 			if tests[i] = (NewHostTest{Name: dev.Name, Err: pw.candidateProblem(dev, r)}); dev.Chassis && r.Err == nil {
 				tests[i].Power = r.Reading.State
 			}

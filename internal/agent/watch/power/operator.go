@@ -62,7 +62,7 @@ func (pw *Devices) readDevice(ctx context.Context, id haven.HostID, dev Device, 
 	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), OperatorWait))
 	defer cancel()
 	begun := time.Now()
-	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.Readings.Gate.Read(dev.Key, dev.Driver)}, true)
+	r := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: pw.testQueue.requested(dev, pw.Readings.Gate.Read(dev.Key, dev.Driver))}, true)
 	cutShort := ctx.Err() != nil && time.Since(begun) < dev.SessionLimit()
 	if r.Err != nil && (cutShort || errors.Is(r.Err, fencing.ErrOursIsAtIt)) {
 		// An operator's timeout, or a fence that took priority, is no evidence about the device. The result goes

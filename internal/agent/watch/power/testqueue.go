@@ -9,16 +9,37 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// testQueue runs an agent's background tests at one server one after the other. Every voter tests every
-// host's device, and sshd drops connections from ten unfinished logins on. Fencing never waits here.
+// testQueue limits the tests that an agent runs at one server at a time, because sshd drops connections
+// from ten unfinished logins on. Fencing never waits here.
 type testQueue struct{ slots sync.Map }
 
+// testKind selects one of a server's two queues, so that a request does not wait for a round of periodic tests.
+type testKind int
+
+const (
+	backgroundTests testKind = iota
+	requestedTests
+)
+
+// atOnce returns how many tests may run. Every voter runs background tests, but only one agent serves a
+// request, so five voters make nine logins at most.
+func (k testKind) atOnce() int {
+	if k == requestedTests {
+		return 4
+	}
+	return 1
+}
+
 // enter waits for the server's other tests, each of which has a timeout. An empty server has no queue.
-func (q *testQueue) enter(ctx context.Context, server string) (leave func(), _ error) {
+func (q *testQueue) enter(ctx context.Context, server string, kind testKind) (leave func(), _ error) {
 	if server == "" {
 		return func() {}, nil
 	}
-	stored, _ := q.slots.LoadOrStore(server, make(chan struct{}, 1))
+	type key struct {
+		server string
+		kind   testKind
+	}
+	stored, _ := q.slots.LoadOrStore(key{server, kind}, make(chan struct{}, kind.atOnce()))
 	slot, _ := stored.(chan struct{})
 	select {
 	case slot <- struct{}{}:
@@ -30,21 +51,30 @@ func (q *testQueue) enter(ctx context.Context, server string) (leave func(), _ e
 
 // driver returns a device's driver for periodic tests. It does not hold the gate while it waits.
 func (q *testQueue) driver(gate *fencing.Gate, dev Device) fencing.Driver {
-	driver := gate.Read(dev.Key, dev.Driver)
+	return q.wrap(dev, gate.Read(dev.Key, dev.Driver), backgroundTests)
+}
+
+// requested wraps a device's driver for a test that an operator waits for.
+func (q *testQueue) requested(dev Device, driver fencing.Driver) fencing.Driver {
+	return q.wrap(dev, driver, requestedTests)
+}
+
+func (q *testQueue) wrap(dev Device, driver fencing.Driver, kind testKind) fencing.Driver {
 	if dev.Server == "" {
 		return driver
 	}
-	return queuedDriver{driver, q, dev.Server}
+	return queuedDriver{driver, q, dev.Server, kind}
 }
 
 type queuedDriver struct {
 	fencing.Driver
 	queue  *testQueue
 	server string
+	kind   testKind
 }
 
 func (d queuedDriver) Power(ctx context.Context) (fencing.Reading, error) {
-	leave, err := d.queue.enter(ctx, d.server)
+	leave, err := d.queue.enter(ctx, d.server, d.kind)
 	if err != nil {
 		return fencing.Reading{State: haven.PowerUnknown}, err
 	}

@@ -3,10 +3,12 @@ package power
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/haven-ha/haven"
 	"github.com/haven-ha/haven/fencing"
 )
 
@@ -40,6 +42,24 @@ func TestOnlyTestsQueueForAServer(t *testing.T) {
 		giveUp()
 		if err := <-ended; !errors.Is(err, fencing.ErrOursIsAtIt) {
 			t.Errorf("a test that only waited counts against the device: %v", err)
+		}
+	})
+}
+
+func TestOperatorsTestsOfManyHostsAreQueued(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, fences := &silentServer{}, map[haven.HostID][][]Device{}
+		for i := range 16 {
+			name := fmt.Sprint("kvm-", i)
+			fences[haven.HostID(name)] = [][]Device{{{Name: "nfs1", Key: name, Server: "one", Driver: server}}}
+		}
+		pw, _ := newDevices(fences)
+		for id := range fences {
+			go pw.ReadDevices(t.Context(), id)
+		}
+		synctest.Wait()
+		if got := server.logins.Load(); got != 4 {
+			t.Errorf("%d logins at once, want 4", got)
 		}
 	})
 }
