@@ -14,13 +14,12 @@ import (
 // TestMigrationAndFailoverUnderAppArmor follows one VM whose image root created with mode 600.
 // QEMU can use it only while libvirt has changed its owner and added it to the VM's profile.
 func TestMigrationAndFailoverUnderAppArmor(t *testing.T) {
-	c := newCluster(t)
+	c := newClusterOf(t, 2)
 	c.mountNoSquash(t)
 	t.Cleanup(func() { c.showLibvirtLogs(t) })
 	c.installGuard(t)
 	c.prepare(t, withGuard)
-	master, _ := c.roles(t)
-	source, target := c.others(master)[0], c.others(master)[1]
+	source, target := c.roles(t)
 	guests := c.startGuests(t, source, "confined")
 	g := guests[noSquash]
 	g.checkConfined(t, source)
@@ -32,7 +31,7 @@ func TestMigrationAndFailoverUnderAppArmor(t *testing.T) {
 
 	// libvirt cleans up after a refused start, which must leave the image's owner alone.
 	definition := target.run(t, "virsh dumpxml --inactive %s", g.name)
-	mustFail(t, master, "virsh create /dev/stdin <<'END'\n"+definition+"\nEND", "it is running or starting on "+target.name)
+	mustFail(t, source, "virsh create /dev/stdin <<'END'\n"+definition+"\nEND", "it is running or starting on "+target.name)
 	g.checkConfined(t, target)
 	g.awaitWrite(t, 1)
 

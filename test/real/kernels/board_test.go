@@ -34,9 +34,9 @@ func (b board) qemuArgs(number int) []string {
 	}
 }
 
-// kernelArgs names the drivers and leaves AppArmor off, because udev and profiles are slow under emulation.
+// kernelArgs names the drivers, because udev is slow under emulation.
 func (b board) kernelArgs() string {
-	const common = "packaged=1 apparmor=0 selinux=0 modules_load=kvm_amd"
+	const common = "modules_load=kvm_amd"
 	if b.driver == "" {
 		return common
 	}

@@ -74,7 +74,7 @@ set_up_packaged_host() {
 	# udev would do this.
 	cat >$units/systemd-modules-load.service.d/kvm.conf <<-END
 		[Service]
-		ExecStartPost=/bin/sh -c 'chgrp kvm /dev/kvm && chmod 660 /dev/kvm'
+		ExecStartPost=/bin/sh -c '[ ! -e /dev/kvm ] || { chgrp kvm /dev/kvm && chmod 660 /dev/kvm; }'
 	END
 }
 

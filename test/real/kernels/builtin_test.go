@@ -21,7 +21,7 @@ import (
 func TestBuiltIn(t *testing.T) {
 	runs, err := strconv.Atoi(cmp.Or(os.Getenv("HAVEN_LAB_RUNS"), "1"))
 	check(t, err)
-	c := newCluster(t)
+	c := newClusterOf(t, 3) // A host dies while the server is down, so the store cannot be the third vote.
 	c.initStores(t)
 	c.mounts = []string{"v4", "v41"}
 	c.server.run(t, "ln -s v4 /srv/v41")

@@ -83,14 +83,15 @@ func (c *cluster) awaitHealthy(t *testing.T) {
 			return h.Verdict != haven.VerdictHealthy || !h.Connected || h.Power.State != "on" || h.Storage.State != "alive"
 		})
 	}, "hosts")
-	await(t, c, "a vote for each host", func(r client.Raft) bool {
+	await(t, c, "a vote for each host, and the store's vote for two hosts", func(r client.Raft) bool {
 		voters := 0
 		for _, s := range r.Servers {
 			if s.Voter {
 				voters++
 			}
 		}
-		return voters == len(c.hosts)
+		storeVotes := r.Store != nil && r.Store.Store != "" && r.Store.Error == ""
+		return voters == len(c.hosts) && (voters != 2 || storeVotes)
 	}, "raft", "peers")
 	await(t, c, "no holds and no incidents", func(s client.Status) bool { return !s.Stale && len(s.Holds) == 0 && s.Incidents == 0 }, "status")
 }

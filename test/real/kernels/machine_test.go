@@ -33,6 +33,8 @@ type machine struct {
 	dir    string // of the cluster
 	config string // the configuration file that its agent runs with
 	board  *board // nil for a machine without KVM and watchdogs
+	// packaged is true for a host on which the test installs the deb packages.
+	packaged bool
 
 	mu       sync.Mutex
 	qemu     *exec.Cmd
@@ -56,6 +58,9 @@ func (m *machine) qemuArgs() []string {
 	// Without address randomisation QEMU can reuse the code that it has translated.
 	cmdline := "console=ttyS0 quiet net.ifnames=0 nokaslr norandmaps mitigations=off cryptomgr.notests " +
 		fmt.Sprintf("no_timer_check tsc=reliable systemd.default_timeout_start_sec=900 machine=%s number=%d", m.name, m.number)
+	if m.packaged {
+		cmdline += " packaged=1 apparmor=0 selinux=0" // AppArmor's profiles are slow under emulation.
+	}
 	hardware := []string{"-accel", "tcg,tb-size=512", "-cpu", "qemu64,+rdrand"}
 	if m.board != nil {
 		hardware, cmdline = m.board.qemuArgs(m.number), cmdline+" "+m.board.kernelArgs()

@@ -23,7 +23,6 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	runAgentChild()
 	if os.Getenv(programsVariable) != "" {
 		os.Exit(m.Run())
 	}

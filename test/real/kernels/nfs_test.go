@@ -24,7 +24,7 @@ const (
 
 // TestNFS shares one cluster among its subtests. Each also runs alone.
 func TestNFS(t *testing.T) {
-	c := newCluster(t)
+	c := newClusterOf(t, 2)
 	t.Run("StoreInit", c.initStores)
 	t.Run("Release", c.testRelease)
 	t.Run("NoRelease", c.testNoRelease)

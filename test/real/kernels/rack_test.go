@@ -3,12 +3,10 @@
 package kernels
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,10 +20,7 @@ import (
 
 // rackTimers leave room for emulation, but find a failure before any watchdog's deadline.
 // Slower detection would hide a proof that comes too early.
-const rackTimers = `detection.profile=calm detection.start_up_grace=10s detection.report_interval=2s detection.suspect_after=6s
-	detection.rounds=3 detection.flap_count=16 gossip.probe_interval=3s gossip.probe_timeout=1500ms gossip.gossip_interval=1s gossip.suspicion_multiplier=4
-	raft.heartbeat_timeout=5s raft.election_timeout=5s raft.lease_timeout=5s raft.commit_timeout=2s
-	fencing.watchdog.keep_open=true fencing.watchdog.timeout=15s fencing.watchdog.silence=15s`
+const rackTimers = packagedTimers + ` fencing.watchdog.keep_open=true fencing.watchdog.timeout=15s fencing.watchdog.silence=15s`
 
 // rack is two emulated servers that were set up with the packages, "haven init" and "haven join".
 // They have no fence device, so only the watchdog can prove one dead.
@@ -42,17 +37,14 @@ type rack struct {
 func newRack(t *testing.T) *rack {
 	dir := t.TempDir()
 	r := &rack{
-		survivor: &machine{name: "h1", number: 11, dir: dir, board: &board{}},
-		victim:   &machine{name: "h2", number: 12, dir: dir, board: &board{driver: driverTCO}},
+		survivor: &machine{name: "h1", number: 11, dir: dir, packaged: true, board: &board{}},
+		victim:   &machine{name: "h2", number: 12, dir: dir, packaged: true, board: &board{driver: driverTCO}},
 		export:   dir + "/export",
 	}
-	r.cluster = &cluster{etc: dir, token: "token", hosts: []*machine{r.survivor, r.victim}}
-	packages, err := filepath.Glob("../../../build/packages/*.deb")
-	if err != nil || len(packages) == 0 {
-		t.Fatal("build/packages has no deb packages; run: make package")
-	}
+	r.cluster = &cluster{hosts: []*machine{r.survivor, r.victim}}
 	local(t, dir, "install", "-d", "share", r.export)
-	local(t, ".", "cp", append(packages, "boot.sh", dir+"/share")...)
+	local(t, ".", "cp", "boot.sh", dir+"/share")
+	copyPackages(t, dir+"/share")
 	check(t, os.WriteFile(dir+"/share/hosts", []byte("127.0.0.1 localhost\n10.79.0.1 nfs\n10.77.0.11 h1\n10.77.0.12 h2\n"), 0o644))
 	check(t, os.WriteFile(dir+"/share/guest.bin", guestos.Slow, 0o644))
 	makeNetworks(t, r.hosts)
@@ -64,8 +56,11 @@ func newRack(t *testing.T) *rack {
 		h.awaitBoot(t)
 	}
 	t.Log("kernel", r.victim.run(t, "uname -v"))
-	r.install(t)
-	r.createCluster(t)
+	// libvirt's first probe of KVM is slow, so it comes before Haven runs.
+	runOnAll(t, r.hosts, "mountpoint /mnt/v4; dpkg -i /lab/*.deb; virsh domcapabilities --virttype kvm >/dev/null")
+	r.initOn(t, r.survivor, "--store /mnt/v4 --bmc none", rackTimers)
+	r.victim.run(t, "systemctl start %s", r.victim.board.driverUnit())
+	r.survivor.addHost(t, r.victim, "--bmc none --set fencing.watchdog.device=auto")
 	return r
 }
 
@@ -81,36 +76,6 @@ func (r *rack) serveExport(t *testing.T) {
 			t.Logf("log of the NFS server:\n%s", log.String()[max(0, log.Len()-2000):])
 		}
 	})
-}
-
-// install installs the packages on both hosts at once, and has libvirt probe KVM, which is slow the first time.
-func (r *rack) install(t *testing.T) {
-	results := make(chan error, len(r.hosts))
-	for _, h := range r.hosts {
-		go func() {
-			out, _, err := h.exec(t.Context(), "mountpoint /mnt/v4; dpkg -i /lab/*.deb; virsh domcapabilities --virttype kvm >/dev/null")
-			if err != nil {
-				err = fmt.Errorf("install on %s: %w\n%s", h.name, err, out)
-			}
-			results <- err
-		}()
-	}
-	for range r.hosts {
-		check(t, <-results)
-	}
-}
-
-func (r *rack) createCluster(t *testing.T) {
-	t.Log(r.survivor.run(t, "haven init --cluster lab --store /mnt/v4 --bmc none --timeout 5m --address %s --set %s",
-		r.survivor.address(), strings.Join(strings.Fields(rackTimers), " --set ")))
-	var token struct{ Secret string }
-	check(t, json.Unmarshal([]byte(r.survivor.run(t, "haven token create tester --role admin -o json 2>/dev/null")), &token))
-	check(t, os.WriteFile(filepath.Join(r.etc, r.token), []byte(token.Secret), 0o600))
-	check(t, os.WriteFile(r.etc+"/ca.pem", []byte(r.survivor.run(t, "cat /etc/haven/ca.pem")), 0o600))
-	r.victim.run(t, "systemctl start %s", r.victim.board.driverUnit())
-	invitation := r.survivor.run(t, "haven host add %s --bmc none --set fencing.watchdog.device=auto", r.victim.name)
-	join := regexp.MustCompile(`haven join havenjoin\S+`).FindString(invitation)
-	t.Log(r.victim.run(t, "%s --timeout 5m --address %s; sync", join, r.victim.address()))
 }
 
 // begin prepares a scenario: the victim has the given board, is armed and runs the VM.

@@ -74,17 +74,26 @@ const (
 
 const bmcPassword = "lab-bmc"
 
-// newCluster boots the NFS server and three hosts. Haven does not run yet.
-func newCluster(t *testing.T) *cluster { return newClusterOf(t, 3) }
-
+// newClusterOf boots the NFS server and some hosts. Haven does not run yet.
 func newClusterOf(t *testing.T, hosts int) *cluster {
+	c := planCluster(t, hosts)
+	c.boot(t)
+	return c
+}
+
+// planCluster prepares the files of the NFS server and some hosts, and starts nothing.
+func planCluster(t *testing.T, hosts int) *cluster {
 	dir := t.TempDir()
 	c := &cluster{etc: dir + "/share/etc", mounts: versions(), server: &machine{name: "nfs", number: 5, dir: dir}}
 	for i := 1; i <= hosts; i++ {
 		c.hosts = append(c.hosts, &machine{name: fmt.Sprint("h", i), number: 10 + i, dir: dir})
 	}
-	all := append([]*machine{c.server}, c.hosts...)
 	c.writeShare(t, dir+"/share")
+	return c
+}
+
+func (c *cluster) boot(t *testing.T) {
+	all := append([]*machine{c.server}, c.hosts...)
 	makeNetworks(t, all)
 	for _, h := range c.hosts {
 		serveBMC(t, h)
@@ -99,7 +108,6 @@ func newClusterOf(t *testing.T, hosts int) *cluster {
 		h.run(t, "mount -a") // A host that asked before the server had its exports was refused.
 	}
 	t.Log("kernel", c.server.run(t, "uname -v"))
-	return c
 }
 
 // create gives the machine a new disk, and switches it on until the test ends.

@@ -15,9 +15,6 @@ func TestTwoHosts(t *testing.T) {
 	c := newClusterOf(t, 2)
 	c.mounts = []string{"v4"}
 	c.prepare(t, withBuiltIn)
-	await(t, c, "the store's vote", func(r client.Raft) bool {
-		return r.Store != nil && *r.Store == client.StoreVote{Store: "v4"}
-	}, "raft", "peers")
 	master, _ := c.roles(t)
 	t.Logf("the store votes, and %s is the master", master.name)
 	f := c.failoverOf(t, master, c.startGuests(t, master, "pair"), "pair")
