@@ -41,6 +41,9 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	default:
 		s.Title, s.Happened = fmt.Sprintf(t.title, in.Host), f.unproved(in, h, verdict)
 		a = f.adviceFor(h, verdict, in.Hold)
+		if verdict == haven.VerdictFailed && in.Hold.Reason == "" && recoveredByCut(in) {
+			a = advise(client.SeverityWarning, "Check the power and console of %s. Haven restores its storage access when it is back.", in.Host)
+		}
 		if in.Response != "" && responds(verdict) {
 			t.one, t.many = "is still there, and restarts elsewhere if its policy says so", "are still there, and restart elsewhere if their policies say so"
 			s.Affected = f.affected(in, t)
@@ -63,6 +66,11 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 		a = restoreMaster()
 	}
 	return a.into(s)
+}
+
+// recoveredByCut reports whether all of an incident's VMs have restarted after a storage cut.
+func recoveredByCut(in client.Incident) bool {
+	return in.PartialProof != nil && len(byFate(in)[fateRestarted]) == len(in.VMs)
 }
 
 // concerns reports whether an incident, or a VM that it has freed, waits for an action.

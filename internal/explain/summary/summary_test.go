@@ -186,6 +186,22 @@ func TestChart(t *testing.T) {
 	}
 }
 
+func TestNoRestartIsPromisedOnceACutHasRecoveredAllVMs(t *testing.T) {
+	in := client.Incident{
+		Host: "h2", Step: haven.StepFencing, Verdict: haven.VerdictFailed, OpenedAt: at(2),
+		PartialProof: &haven.Proof{Kind: haven.ProofStorageCut, At: at(10)},
+		VMs:          []client.IncidentVM{{Name: "web", Status: haven.OrderStarted, Target: "h1", OrderedAt: at(12), ReportedAt: at(14)}},
+	}
+	f := Facts{Now: at(20)}
+	if next := f.OfIncident(in).Next; !strings.Contains(next, "Check the power and console of h2") {
+		t.Errorf("with all VMs restarted: %s", next)
+	}
+	in.VMs = append(in.VMs, client.IncidentVM{Name: "db", AwaitsProof: true})
+	if next := f.OfIncident(in).Next; !strings.Contains(next, "then restarts its VMs") {
+		t.Errorf("with a VM that the cut does not cover: %s", next)
+	}
+}
+
 func TestChartOfAStorageCutAndALaterProof(t *testing.T) {
 	in := client.Incident{
 		Host: "h2", Step: haven.StepClosed, OpenedAt: at(2), ClosedAt: at(51),
