@@ -2,10 +2,7 @@ package system
 
 import (
 	"context"
-	"log/slog"
-	"os"
 	"path/filepath"
-	"regexp"
 	"time"
 
 	"github.com/haven-ha/haven/internal/agent/operator/bugreport"
@@ -38,7 +35,7 @@ func (r Real) BugReport(file string) bugreport.Alone {
 	if cfg, err := config.Load(file, r.ConfigOptions...); err == nil {
 		alone.Config, dataDir = cfg, cfg.DataDir
 	} else {
-		alone.Salvaged = salvageSecrets(file, dataDir)
+		alone.Salvaged = config.SalvageSecrets(file, dataDir)
 	}
 	alone.Recordings = flight.Dir(filepath.Join(dataDir, flightName))
 	alone.Audit = func() error { return r.auditReport(dataDir) }
@@ -52,26 +49,6 @@ func (r Real) BugReport(file string) bugreport.Alone {
 		return doctor.Examine(seen)
 	}
 	return alone
-}
-
-// salvageSecrets returns the cluster's stored secrets, if an invalid configuration file still names the
-// gossip key that decrypts them.
-func salvageSecrets(file, dataDir string) (all []string) {
-	cache, err := config.ReadCache(dataDir)
-	if err != nil {
-		return nil
-	}
-	text, _ := os.ReadFile(file) // The report says that the search is incomplete.
-	for _, m := range regexp.MustCompile(`key_file\W+?(/[^\s"',}]+)`).FindAllSubmatch(text, -1) {
-		cfg, held := config.Default(config.ProfileNormal), config.NewSecrets(slog.New(slog.DiscardHandler))
-		cfg.Gossip.KeyFile = string(m[1])
-		if keys, _, err := config.LoadGossipKeys(cfg.Gossip.KeyFile); err == nil {
-			values, _ := config.OpenSecrets(keys, cache.Secrets)
-			held.Replace(values)
-		}
-		all = append(all, cfg.SecretValues(held)...)
-	}
-	return all
 }
 
 // auditReport leaves an audit entry, which the agent hands to the master after its next start.

@@ -38,7 +38,7 @@ func storeSecret(t *testing.T, dir, secret string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cache := config.Cache{Generation: 1, Version: 1, Settings: config.Settings{"cluster": "test"}, Secrets: map[string][]byte{"bmc": sealed}}
+	cache := config.Cache{Generation: 1, Version: 1, Settings: config.Settings{"cluster": "test", "notify.webhook.0.url_file": filepath.Join(dir, "url")}, Secrets: map[string][]byte{"bmc": sealed}}
 	if err := config.WriteCache(dir, cache); err != nil {
 		t.Fatal(err)
 	}
@@ -58,13 +58,13 @@ hosts: {h1: {address: 127.0.0.1}}
 `
 	for name, tt := range map[string]struct{ config, journal, omitted string }{
 		"valid configuration":  {valid, "havend failed at https://a.example/hunter5", ""},
-		"broken configuration": {"gossip: {key_file: DIR/key", "havend failed with password=hunter6\nand hunter8", "a complete search for the cluster's passwords in the logs: the configuration cannot be loaded"},
+		"broken configuration": {"gossip: {key_file: DIR/key\npassword_file: 'DIR/password'", "havend failed with password=hunter6\nand hunter8, hunter9 at https://a.example/hunter5", "a complete search for the cluster's passwords in the logs: the configuration cannot be loaded"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			for file, text := range map[string]string{
 				"haven.yaml": strings.ReplaceAll(tt.config, "DIR", dir), "last-data-dir": dir, "url": "https://a.example/hunter5",
-				"key":    strings.Repeat("A", 43) + "=",
+				"password": "hunter9\n", "key": strings.Repeat("A", 43) + "=",
 				"db.log": strings.Repeat(vmLog, 200), "db-serial0.log": "login: hunter7\n", "db.xml": "<graphics passwd='hunter4'/>",
 			} {
 				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
