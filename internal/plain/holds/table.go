@@ -86,8 +86,8 @@ var table = map[string]Row{
 	haven.HoldFlapping: {
 		Title:  "the host is unstable",
 		Ends:   "a period without dropouts",
-		Advice: Advice{Text: "Check the cables, switch port and load of {host}. Until it is stable, it is the last choice for VMs."},
-		Manual: Manual{"Host", "It became unhealthy three times in ten minutes, so it gets only the VMs that no other host can take.", "Check its cables, switch port and load."},
+		Advice: Advice{Text: "Check the power supply, network link and load of {host}. Until it is stable, it is the last choice for VMs."},
+		Manual: Manual{"Host", "It became unhealthy three times in ten minutes, so it gets only the VMs that no other host can take.", "Check its power supply, network link and load."},
 	},
 	haven.HoldGeneration: {
 		Title:  "not all hosts have reported since the ledger was restored",
