@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -236,21 +237,22 @@ func TestRefusals(t *testing.T) {
 
 // Only configured neighbours are contacted, and an invalid or missing list is reported as Down.
 func TestCheckNeighbour(t *testing.T) {
+	genuine := serve(t, options(&vms{names: []string{"a"}}))
 	reply := func(code int, body string) netip.AddrPort {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/" {
 				t.Errorf("was asked for %s", r.URL.Path)
 			}
-			w.Header().Set("Location", "http://127.0.0.1:1/")
+			w.Header().Set("Location", "http://"+genuine.String()+"/")
 			w.WriteHeader(code)
 			_, _ = io.WriteString(w, body)
 		}))
 		t.Cleanup(s.Close)
 		return netip.MustParseAddrPort(s.Listener.Addr().String())
 	}
-	genuine := serve(t, options(&vms{names: []string{"a"}}))
 	broken := serve(t, options(&vms{err: errors.New("no libvirtd")}))
-	closed := netip.MustParseAddrPort("127.0.0.1:1")
+	hangsUp := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	t.Cleanup(hangsUp.Close)
 	tests := []struct {
 		name string
 		addr netip.AddrPort
@@ -260,7 +262,7 @@ func TestCheckNeighbour(t *testing.T) {
 		{"CloudStack's own words", reply(200, `{"count": 3, "virtualmachines": ["r-123-VM", "v-134-VM", "s-111-VM"]}`), `{"status":"Up"}`},
 		{"an empty host", reply(200, `{"count": 0, "virtualmachines": []}`), `{"status":"Up"}`},
 		{"a helper without libvirtd", broken, `{"status":"Down"}`},
-		{"nobody", closed, `{"status":"Down"}`},
+		{"no answer", netip.MustParseAddrPort(hangsUp.Listener.Addr().String()), `{"status":"Down"}`},
 		{"something else", reply(200, "<html>welcome"), `{"status":"Down"}`},
 		{"another JSON", reply(200, "{}"), `{"status":"Down"}`},
 		{"a wrong count", reply(200, `{"count":2,"virtualmachines":["a"]}`), `{"status":"Down"}`},
@@ -276,11 +278,13 @@ func TestCheckNeighbour(t *testing.T) {
 			}
 		})
 	}
+	// All of these name the test's own servers, so that a broken check reaches nothing else.
+	_, port, _ := net.SplitHostPort(broken.String())
 	for _, path := range []string{
-		genuine.String(), "localhost:80", "127.0.0.1", "127.0.0.1:", "", ":80", "169.254.169.254:80", "127.0.0.1:7/../x",
-		"user@127.0.0.1:7", "127.0.0.1:99999", "[fe80::1%25eth0]:7",
+		genuine.String(), "localhost:" + port, "127.0.0.1", "127.0.0.1:", "", ":" + port, broken.String() + "/../x",
+		"user@" + broken.String(), "127.0.0.1:99999", "[::1%25lo]:" + port,
 	} {
-		o := options(&vms{}, func(o *Options) { o.Neighbours = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7")} })
+		o := options(&vms{}, func(o *Options) { o.Neighbours = []netip.AddrPort{broken} })
 		if code, body, _ := ask(t, o, "GET", "/check-neighbour/"+path); code != 403 || !json.Valid([]byte(body)) {
 			t.Errorf("for %q got %d %q, want 403", path, code, body)
 		}
@@ -427,7 +431,7 @@ func TestSlowClients(t *testing.T) {
 	for _, c := range conns {
 		// Each one is closed by the server: most at once, the rest at the limit.
 		_ = c.SetReadDeadline(time.Now().Add(4 * headerTimeout))
-		if _, err := io.Copy(io.Discard, c); err != nil && errors.Is(err, context.DeadlineExceeded) {
+		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Error("a silent client was kept")
 		}
 		_ = c.Close()
