@@ -55,7 +55,7 @@ type Cluster struct {
 
 // Start creates a cluster and waits until its OSD is up. After a successful Start
 // the caller must call Close.
-func Start(ctx context.Context, cfg Config) (c *Cluster, err error) {
+func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
 	for _, p := range programs {
 		if _, err := exec.LookPath(p); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrNotInstalled, err)
@@ -66,7 +66,7 @@ func Start(ctx context.Context, cfg Config) (c *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	c = &Cluster{Dir: dir, cfg: cfg}
+	c := &Cluster{Dir: dir, cfg: cfg}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
