@@ -42,8 +42,8 @@ func releaseKey(dst *Release, doc string) field {
 func (v *Device) keys() []field {
 	return []field{
 		enum("driver", &v.Driver, []string{"ipmi", "redfish", "command", "ceph", "nfs"}, map[string]string{
-			"watchdog": "is no device of a ladder: fencing.watchdog.device arms the host's own, and its proof by time needs no level",
-			"manual":   "is no device of a ladder: an operator's word, haven fence confirm, counts at any time",
+			"watchdog": "is not a fence device: set fencing.watchdog.device instead, which needs no fencing level",
+			"manual":   "is not a fence device: 'haven fence confirm' works at any time, without one",
 		}, "ipmi: IPMI over the network (RMCP+). redfish: Redfish over HTTPS. command: an external program, such as a fence agent. ceph: the Ceph blocklist. nfs: a Linux NFS server denies the host write access. Required, in the cluster's device or the host's."),
 		deviceAddress(v, "Address of the BMC; set it for each host. With driver command it is optional and is passed to the program."),
 		port(&v.Port, "Port of the BMC: UDP for ipmi, TCP for redfish. The default for redfish is 443."),

@@ -86,7 +86,7 @@ Exits with 0 when it was asked to stop, 1 when it failed, 2 for a wrong command 
 	},
 	"haven-helper": {
 		"lists the virtual machines of a Haven host",
-		`haven-helper runs beside havend(8). It lists the host's virtual machines over HTTPS and writes its own heartbeat to every store, so that a dead agent is not mistaken for a dead host. It changes nothing, and keeps running when the agent is stopped.
+		`haven-helper runs beside havend(8). It lists the host's virtual machines over HTTPS and writes its own heartbeat to every store, so that a dead agent is not mistaken for a dead host. It changes no virtual machine, and keeps running when the agent is stopped. If the agent dies while the host's watchdog is armed, the helper feeds the watchdog; stopping the helper then resets the host.
 
 On SIGHUP it rereads its password and certificate.`,
 		"",
@@ -124,7 +124,7 @@ func (m manual) daemon(name, help string) string {
 func (m manual) configuration(doc string) (string, error) {
 	p := newPage("haven.yaml", "5", m.date, m.version, "configuration of a Haven cluster")
 	p.heading("Description")
-	p.text(`One YAML file describes the whole cluster. It is the same on every host; what differs from host to host is in the section hosts. A commented sample is /usr/share/haven/haven.yaml.
+	p.text(`After haven init or haven join, this file has only the host's own keys, and haven config changes the cluster's settings. The file can also describe the whole cluster; it must then be the same on every host. A commented sample is /usr/share/haven/haven.yaml.
 
   havend --check
 
