@@ -172,7 +172,7 @@ func (s *suite) recipients(t *testing.T) {
 		}
 	}
 	server := hook.Listener.Addr().String()
-	add("notify.webhook", 1000, "name", "first", "url", hook.URL+"/first")
+	add("notify.webhook", 1000, "name", "first", "format", "slack", "url", hook.URL+"/first")
 	add("notify.webhook", 1001, "name", "chat", "url", hook.URL+"/chat", "secret_file", key)
 	add("notify.email", 1000, "name", hostile, "to", "a@example.com"+kb.Enter+"b@example.com", "from", "haven@example.com", "server", server)
 	add("notify.snmp", 1000, "name", "nms", "address", server, "version", "v2", "community_file", "private-community")
@@ -181,7 +181,7 @@ func (s *suite) recipients(t *testing.T) {
 	p.fill("notify.email.1000.name", "ops")
 	p.review("notify.webhook.1.name: not set → chat")
 	p.confirm()
-	s.stored(t, map[string]string{"notify.snmp.0.version": "v2c", "notify.email.0.name": "ops"})
+	s.stored(t, map[string]string{"notify.webhook.0.format": "slack", "notify.snmp.0.version": "v2c", "notify.email.0.name": "ops"})
 	p.until("the addresses come back", holds("notify.email.0.to", "a@example.com\nb@example.com"))
 	p.press(`[data-test-recipient="chat"]`)
 	p.press("#ask button[type=submit]")
