@@ -66,10 +66,9 @@ func (e *echo) all() []string {
 	return slices.Clone(e.forms)
 }
 
-// TestNoErrorTellsASecret: whatever a board, a program, a mail server, a manager or
-// a web server answers, no error of any driver tells the secret, in any form, as
-// text or as the log writes it.
-func TestNoErrorTellsASecret(t *testing.T) {
+// Whatever a BMC, a program, a mail server, a cloud manager or a web server answers, no driver's error
+// contains the secret in any form, neither in its text nor in the log.
+func TestErrorsContainNoSecrets(t *testing.T) {
 	var e echo
 	drivers := map[string]func(ctx context.Context, secret string) []error{
 		"ipmi": failingBoard(t), "redfish": echoingRedfish(t, &e), "fence agent": echoingProgram(t, &e),

@@ -90,7 +90,7 @@ func atDesk(t *testing.T, setUp func(*sim.Scenario), script func(*desk)) {
 	t.Parallel()
 	d := &desk{t: t}
 	s := sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
-		d.Cluster, d.at, d.h = c, c.Master(), c.Slave()
+		d.Cluster, d.at, d.h = c, c.Master(), c.Follower()
 		if script(d); d.cleanUp != nil {
 			d.cleanUp()
 		}

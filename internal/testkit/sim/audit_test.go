@@ -22,7 +22,7 @@ func TestRefusalsAndAuditArePlain(t *testing.T) {
 			c.Broken("token: %v", err)
 		}
 		var log []client.Audit
-		if err := c.Ask(c.Slave(), client.PathAudit, &log); err != nil || len(log) != 3 {
+		if err := c.Ask(c.Follower(), client.PathAudit, &log); err != nil || len(log) != 3 {
 			c.Broken("audit log: %+v, %v", log, err)
 			return
 		}

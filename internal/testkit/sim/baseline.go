@@ -152,7 +152,7 @@ func (b *baseline) see(e Event) {
 		}
 	case (e.What == BMCOff || e.What == PillObeyed) && !h.frozen() && h.Boot() != "":
 		b.checkPowerOff(e, h)
-	case e.What == DogFired && b.runsVMs(h):
+	case e.What == WatchdogFired && b.runsVMs(h):
 		b.checkReset(e, h)
 	}
 }

@@ -13,29 +13,29 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// BMC is one machine's board. It has power of its own, unless the mains go. One
-// that is an outlet switches one of the machine's power supplies instead, and its
-// word is about that one.
+// BMC simulates a machine's management controller, which has standby power unless the mains fail. With
+// outlet set it simulates a PDU outlet instead, which switches and reports on only one of the machine's
+// power supplies.
 type BMC struct {
 	h      *Host
 	guid   fencing.GUID
 	outlet bool
 
 	mu       sync.Mutex
-	dark     bool             // without any power
+	dark     bool             // has no standby power
 	dead     bool             // does not answer
-	lies     haven.PowerState // what it says whatever is true; empty: the truth
+	lies     haven.PowerState // if set, reported instead of the real state
 	lag      time.Duration    // its power reading is this old
-	takes    time.Duration    // of one session
-	acts     time.Duration    // from a command to its effect
-	ignores  int              // commands that it accepts and forgets
-	refuses  error            // what each session ends with
-	instead  *BMC             // the board that has taken its address
+	takes    time.Duration    // duration of a session
+	acts     time.Duration    // delay between a command and its effect
+	ignores  int              // number of power-off commands to accept and ignore
+	refuses  error            // if set, every session fails with this error
+	instead  *BMC             // the BMC that has taken over its address
 	next     *BMC             // the BMC that takes its address right before the next command
 	history  []powerMark
-	password string // that it demands; empty for any
-	// miscabled counts the faults that have an outlet feed something else than its machine,
-	// or that keep a BMC working meanwhile; see Miscable.
+	password string // the required password; empty accepts any
+	// miscabled counts the active faults that connect an outlet to the wrong machine, or that keep a BMC
+	// working meanwhile; see Miscable.
 	miscabled int
 	// hiddenFrom are the hosts that have no route to it.
 	hiddenFrom []*Host
@@ -47,37 +47,36 @@ type powerMark struct {
 	on bool
 }
 
-// Healthy values of a board.
+// Latencies of a healthy BMC.
 const (
-	bmcTakes = 60 * time.Millisecond
-	bmcActs  = 700 * time.Millisecond
+	bmcSessionTime  = 60 * time.Millisecond
+	bmcCommandDelay = 700 * time.Millisecond
 )
 
 func newBMC(h *Host, n int) *BMC {
-	return &BMC{h: h, guid: fencing.GUID(fmt.Sprintf("%032x", n+1)), takes: bmcTakes, acts: bmcActs}
+	return &BMC{h: h, guid: fencing.GUID(fmt.Sprintf("%032x", n+1)), takes: bmcSessionTime, acts: bmcCommandDelay}
 }
 
-// newOutlet makes an outlet of a power strip that is not the machine's own.
+// newOutlet returns a PDU outlet for h that is switched on.
 func newOutlet(h *Host) *BMC {
-	b := &BMC{h: h, outlet: true, takes: bmcTakes, acts: bmcActs}
-	b.noted(true)
+	b := &BMC{h: h, outlet: true, takes: bmcSessionTime, acts: bmcCommandDelay}
+	b.recordPower(true)
 	return b
 }
 
-// on says whether an outlet gives power.
+// on reports whether an outlet is switched on.
 func (b *BMC) on() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.history[len(b.history)-1].on
 }
 
-// Switch switches an outlet by hand, or as power that comes back does. The
-// machine loses its power with the last one, its board too, and boots with the
-// first.
+// Switch switches an outlet on or off. The machine and its BMC lose power when the last outlet goes off,
+// and boot when the first comes on.
 func (b *BMC) Switch(on bool) {
 	h := b.h
-	h.c.tell(!on, h, fmt.Sprintf("an outlet is switched, on: %v", on))
-	b.noted(on)
+	h.c.recordFault(!on, h, fmt.Sprintf("an outlet is switched, on: %v", on))
+	b.recordPower(on)
 	switch {
 	case b.isMiscabled():
 	case on:
@@ -87,18 +86,18 @@ func (b *BMC) Switch(on bool) {
 	}
 }
 
-// plugIn switches the outlets on of a machine that is to boot, when all are off.
+// plugIn switches a machine's outlets on if all of them are off, so that it can boot.
 func (h *Host) plugIn() {
 	if slices.ContainsFunc(h.Outlets, (*BMC).on) {
 		return
 	}
 	for _, b := range h.Outlets {
-		b.noted(true)
+		b.recordPower(true)
 	}
 }
 
-// noted keeps the chassis' power for boards whose word lags.
-func (b *BMC) noted(on bool) {
+// recordPower appends a power state to the history, from which lagging readings are served.
+func (b *BMC) recordPower(on bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.history = append(b.history, powerMark{time.Now(), on})
@@ -114,17 +113,17 @@ func (b *BMC) answers() bool {
 	return !b.dark && !b.dead
 }
 
-// change breaks or mends the board.
+// change calls f with the BMC's lock held.
 func (b *BMC) change(f func(b *BMC)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f(b)
 }
 
-// mend makes the board healthy, but for its power.
-func (b *BMC) mend() {
+// repair clears the BMC's faults. It does not restore lost power.
+func (b *BMC) repair() {
 	b.change(func(b *BMC) {
-		b.dead, b.lies, b.lag, b.takes, b.acts, b.ignores = false, "", 0, bmcTakes, bmcActs, 0
+		b.dead, b.lies, b.lag, b.takes, b.acts, b.ignores = false, "", 0, bmcSessionTime, bmcCommandDelay, 0
 		b.refuses, b.instead, b.next = nil, nil, nil
 	})
 }
@@ -132,11 +131,11 @@ func (b *BMC) mend() {
 // SwapAtCommand gives the address of a host's BMC to that of another host, between the last reading
 // and the next command.
 func (c *Cluster) SwapAtCommand(h, other *Host) {
-	c.tell(true, h, "before the next command, the address of its BMC goes to that of "+string(other.ID))
+	c.recordFault(true, h, "before the next command, the address of its BMC goes to that of "+string(other.ID))
 	h.BMC.change(func(b *BMC) { b.next = other.BMC })
 }
 
-// says is the board's word on the chassis.
+// says returns the power state that the BMC reports, which may be false or outdated.
 func (b *BMC) says(now time.Time) haven.PowerState {
 	if b.truthful() {
 		return b.truth()
@@ -156,16 +155,16 @@ func (b *BMC) says(now time.Time) haven.PowerState {
 	return haven.PowerOff
 }
 
-// driver is a board as one agent reaches it.
+// driver is the fencing driver through which one agent process uses a BMC.
 type driver struct {
 	b        *BMC
-	l        *life
+	l        *processRun
 	password *config.SecretFile // nil unless it is a named secret
 }
 
 var _ fencing.Driver = driver{}
 
-// reached is the driver of whichever board has the address now.
+// reached returns a driver for the BMC that currently answers at the address.
 func (d driver) reached() driver {
 	d.b.mu.Lock()
 	defer d.b.mu.Unlock()
@@ -175,7 +174,7 @@ func (d driver) reached() driver {
 	return driver{cmp.Or(d.b.instead, d.b), d.l, d.password}
 }
 
-// session opens one, which a board that is dead or dark never answers.
+// session simulates a login. If the BMC is dead, unpowered or unreachable, the login times out.
 func (d driver) session(ctx context.Context) error {
 	if err := d.l.gate(ctx); err != nil {
 		return err
@@ -183,14 +182,14 @@ func (d driver) session(ctx context.Context) error {
 	d.b.mu.Lock()
 	takes, silent, refuses := d.b.takes, d.b.dead || d.b.dark || slices.Contains(d.b.hiddenFrom, d.l.h), d.b.refuses
 	if d.b.truthful() {
-		takes, silent, refuses = bmcTakes, d.b.dark, nil
+		takes, silent, refuses = bmcSessionTime, d.b.dark, nil
 	}
 	demanded := d.b.password
 	d.b.mu.Unlock()
 	if demanded != "" && !d.knows(demanded) {
 		refuses = fencing.ErrAuth
 	}
-	if silent || d.l.h.c.boardsCut(d.l.h) {
+	if silent || d.l.h.c.isCutFromBMCs(d.l.h) {
 		takes = time.Hour
 	}
 	if err := d.l.pass(ctx, takes); err != nil {
@@ -228,7 +227,7 @@ func (d driver) Power(ctx context.Context) (fencing.Reading, error) {
 	return r, nil
 }
 
-// Identity reads the board's GUID.
+// Identity reads the BMC's GUID.
 func (d driver) Identity(ctx context.Context) (fencing.GUID, error) {
 	d = d.reached()
 	if err := d.session(ctx); err != nil {
@@ -258,7 +257,7 @@ func (d driver) Set(ctx context.Context, action haven.FenceAction, permit fencin
 	case haven.ActionOff:
 	case haven.ActionOn:
 		h.c.emit(Event{What: BMCOn, Host: h.ID, By: d.l.h.ID, Boot: h.Boot(), Text: "power-on command"})
-		h.c.After(bmcActs, d.b.turnOn)
+		h.c.After(bmcCommandDelay, d.b.turnOn)
 		return nil
 	case haven.ActionBlink:
 		h.c.emit(Event{What: BMCBlinks, Host: h.ID, By: d.l.h.ID, Text: "its identify light blinks"})
@@ -297,7 +296,7 @@ func (b *BMC) turnOff() {
 		b.h.c.emit(Event{What: SwitchedOff, Host: b.h.ID, Text: "switched off by its BMC"})
 	}
 	if b.h.broken.Load() {
-		b.noted(false)
+		b.recordPower(false)
 	}
 }
 

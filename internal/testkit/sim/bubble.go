@@ -16,19 +16,19 @@ import (
 func inBubble(t *testing.T, s Scenario, trace *transcript, f func(*testing.T)) {
 	t.Helper()
 	seeded.Run(s.Seed^bits.Reverse64(s.Schedule), func() {
-		defer watchdog(s, trace)()
+		defer exitOnStall(s, trace)()
 		synctest.Test(t, f)
 	})
 }
 
-// watchdogAfter is how long virtual time may stand still by the real clock. A bubble
-// that stands still says nothing by itself; on a busy machine it is only slow.
-const watchdogAfter = 4 * time.Minute
+// stallTimeout is how long, in real time, the virtual clock may stop before the test is aborted. A stalled
+// bubble reports nothing by itself. The limit is generous to allow for a busy machine.
+const stallTimeout = 4 * time.Minute
 
-func watchdog(s Scenario, trace *transcript) (stop func()) {
+func exitOnStall(s Scenario, trace *transcript) (stop func()) {
 	over := make(chan struct{})
 	go func() {
-		tick := time.NewTicker(watchdogAfter)
+		tick := time.NewTicker(stallTimeout)
 		defer tick.Stop()
 		for seen := int64(0); ; {
 			select {
@@ -42,7 +42,7 @@ func watchdog(s Scenario, trace *transcript) (stop func()) {
 			}
 			seen = now
 		}
-		fmt.Fprintf(os.Stderr, "seed %d stood still for %s by the real clock; the goroutines:\n", s.Seed, watchdogAfter)
+		fmt.Fprintf(os.Stderr, "seed %d stood still for %s by the real clock; the goroutines:\n", s.Seed, stallTimeout)
 		_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2)
 		fmt.Fprintln(os.Stderr, trace.text(true))
 		os.Exit(3) //nolint:forbidigo // nothing else ends a bubble that stands still

@@ -11,7 +11,7 @@ import (
 // the machine keeps its power. Only its BMC can show that, so other faults spare the BMC
 // meanwhile. The function that is returned corrects the cabling.
 func Miscable(h *Host) (correct func()) {
-	h.c.tell(true, h, "its outlets are miscabled")
+	h.c.recordFault(true, h, "its outlets are miscabled")
 	count := func(n int) {
 		for _, b := range append([]*BMC{h.BMC}, h.Outlets...) {
 			b.change(func(b *BMC) { b.miscabled += n })
@@ -19,10 +19,10 @@ func Miscable(h *Host) (correct func()) {
 	}
 	count(1)
 	return func() {
-		h.c.tell(false, h, "its cabling is corrected")
+		h.c.recordFault(false, h, "its cabling is corrected")
 		for _, b := range h.Outlets {
 			b.change(func(b *BMC) { b.lag = 0 })
-			b.noted(true)
+			b.recordPower(true)
 		}
 		count(-1)
 	}
@@ -49,7 +49,7 @@ func (b *BMC) truth() haven.PowerState {
 func miscabledFault(c *Cluster, h *Host) func() {
 	correct := Miscable(h)
 	h.Freeze(true)
-	return c.lasting(func() {
+	return c.undoOnce(func() {
 		h.PowerOff(false) // If it went on, outlets that said off would need an operator.
 		correct()
 		h.PowerOn()
@@ -59,7 +59,7 @@ func miscabledFault(c *Cluster, h *Host) func() {
 // slowReaderFault makes one outlet take seconds to be read, while another is off for a moment.
 func slowReaderFault(c *Cluster, h *Host, r *rand.Rand) func() {
 	first, slow := h.Outlets[0], h.Outlets[len(h.Outlets)-1]
-	Slow(slow, time.Duration(3000+r.IntN(5000))*time.Millisecond, 0, bmcActs)
+	Slow(slow, time.Duration(3000+r.IntN(5000))*time.Millisecond, 0, bmcCommandDelay)
 	if first != slow && first.on() && slow.on() {
 		first.Switch(false)
 		c.After(time.Second, func() {
@@ -68,11 +68,11 @@ func slowReaderFault(c *Cluster, h *Host, r *rand.Rand) func() {
 			}
 		})
 	}
-	return func() { c.tell(false, h, "its outlet is well"); slow.mend() }
+	return func() { c.recordFault(false, h, "its outlet is well"); slow.repair() }
 }
 
 // Revive ends every fault of a BMC or outlet.
 func Revive(b *BMC) {
-	b.h.c.tell(false, b.h, "its BMC works again")
-	b.mend()
+	b.h.c.recordFault(false, b.h, "its BMC works again")
+	b.repair()
 }

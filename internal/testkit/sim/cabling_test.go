@@ -57,7 +57,7 @@ func TestCabling(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: uint64(7300 + i), VMs: 3, Supplies: 2, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				tt.script(c, h)
 				once(c, 2, h.N())
 			}})
@@ -68,7 +68,7 @@ func TestCabling(t *testing.T) {
 // P6: attempts on a BMC that never answers send nothing, and leave the cap for other hosts.
 func TestUnreachableBMCLeavesTheCap(t *testing.T) {
 	run(t, sim.Scenario{Seed: 7310, VMs: 3, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		counted := func(want int) {
 			c.Ledger(func(s *ledger.State) {
 				if len(s.Fences) != want {

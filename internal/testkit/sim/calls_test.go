@@ -72,7 +72,7 @@ func playCalls(t *testing.T, work func(*sim.Cluster, *sim.Host), k int) int {
 				c.After(5*time.Second, h.StartAgent)
 			}
 		})
-		h := c.Slave()
+		h := c.Follower()
 		h.Machine.Autostart(sim.VMID(h.N()), true)
 		work(c, h)
 		c.Recovered(5*time.Minute, h.N())

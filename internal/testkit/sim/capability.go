@@ -19,12 +19,12 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// errGone is what is left of a process gets from everything it still holds.
+// errGone is returned for every operation that a killed process attempts.
 var errGone = errors.New("this process is gone")
 
-// life is one run of one process. All that the process can do to the world goes
-// through it, so that goroutines that outlive their process have no effect.
-type life struct {
+// processRun is one run of an agent or helper. Every access to the simulated world goes through it, so
+// that goroutines that outlive their process have no effect.
+type processRun struct {
 	h    *Host
 	boot haven.BootID
 	gone chan struct{} // closed when the process is killed or the power goes
@@ -35,7 +35,7 @@ type life struct {
 	sending sync.Mutex // see send
 }
 
-func (l *life) dead() bool {
+func (l *processRun) dead() bool {
 	select {
 	case <-l.gone:
 		return true
@@ -46,7 +46,7 @@ func (l *life) dead() bool {
 
 // send emits a command to a fence device, unless the process is gone. Commands leave one
 // at a time: a fault may kill the process at the first of two that it sends in parallel.
-func (l *life) send(e Event) error {
+func (l *processRun) send(e Event) error {
 	l.sending.Lock()
 	defer l.sending.Unlock()
 	if l.dead() {
@@ -56,18 +56,18 @@ func (l *life) send(e Event) error {
 	return nil
 }
 
-// gate waits while the machine is frozen.
-func (l *life) gate(ctx context.Context) error {
+// gate blocks while the machine is frozen. It returns errGone if the process is dead.
+func (l *processRun) gate(ctx context.Context) error {
 	for {
 		if l.dead() {
 			return errGone
 		}
-		ice := l.h.ice.Load()
-		if ice == nil {
+		thawed := l.h.thawed.Load()
+		if thawed == nil {
 			return nil
 		}
 		select {
-		case <-*ice:
+		case <-*thawed:
 		case <-l.gone:
 		case <-ctx.Done():
 			return ctx.Err()
@@ -75,8 +75,8 @@ func (l *life) gate(ctx context.Context) error {
 	}
 }
 
-// pass lets time pass as long as the process lives.
-func (l *life) pass(ctx context.Context, d time.Duration) error {
+// pass sleeps for d, and fails early if the process dies or ctx ends.
+func (l *processRun) pass(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
@@ -91,9 +91,9 @@ func (l *life) pass(ctx context.Context, d time.Duration) error {
 	return l.gate(ctx)
 }
 
-// hypervisor is a machine's VM manager as one process reaches it.
+// hypervisor is one process's connection to the simulated libvirt.
 type hypervisor struct {
-	l *life
+	l *processRun
 	v *world.Hypervisor
 }
 
@@ -112,8 +112,7 @@ func (h hypervisor) Start(ctx context.Context, id haven.VMID, xml []byte) (vmres
 	}
 	ctx = h.l.askForStart(ctx, id)
 	h.l.h.c.emit(Event{What: StartCall, Host: h.l.h.ID, Boot: h.l.boot, VM: id, Text: "start of " + shortVM(id) + " is asked for"})
-	// What was asked for happens, whatever becomes of the process. The process
-	// itself must not wait longer than it lives.
+	// libvirt completes the start even if the caller is killed, but a killed caller must stop waiting.
 	type answer struct {
 		outcome vmrestart.Outcome
 		err     error
@@ -258,9 +257,9 @@ func (h hypervisor) Hints() <-chan struct{}                           { return h
 func (h hypervisor) Run(ctx context.Context)                          { h.v.Run(ctx) }
 
 // journal is an agent's order journal on its machine's disk.
-type journal struct{ l *life }
+type journal struct{ l *processRun }
 
-// disk is what a machine keeps while its agents come and go.
+// disk is the state of a machine that survives agent restarts and reboots.
 type disk struct {
 	orders      vmrestart.JournalState
 	taken       map[haven.VMID]vms.Taken
@@ -275,7 +274,7 @@ type disk struct {
 	stamp       lastalive.Stamp
 }
 
-// room says whether the machine's disk takes new files.
+// room returns ENOSPC if the machine's disk is full.
 func (h *Host) room() error {
 	if h.full.Load() {
 		return syscall.ENOSPC
@@ -283,8 +282,8 @@ func (h *Host) room() error {
 	return nil
 }
 
-// taken is what an agent took over from the VM manager, on its machine's disk.
-type taken struct{ l *life }
+// taken stores on the machine's disk the VMs whose autostart the agent has taken over from libvirt.
+type taken struct{ l *processRun }
 
 func (t taken) Load() (map[haven.VMID]vms.Taken, error) {
 	t.l.h.mu.Lock()

@@ -15,7 +15,7 @@ import (
 // the same words.
 func TestPlanIsKept(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 4, VMs: 8, Rules: true, Script: func(c *sim.Cluster) {
-		victim := c.Slave()
+		victim := c.Follower()
 		var plan client.FailurePlan
 		if err := c.Ask(c.Master(), "/v1/plan?fail="+string(victim.ID), &plan); err != nil {
 			c.Broken("no plan: %v", err)

@@ -140,7 +140,7 @@ func (c *Cluster) drawChange(r *rand.Rand) client.SettingsAct {
 		password := fmt.Sprint("password-", r.Uint32())
 		h.BMC.SetPassword(password)
 		return UsePassword(h, password)
-	case n == 7 && c.s.Dogs:
+	case n == 7 && c.s.Watchdogs:
 		return set("fencing.watchdog", fmt.Sprintf("{device: /dev/watchdog, timeout: %ds, silence: %ds, keep_open: %t}", 4+r.IntN(5), 10+r.IntN(6), r.IntN(2) == 0))
 	case n == 8:
 		return set("restart.max_starts_in_flight", fmt.Sprint(1+r.IntN(6)))

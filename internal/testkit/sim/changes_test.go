@@ -20,7 +20,7 @@ func TestChangesDuringFaults(t *testing.T) {
 	for _, seed := range seeds(2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := sim.Scenario{Seed: seed, Hosts: 3 + int(seed%3), VMs: 5, Stores: 2, Dogs: seed%2 == 0, PlainHelpers: true}
+			s := sim.Scenario{Seed: seed, Hosts: 3 + int(seed%3), VMs: 5, Stores: 2, Watchdogs: seed%2 == 0, PlainHelpers: true}
 			s.Script = func(c *sim.Cluster) {
 				c.Adopt()
 				mustChange(c, sim.UseStores(1))
@@ -121,7 +121,7 @@ func TestChangeOfTiming(t *testing.T) {
 		"an earlier suspicion keeps the old silence, and a later one gets the new": func(c *sim.Cluster) {
 			mustChange(c, sim.UseTiming(slow))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			if took := untilPowerOff(c, h, func() { mustChange(c, sim.UseTiming(quick)) }); took < 34*time.Second {
 				c.Broken("powered off after %s", took)
 			}
@@ -134,14 +134,14 @@ func TestChangeOfTiming(t *testing.T) {
 			}
 		},
 		"a longer silence applies to an open suspicion": func(c *sim.Cluster) {
-			if took := untilPowerOff(c, c.Slave(), func() { mustChange(c, sim.UseTiming(slow)) }); took < 34*time.Second {
+			if took := untilPowerOff(c, c.Follower(), func() { mustChange(c, sim.UseTiming(slow)) }); took < 34*time.Second {
 				c.Broken("powered off after %s", took)
 			}
 		},
 		"an isolated host writes at the old interval, also under a master that restarted": func(c *sim.Cluster) {
 			mustChange(c, sim.UseTiming(slow))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			mustChange(c, sim.UseTiming(quick))
 			wantWaiting(c, string(h.ID))
@@ -166,7 +166,7 @@ func TestChangeOfTiming(t *testing.T) {
 func makeEveryStoreNew(c *sim.Cluster) *sim.Host {
 	mustChange(c, sim.UseStores(1))
 	untilSettled(c)
-	away := c.Slave()
+	away := c.Follower()
 	h := c.At(6 - away.N() - c.Master().N())
 	c.Isolate(away, true)
 	mustChange(c, sim.UseStores(2))
@@ -188,7 +188,7 @@ func TestChangeOfStores(t *testing.T) {
 		"a host that hung before a store was added is fenced": func(c *sim.Cluster) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			mustChange(c, sim.UseStores(1, 2))
 			c.Until("a power-off", 20*time.Second, func() bool { return c.Count(sim.BMCOff) > 0 })
@@ -196,7 +196,7 @@ func TestChangeOfStores(t *testing.T) {
 		"an isolated host goes on with a removed store": func(c *sim.Cluster) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			mustChange(c, sim.UseStores(2))
 			c.Calm(time.Minute)
@@ -211,7 +211,7 @@ func TestChangeOfStores(t *testing.T) {
 			mustChange(c, sim.UseStores(9))
 			c.Calm(10 * time.Second)
 			wantWaiting(c, "cannot write to store store9")
-			h := c.Slave()
+			h := c.Follower()
 			untilPowerOff(c, h, func() {})
 			c.Recovered(time.Minute, h.N())
 			mustChange(c, sim.UseStores(1))
@@ -220,7 +220,7 @@ func TestChangeOfStores(t *testing.T) {
 		"the transition ends if a host missed the end of the previous one": func(c *sim.Cluster) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			late := c.At(6 - h.N() - c.Master().N())
 			c.Isolate(late, true)
 			mustChange(c, sim.UseStores(2))
@@ -254,7 +254,7 @@ func TestChangeOfStores(t *testing.T) {
 		"the helper keeps a removed store as long as the agent does": func(c *sim.Cluster) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
-			away := c.Slave()
+			away := c.Follower()
 			h := c.At(6 - away.N() - c.Master().N())
 			c.Isolate(away, true)
 			mustChange(c, sim.UseStores(2))
@@ -271,7 +271,7 @@ func TestChangeOfStores(t *testing.T) {
 		"a store cannot be renamed, also in two steps of one transition": func(c *sim.Cluster) {
 			renamed := set("heartbeat.stores", "[{name: other, type: dir, path: /store1}]")
 			mustRefuse(c, renamed, "in use as store store1")
-			c.Isolate(c.Slave(), true)
+			c.Isolate(c.Follower(), true)
 			mustChange(c, sim.UseStores(2))
 			mustRefuse(c, renamed, "in use as store store1")
 		},
@@ -279,13 +279,13 @@ func TestChangeOfStores(t *testing.T) {
 			mustRefuse(c, set("heartbeat.stores.0.path", "/elsewhere"), "give the new one another name")
 		},
 	})
-	playChanges(t, sim.Scenario{Stores: 2, Dogs: true, PoolApart: true}, map[string]func(*sim.Cluster){
+	playChanges(t, sim.Scenario{Stores: 2, Watchdogs: true, PoolApart: true}, map[string]func(*sim.Cluster){
 		"the watchdog proves after a store was reached through another path": func(c *sim.Cluster) {
 			mustChange(c, set("heartbeat.stores", "[{name: other, type: dir, path: /mnt/store1}]"))
 			untilSettled(c)
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Recovered(40*time.Second, h.N())
 		},
@@ -293,7 +293,7 @@ func TestChangeOfStores(t *testing.T) {
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
 			mustChange(c, sim.UseStores(1, 2, 9))
-			h := c.Slave()
+			h := c.Follower()
 			c.Until("a deadline with two stores", 30*time.Second, func() bool { return len(declaredBy(c, h).Stores) == 2 })
 			mustChange(c, sim.UseStores(1))
 			untilSettled(c)
@@ -303,7 +303,7 @@ func TestChangeOfStores(t *testing.T) {
 			wantDeclared(c, h, 1)
 		},
 		"no deadline names a store that was removed while the agent restarted": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			mustChange(c, sim.UseStores(1))
 			h.SetCache(c.Master().Cache())
@@ -316,7 +316,7 @@ func TestChangeOfStores(t *testing.T) {
 				mustChange(c, sim.UseStores(stores...))
 				untilSettled(c)
 			}
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Recovered(time.Minute, h.N())
 		},
@@ -325,9 +325,9 @@ func TestChangeOfStores(t *testing.T) {
 
 // TestChangeOfWatchdog guards P2: whatever the terms become, the host is reset within what it declared.
 func TestChangeOfWatchdog(t *testing.T) {
-	playChanges(t, sim.Scenario{Dogs: true}, map[string]func(*sim.Cluster){
+	playChanges(t, sim.Scenario{Watchdogs: true}, map[string]func(*sim.Cluster){
 		"longer, shorter, off and on": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			for _, step := range []struct {
 				terms string
 				bound time.Duration
@@ -340,10 +340,10 @@ func TestChangeOfWatchdog(t *testing.T) {
 				mustChange(c, set("fencing.watchdog", step.terms))
 				c.Until("the deadline of "+step.terms, 10*time.Second, func() bool { return declaredBy(c, h).Bound == step.bound })
 			}
-			if n := c.Count(sim.DogFired); n > 0 {
+			if n := c.Count(sim.WatchdogFired); n > 0 {
 				c.Broken("%d hosts were reset", n)
 			}
-			c.Boards(c.Master(), true)
+			c.CutFromBMCs(c.Master(), true)
 			h.BMC.SetPassword("unknown")
 			c.Silence(h, true)
 			c.Recovered(time.Minute, h.N())
@@ -366,7 +366,7 @@ func TestChangeOfFencing(t *testing.T) {
 			mustChange(c, sim.UseBMC(h, h.BMCAddress(2)))
 		},
 		"a corrected password is tried at once": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			mustChange(c, sim.UsePassword(h, "old"))
 			h.BMC.SetPassword("new")
 			h.Freeze(true)
@@ -379,7 +379,7 @@ func TestChangeOfFencing(t *testing.T) {
 			c.Recovered(15*time.Second, h.N())
 		},
 		"a corrected address ends the attempt at the old one": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			mustChange(c, forced(sim.UseBMC(h, h.BMCAddress(3))))
 			h.Freeze(true)
 			c.Until("an attempt", time.Minute, func() bool { return len(incidentOf(c, h).Attempts) == 1 })
@@ -387,7 +387,7 @@ func TestChangeOfFencing(t *testing.T) {
 			c.Recovered(15*time.Second, h.N())
 		},
 		"the off of another machine's BMC proves nothing": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			other := c.At(6 - h.N() - c.Master().N())
 			c.Lie(other, haven.PowerOff)
 			mustChange(c, set("fencing.action", "none"))
@@ -397,8 +397,8 @@ func TestChangeOfFencing(t *testing.T) {
 			mustChange(c, forced(sim.UseBMC(h, h.BMCAddress(1))))
 		},
 		"the action applies to an open incident": func(c *sim.Cluster) {
-			h := c.Slave()
-			c.SlowBoard(h, 2*time.Second, 0, 0, 0)
+			h := c.Follower()
+			c.SlowBMC(h, 2*time.Second, 0, 0, 0)
 			h.Freeze(true)
 			c.Until("an attempt", time.Minute, func() bool { return len(incidentOf(c, h).Attempts) == 1 })
 			mustChange(c, set("fencing.action", "none"))
@@ -409,7 +409,7 @@ func TestChangeOfFencing(t *testing.T) {
 	})
 	playChanges(t, sim.Scenario{Cuts: true, PoolApart: true}, map[string]func(*sim.Cluster){
 		"a cut that begins during a change keeps its device": func(c *sim.Cluster) {
-			h, st := c.Slave(), c.Master().Agent().Settings()
+			h, st := c.Follower(), c.Master().Agent().Settings()
 			st.AddGuard(func(context.Context, *settings.Proposal) error {
 				h.PowerOff(true)
 				c.Recovered(2*time.Minute, h.N())
@@ -421,7 +421,7 @@ func TestChangeOfFencing(t *testing.T) {
 			}
 		},
 		"a device that cuts a host off stays": func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Recovered(2*time.Minute, h.N())
 			mustChange(c, forced(set("fencing.devices.pool.username", "other")))
@@ -435,11 +435,11 @@ func TestChangeOfFencing(t *testing.T) {
 			mustRefuse(c, forced(client.SettingsAct{Unset: []string{"fencing.storage"}}), "haven fence readmit "+string(h.ID))
 		},
 	})
-	playChanges(t, sim.Scenario{Dogs: true}, map[string]func(*sim.Cluster){
+	playChanges(t, sim.Scenario{Watchdogs: true}, map[string]func(*sim.Cluster){
 		"poison pills are switched on": func(c *sim.Cluster) {
 			mustChange(c, set("fencing", "{poison_pill: true, watchdog: {device: /dev/watchdog, timeout: 4s, silence: 1m}}"))
 			c.Sleep(5 * time.Second)
-			h := c.Slave()
+			h := c.Follower()
 			h.BMC.SetPassword("unknown")
 			c.Isolate(h, true)
 			c.Store(h, sim.StoreReadOnly)

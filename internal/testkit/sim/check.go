@@ -12,24 +12,23 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// checker compares what happens with the promises. It looks at the world and at
-// what was committed, and shares nothing with the rules of the agents: where
-// they weigh evidence, it knows the truth.
+// checker verifies the safety promises against the true state of the simulated world and the committed
+// ledger entries. It shares no decision logic with the agents.
 type checker struct {
 	c *Cluster
 
 	mu    sync.Mutex
 	bad   []string
-	boots map[haven.HostID]haven.BootID // of machines with power
+	boots map[haven.HostID]haven.BootID // the current boot of each running machine
 
-	// What was committed.
+	// State derived from commits and other events.
 	applied       map[uint64]ledger.Position
 	appliedInFork map[uint64]ledger.Position // see fork
 	terms         map[uint64]time.Duration   // when the first entry of a Raft term was applied
 	ordered       map[haven.VMID]haven.Order
-	joined        map[haven.HostID]haven.BootID // that registered last
-	starts        map[haven.OrderID]int         // how often an order made a VM run
-	runs          map[haven.VMID]haven.OrderID  // by which order a VM runs
+	joined        map[haven.HostID]haven.BootID // the boot that each host registered last
+	starts        map[haven.OrderID]int         // how many times each order started its VM
+	runs          map[haven.VMID]haven.OrderID  // the order that started each running VM
 	holders       map[haven.VMID]holder
 	stopped       map[haven.VMID]bool // its holder has reported that it is off
 	dark          *darkRule
@@ -45,24 +44,24 @@ type checker struct {
 	unheard map[haven.VMID]int  // how many of these Haven need not know; see followCopy
 	guarded map[haven.VMID]bool // P10 covers the latest start by hand; see noteGuardedStart
 
-	// What the world was like, by samples.
-	quorate  map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
-	backed   map[haven.HostID]time.Duration // when it last reached a majority of the voters as master
-	led      map[haven.HostID]reign         // when it was last master
-	links    [][]link                       // from each host to each, by their numbers
-	beating  map[haven.HostID]time.Duration // since when its beats have landed without a break
-	bad4     map[haven.HostID]time.Duration // since when it has been in trouble
-	shutDown map[haven.HostID]haven.BootID  // its latest boot that ended with a clean shutdown
-	allStore time.Duration                  // since when no store has worked for anybody; -1: one does
+	// State derived from periodic samples, mostly by host.
+	quorate         map[haven.HostID]time.Duration // when it last reached a majority of the hosts with power
+	backed          map[haven.HostID]time.Duration // when it last reached a majority of the voters as master
+	led             map[haven.HostID]masterSample  // when it was last master
+	links           [][]link                       // from each host to each, by their numbers
+	beating         map[haven.HostID]time.Duration // since when its storage heartbeats have been written without a gap
+	failingSince    map[haven.HostID]time.Duration // since when it has been off, frozen or cut off from the majority
+	shutDown        map[haven.HostID]haven.BootID  // its latest boot that ended with a clean shutdown
+	storesDownSince time.Duration                  // since when no store has worked for any host; -1 while one works
 }
 
-// reign is when somebody was master, and in what Raft term.
-type reign struct {
+// masterSample records when a host was seen to be master, and in which Raft term.
+type masterSample struct {
 	at   time.Duration
 	term uint64
 }
 
-// powerDown is one host that was told to go off in one boot.
+// powerDown records a power-off command sent to one boot of a host.
 type powerDown struct {
 	host     haven.HostID
 	boot     haven.BootID
@@ -73,28 +72,25 @@ type powerDown struct {
 // askedOff is a power-off that an operator has asked for, and that has not ended.
 type askedOff struct {
 	at    time.Time
-	term  uint64 // of Raft: it ends with its master
+	term  uint64 // the Raft term; the request ends with its master
 	force bool
 }
 
-// Margins of the checks. They are wide: the checker must never accuse wrongly,
-// and what it looks for is far beyond them.
+// Tolerances of the checks. They are wide to rule out false alarms; real violations exceed them by far.
 const (
 	sampleEvery = 200 * time.Millisecond
-	// seenFor is how long a host must have been visibly alive before a power-off
-	// of it is a crime. The shortest verdict needs 8 s of silence.
+	// seenFor is how long a host must have been visibly alive for its power-off to be a violation. The fastest
+	// verdict needs 8 s of silence.
 	seenFor = 6 * time.Second
-	// actAge is how long ago a master may have been in place, and may have
-	// reached a majority, when something is done: a verification, a lease and one
-	// slow session.
-	actAge = 4 * time.Second
-	// reignOverlap is how long after the first commit of a new term an act of an
-	// older one is still tolerated: what was verified right before it.
-	reignOverlap = 1500 * time.Millisecond
+	// authorityAge is the longest allowed time between an action and the last moment at which its master led
+	// and reached a majority. It covers a verification, a lease and one slow BMC session.
+	authorityAge = 4 * time.Second
+	// termOverlap is how long after the first commit of a new term an action of an older term is tolerated,
+	// since that action may have been verified just before.
+	termOverlap = 1500 * time.Millisecond
 	// permitAge is how long ago a master may last have been sampled when its delegate sends a command.
 	permitAge = 2 * sampleEvery
-	// troubleFor is how long a host must be in trouble to count as bad at once
-	// with others.
+	// troubleFor is how long a failure of a host, or of all stores, must last to count towards a mass failure.
 	troubleFor = 15 * time.Second
 
 	capCount  = 3
@@ -107,10 +103,10 @@ func newChecker(c *Cluster) *checker {
 		joined: map[haven.HostID]haven.BootID{}, holders: map[haven.VMID]holder{}, stopped: map[haven.VMID]bool{}, dark: newDarkRule(),
 		copied: map[haven.VMID]bool{}, unheard: map[haven.VMID]int{}, guarded: map[haven.VMID]bool{},
 		ordered: map[haven.VMID]haven.Order{}, starts: map[haven.OrderID]int{}, runs: map[haven.VMID]haven.OrderID{},
-		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]reign{},
-		beating: map[haven.HostID]time.Duration{}, bad4: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
-		fencing:  map[haven.HostID]haven.IncidentID{},
-		allStore: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
+		quorate: map[haven.HostID]time.Duration{}, backed: map[haven.HostID]time.Duration{}, led: map[haven.HostID]masterSample{},
+		beating: map[haven.HostID]time.Duration{}, failingSince: map[haven.HostID]time.Duration{}, shutDown: map[haven.HostID]haven.BootID{},
+		fencing:         map[haven.HostID]haven.IncidentID{},
+		storesDownSince: -1, about: map[haven.IncidentID]haven.HostID{}, ons: map[haven.HostID]bool{}, asked: map[haven.HostID]askedOff{},
 	}
 }
 
@@ -138,8 +134,8 @@ func (k *checker) found() []string {
 	return slices.Clone(k.bad)
 }
 
-// first says whether a log entry is applied for the first time anywhere. An
-// entry that differs from what another agent applied there is the end of P7.
+// first reports whether host is the first to apply a log entry. It records a violation of P7 if another
+// agent applied an entry of a different term at that index.
 func (k *checker) first(at ledger.Position, host haven.HostID, forked bool) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -158,7 +154,7 @@ func (k *checker) first(at ledger.Position, host haven.HostID, forked bool) bool
 	return !known && other[at.Index] != at
 }
 
-// see checks one event and returns what it breaks.
+// see checks one event and returns the violations that it causes.
 func (k *checker) see(e Event) []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -192,12 +188,12 @@ func (k *checker) see(e Event) []string {
 		k.powerUp(e)
 	case Commit:
 		k.commit(e)
-	case ProgramRuns, ReadmitSent, Access, Refreshed, DogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // they break nothing by themselves
+	case ProgramRuns, ReadmitSent, Access, Refreshed, WatchdogFired, PillObeyed, BMCBlinks, SwitchedOff, Fault, Heal, User, AgentUp, AgentDown, BMCReadOff, OrderSaved, Call, Said, Violated, NFSCall, LocksReleased, Latent: // nothing to check
 	}
 	return slices.Clone(k.bad[before:])
 }
 
-// commit checks what the ledger took in against the world.
+// commit checks an accepted ledger command against the true state of the world.
 func (k *checker) commit(e Event) {
 	if e.Refused != nil {
 		return
@@ -231,8 +227,8 @@ func (k *checker) commit(e Event) {
 	case ledger.BeginOn:
 		k.ons[k.about[cmd.ID]] = true
 	case ledger.RegisterHost:
-		// It ends every older boot; none of them may still have power. An entry that waited
-		// for a majority may be late for its boot, and ends no later one that has not registered.
+		// A registration declares all older boots ended, so none of them may still run. An entry that waited for a
+		// majority may commit after a reboot; it does not affect a newer, unregistered boot.
 		if now, on := k.boots[cmd.Host]; on && now != cmd.Boot && now == k.joined[cmd.Host] {
 			k.broken("P2", "boot %s of %s was registered while it runs in %s", cmd.Boot, cmd.Host, now)
 		}
@@ -250,7 +246,8 @@ func (k *checker) commit(e Event) {
 	}
 }
 
-// vmRuns checks who made a VM run. That it runs twice the world tells itself.
+// vmRuns checks that a start by Haven matches the latest order, and happens only once. The world itself
+// detects a VM that runs twice.
 func (k *checker) vmRuns(e Event) {
 	if e.Order.Name != string(world.ByOrder) {
 		return
@@ -265,8 +262,8 @@ func (k *checker) vmRuns(e Event) {
 	}
 }
 
-// unseen takes note of a VM that ended while the agent that was to start it may have been
-// dead. That one finds no VM that runs, and starts it once more.
+// unseen allows a VM's order to start it once more. If the VM stopped while its agent was down, the
+// restarted agent finds no running VM and repeats the start.
 func (k *checker) unseen(vm haven.VMID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -276,27 +273,27 @@ func (k *checker) unseen(vm haven.VMID) {
 // startCall allows for a repeated start of one order (P7).
 func (k *checker) startCall(e Event) {
 	if id := k.ordered[e.VM].ID; k.runs[e.VM] == id {
-		// It began to run a moment ago, unseen by its agent. Such a call is refused, unless
-		// it hangs in the VM manager until the VM has crashed: then it runs once more.
+		// The VM has just started, and its agent has not noticed. libvirt refuses the second call, unless the call
+		// hangs until the VM has crashed: then the VM starts again.
 		k.starts[id]--
 	}
 }
 
-// startAsked checks a start at the moment at which an agent asks for it (P3): a
-// master must have been at hand, and none newer may have begun.
+// startAsked checks an agent's request to start a VM (P3). The agent must recently have reached a master
+// whose term has not been superseded.
 func (k *checker) startAsked(e Event) {
 	now, why := k.c.Now(), "no master is near"
 	for _, m := range k.c.hosts {
 		r, led := k.led[m.ID]
 		if term, leads := m.leads(); leads {
-			r, led = reign{now, term.Term}, true
+			r, led = masterSample{now, term.Term}, true
 		}
 		l := k.link(e.Host, m.ID)
 		met, talked := l.near, l.met
 		if k.c.net.Talks(k.c.Host(e.Host).Addr, m.Addr) {
 			met, talked = now, true
 		}
-		if !led || now-r.at > actAge || m.ID != e.Host && (!talked || now-met > actAge) {
+		if !led || now-r.at > authorityAge || m.ID != e.Host && (!talked || now-met > authorityAge) {
 			continue
 		}
 		newer := k.newer(r.term, now)
@@ -308,11 +305,10 @@ func (k *checker) startAsked(e Event) {
 	k.broken("P3", "%s asks for a start of %s: %s", e.Host, shortVM(e.VM), why)
 }
 
-// newer returns a term that began, for certain, before now and after the given
-// one; 0 when there is none.
+// newer returns a later term than the given one that began more than termOverlap ago, or 0.
 func (k *checker) newer(term uint64, now time.Duration) uint64 {
 	for t, began := range k.terms {
-		if t > term && now-began > reignOverlap {
+		if t > term && now-began > termOverlap {
 			return t
 		}
 	}

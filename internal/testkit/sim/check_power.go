@@ -12,13 +12,12 @@ import (
 func (k *checker) hasMajority(master haven.HostID, forced bool, now time.Duration) bool {
 	recently := func(last map[haven.HostID]time.Duration) bool {
 		at, ok := last[master]
-		return ok && now-at <= actAge
+		return ok && now-at <= authorityAge
 	}
 	return recently(k.quorate) || k.reachesMost(k.c.Host(master)) || forced && recently(k.backed)
 }
 
-// reachesMost says whether a host talks right now to a majority of the hosts
-// that have power.
+// reachesMost reports whether a host currently reaches a majority of the running hosts.
 func (k *checker) reachesMost(a *Host) bool {
 	n := 0
 	for _, b := range k.c.hosts {
@@ -29,7 +28,7 @@ func (k *checker) reachesMost(a *Host) bool {
 	return n > len(k.boots)/2
 }
 
-// powerDown checks a power-off command at the moment at which the board has it.
+// powerDown checks a power-off command at the moment when the BMC receives it.
 func (k *checker) powerDown(e Event) {
 	now, by := k.c.Now(), k.decider(e)
 	e.By = by.host
@@ -40,24 +39,24 @@ func (k *checker) powerDown(e Event) {
 	}
 	k.superseded(e.Host, by)
 	if forced {
-		return // P4 and P6 are about what Haven decides.
+		return // P4 and P6 apply only to Haven's own decisions.
 	}
-	k.innocent(e, now)
+	k.checkNotVisiblyAlive(e, now)
 	if asked {
-		return // Without force it is refused for signs of life, and for nothing else.
+		return // An operator's unforced request must be refused only if the host is visibly alive.
 	}
 	k.configured(e)
-	k.brakes(e, now)
+	k.checkSafetyLimits(e, now)
 }
 
-// configured checks that a host whose action is to leave it on goes off for an operator only (P4).
+// configured checks that Haven does not power off a host whose fencing action is none or blink (P4).
 func (k *checker) configured(e Event) {
 	if h, _ := k.c.Host(e.By).Config().Host(e.Host); h.Fencing.Action == haven.ActionNone || h.Fencing.Action == haven.ActionBlink {
 		k.broken("P4", "%s sent a power-off to %s, whose action is %s", e.By, e.Host, h.Fencing.Action)
 	}
 }
 
-// isAsked says whether a master has an operator's power-off out for a host, and none of its own.
+// isAsked reports whether master m has an operator's power-off pending for target, and no automatic one.
 func (k *checker) isAsked(m authority, target haven.HostID) bool {
 	f, out := k.asked[target]
 	return out && m.term == f.term && !k.c.Host(m.host).fencing(target)
@@ -72,8 +71,8 @@ func (k *checker) operatorAsks(on askedOn) {
 	k.askedOn = on
 }
 
-// powerUp checks a power-on command: the ledger must have had a decision of it
-// before (P7), unless an operator is asking an agent for it that is not the master.
+// powerUp checks that a power-on command was first recorded in the ledger (P7). The exception is an
+// operator's direct request to an agent that is not the master.
 func (k *checker) powerUp(e Event) {
 	if _, leads := k.c.Host(e.By).leads(); !leads && k.askedOn == (askedOn{e.By, e.Host}) {
 		return
@@ -128,7 +127,7 @@ func (k *checker) justDeposed(delegate haven.HostID) (authority, bool) {
 	return authority{}, false
 }
 
-// superseded checks that no master acts when a newer one has begun.
+// superseded checks that a power-off comes from a master, and that no newer term has begun (P3).
 func (k *checker) superseded(target haven.HostID, by authority) {
 	if by.term == 0 {
 		k.broken("P3", "%s sent a power-off to %s and is no master", by.host, target)
@@ -137,11 +136,11 @@ func (k *checker) superseded(target haven.HostID, by authority) {
 	}
 }
 
-// innocent checks that the host did not live where its fencer could see it (P4,
-// P5).
-func (k *checker) innocent(e Event, now time.Duration) {
+// checkNotVisiblyAlive checks that the master could not have seen the target alive, either over the
+// network or by its storage heartbeats (P4, P5).
+func (k *checker) checkNotVisiblyAlive(e Event, now time.Duration) {
 	if k.boots[e.Host] == "" {
-		return // It has no power: nothing can happen to it.
+		return // The host is not running, so the command is harmless.
 	}
 	if h := k.c.Host(e.Host); k.c.config.Response.Shutdown.Fence && k.shutDown[h.ID] == k.boots[h.ID] && !h.Up() && !h.helperUp() {
 		return // The configured response to a shutdown that hangs, although the kernel may answer.
@@ -167,10 +166,11 @@ func (k *checker) storeWorks(id haven.HostID) bool {
 	return false
 }
 
-// brakes checks what must hold power commands back (P6).
-func (k *checker) brakes(e Event, now time.Duration) {
-	if k.allStore >= 0 && now-k.allStore > troubleFor {
-		k.broken("P6", "%s sent a power-off to %s while no store has worked for anybody for %s", e.By, e.Host, now-k.allStore)
+// checkSafetyLimits checks that no power-off is sent during an outage of all stores, beyond the power-off
+// limit, or while most hosts are failing (P6).
+func (k *checker) checkSafetyLimits(e Event, now time.Duration) {
+	if k.storesDownSince >= 0 && now-k.storesDownSince > troubleFor {
+		k.broken("P6", "%s sent a power-off to %s while no store has worked for anybody for %s", e.By, e.Host, now-k.storesDownSince)
 	}
 	// A cut and a power-off of one incident count once, also if the host has booted between them.
 	in := k.fencing[e.Host]
@@ -193,12 +193,12 @@ func (k *checker) brakes(e Event, now time.Duration) {
 		}
 		all++
 		if l := k.link(e.By, h.ID); l.met && now-l.near < time.Second {
-			continue // Whoever tells the master that it is well is, whatever else it cannot reach.
+			continue // A host that reaches the master counts as healthy, even if it reaches no other host.
 		}
 		if boot, ok := k.shutDown[h.ID]; ok && boot == k.joined[h.ID] {
 			continue // It is off on purpose, and no later boot has registered.
 		}
-		if since, ok := k.bad4[h.ID]; ok && now-since > troubleFor {
+		if since, ok := k.failingSince[h.ID]; ok && now-since > troubleFor {
 			bad++
 		}
 	}

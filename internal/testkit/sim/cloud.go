@@ -190,10 +190,10 @@ func (cl *Cloud) evacuate(s *Server, from haven.HostID) {
 // cloudClient is one agent's connection to the manager.
 type cloudClient struct {
 	*Cloud
-	l *life
+	l *processRun
 }
 
-func (cl *Cloud) opener(l *life) func(config.Platform) (vmrestart.Platform, error) {
+func (cl *Cloud) opener(l *processRun) func(config.Platform) (vmrestart.Platform, error) {
 	return func(config.Platform) (vmrestart.Platform, error) { return cloudClient{cl, l}, nil }
 }
 

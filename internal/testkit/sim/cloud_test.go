@@ -21,7 +21,7 @@ import (
 // cloudScenario is a cluster with a cloud manager, whose calls time out after 5 s.
 func cloudScenario(keys string, script func(c *sim.Cluster, victim *sim.Host)) sim.Scenario {
 	return sim.Scenario{
-		Seed: 1, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Slave()) },
+		Seed: 1, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Follower()) },
 		Config: func(yaml string) string {
 			return "platform: {type: nova, clouds_file: /sim/clouds.yaml, timeout: 5s" + keys + "}" + yaml
 		},

@@ -11,7 +11,7 @@ func (h *Host) BreakConfig(broken bool) {
 	if h.badConfig.Swap(broken) == broken {
 		return
 	}
-	h.c.tell(broken, h, "its haven.yaml has a typo")
+	h.c.recordFault(broken, h, "its haven.yaml has a typo")
 	h.mu.Lock()
 	boot, booted := h.boot, time.Since(h.onAt) >= h.c.s.BootTakes
 	h.mu.Unlock()

@@ -35,13 +35,13 @@ func (h *Host) Crash(k Crash) {
 	if h.Boot() == "" {
 		return
 	}
-	h.dog.mu.Lock()
-	armed, left := h.dog.armed, h.dog.untilReset()
-	h.dog.mu.Unlock()
+	h.watchdog.mu.Lock()
+	armed, left := h.watchdog.armed, h.watchdog.untilReset()
+	h.watchdog.mu.Unlock()
 	h.powerLost("its kernel panics")
 	h.bootGate()
 	boot := h.Machine.PowerOn()
-	h.BMC.noted(true)
+	h.BMC.recordPower(true)
 	h.mu.Lock()
 	h.boot, h.onAt = boot, time.Now().Add(k.Starts+k.Writes) // No agent starts in this boot.
 	h.mu.Unlock()
@@ -53,7 +53,7 @@ func (h *Host) Crash(k Crash) {
 		})
 	}
 	if armed {
-		later(left, h.dog.fire)
+		later(left, h.watchdog.fire)
 	}
 	for at := k.Starts; at < k.Starts+k.Writes; at += 10 * time.Second {
 		later(at, func() {

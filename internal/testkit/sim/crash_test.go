@@ -101,7 +101,7 @@ func TestKdump(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 7800, Hosts: 5, VMs: 5, Config: withKdump(tt.keys), Script: func(c *sim.Cluster) { tt.script(c, c.Slave()) }})
+			run(t, sim.Scenario{Seed: 7800, Hosts: 5, VMs: 5, Config: withKdump(tt.keys), Script: func(c *sim.Cluster) { tt.script(c, c.Follower()) }})
 		})
 	}
 }
@@ -112,7 +112,7 @@ func TestKdumpSeeds(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)
-			s.Dogs, s.FastDogs = seed%4 == 0, true
+			s.Watchdogs, s.FastWatchdogs = seed%4 == 0, true
 			drawn, script := s.Config, s.Script
 			s.Config = func(yaml string) string {
 				return fencingOf("action: off\n  kdump: {enabled: true, wait: 30s, max: 90s}")(drawn(yaml))

@@ -62,7 +62,7 @@ func TestDarkHostBlocksOnlyItsOwnVMs(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, NoBeats: tc.noStore, Guard: tc.noStore, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
-				dark := c.Slave()
+				dark := c.Follower()
 				if tc.master {
 					dark = c.Master()
 				}
@@ -154,7 +154,7 @@ func TestDarkHostIsAwaited(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, PlainHelpers: true, Config: tc.config, Script: func(c *sim.Cluster) {
 				n := c.Master().N()
-				tc.fault(c, c.Slave(), n)
+				tc.fault(c, c.Follower(), n)
 				heldBecause(c, n, tc.why)
 				if starts := c.Count(sim.StartCall); starts > 0 {
 					c.Broken("%d starts, want none", starts)

@@ -78,7 +78,7 @@ func (c *Cluster) datastoreAt(path string) (found *datastore) {
 
 // BreakDatastore sets the fault of a host's access to the n-th datastore. An empty fault repairs it.
 func (c *Cluster) BreakDatastore(h *Host, n int, f StoreFault) {
-	c.tell(f != "", h, fmt.Sprintf("its datastore %s %s", DatastoreDir(n), f))
+	c.recordFault(f != "", h, fmt.Sprintf("its datastore %s %s", DatastoreDir(n), f))
 	c.datastores[n-1].access.set(h.ID, f)
 }
 
@@ -95,7 +95,7 @@ func (d *datastore) writable(host haven.HostID) bool {
 }
 
 // files is the datastores as one process reaches them.
-type files struct{ l *life }
+type files struct{ l *processRun }
 
 // open returns the error of opening a path. It waits while the datastore hangs.
 func (f files) open(ctx context.Context, path string, write bool) error {

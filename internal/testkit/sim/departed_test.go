@@ -23,7 +23,7 @@ func TestTakenOutsideUnheard(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 6, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				silence(c, h)
 				c.Sleep(10 * time.Second)
 				c.TakeOutside(h, h.N(), false)
@@ -39,7 +39,7 @@ func TestTakenOutsideUnheard(t *testing.T) {
 func TestNotTakenOutside(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.Isolate(h, true)
 		c.Sleep(10 * time.Second)
 		c.TakeOutside(h, h.N(), true)

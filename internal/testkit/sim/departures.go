@@ -3,7 +3,7 @@ package sim
 import "github.com/haven-ha/haven"
 
 // departures are an agent's outgoing migrations, on its machine's disk.
-type departures struct{ l *life }
+type departures struct{ l *processRun }
 
 func (d departures) Load() (haven.Departures, error) {
 	d.l.h.mu.Lock()

@@ -97,7 +97,7 @@ func live(t *testing.T, hosts int, n noise, seed uint64) *tally {
 			}
 		})()
 		last := map[haven.HostID]haven.Verdict{}
-		stalled := c.Slave()
+		stalled := c.Follower()
 		look := func(until time.Duration, done func() bool) {
 			for next := c.Now() + stallEvery/2; c.Now() < until && (done == nil || !done()); {
 				if n.stall > 0 && c.Now() >= next && done == nil {
@@ -113,7 +113,7 @@ func live(t *testing.T, hosts int, n noise, seed uint64) *tally {
 		look(c.Now()+watchFor, nil)
 		c.Sleep(max(0, n.stall-stallEvery/2))
 		a.watched += watchFor * time.Duration(hosts)
-		victim, begun := c.Slave(), c.Now()
+		victim, begun := c.Follower(), c.Now()
 		if n.stall > 0 {
 			c.After(100*time.Millisecond, func() {
 				for _, h := range c.Hosts() {

@@ -81,7 +81,7 @@ func (c *Cluster) reportsDisks(n int) (owned bool) {
 		owned = vm != nil && vm.Owner == h.ID && vm.OwnerBoot == boot
 	})
 	for _, s := range c.beatStores() {
-		if s.fault(h.ID) == "" && s.fault(master.ID) == "" && (!master.Witness || c.wellFor(0)) {
+		if s.fault(h.ID) == "" && s.fault(master.ID) == "" && (!master.Witness || c.healthyFor(0)) {
 			return owned
 		}
 	}

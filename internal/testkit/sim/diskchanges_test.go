@@ -26,7 +26,7 @@ type diskSite struct {
 
 func onOverlay(c *sim.Cluster) diskSite {
 	untilHealthy(c)
-	s := diskSite{c, c.Slave(), sim.VMID(c.Slave().N())}
+	s := diskSite{c, c.Follower(), sim.VMID(c.Follower().N())}
 	s.change(world.Snapshot)
 	c.Sleep(5 * time.Second)
 	return s

@@ -6,7 +6,7 @@ import (
 )
 
 // diskHistories keeps the disk errors of VMs on their machine's disk.
-type diskHistories struct{ l *life }
+type diskHistories struct{ l *processRun }
 
 // savedDiskErrors has the histories of the boot that saved last.
 type savedDiskErrors map[haven.BootID][]diskhealth.History

@@ -61,7 +61,7 @@ func TestFailingDiskIsReportedOnceAndNothingIsStopped(t *testing.T) {
 
 func TestDiskFaultEndsWhenTheVMRestarts(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		untilHealthy(c)
 		h.Machine.SetGuestIO(sim.VMID(h.N()), world.IOFails)
 		c.Calm(20 * time.Second)

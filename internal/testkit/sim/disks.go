@@ -12,18 +12,17 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
-// diskPool is where the VMs' disks are, on shared storage. Running VMs write all
-// the time, as long as their machine runs and reaches the pool.
+// diskPool simulates the shared storage of the VMs' disks. A running VM writes continuously as long as its
+// host runs and reaches the pool.
 type diskPool struct {
 	c *Cluster
 
 	mu     sync.Mutex
-	writes map[string]int64 // seen so far, by path
-	blind  bool             // nobody is told anything of a disk
+	writes map[string]int64 // the number of observed writes, by path
+	blind  bool             // see BlindDisks
 }
 
-// BlindDisks makes all looks at VM disks fail, or succeed again. The VMs can
-// write all the same.
+// BlindDisks makes every stat of a VM disk fail, or succeed again. The VMs can still write.
 func (c *Cluster) BlindDisks(blind bool) {
 	c.pool.mu.Lock()
 	defer c.pool.mu.Unlock()
@@ -38,7 +37,7 @@ func (p *diskPool) isBlind() bool {
 
 func newDiskPool(c *Cluster) *diskPool { return &diskPool{c: c, writes: map[string]int64{}} }
 
-// works says whether a machine reaches the pool.
+// works reports whether a machine reaches the pool.
 func (p *diskPool) works(host haven.HostID) bool { return p.writable(host, Pool) }
 
 // writable reports whether a machine's writes to a path arrive.
@@ -46,8 +45,7 @@ func (p *diskPool) writable(host haven.HostID, path string) bool {
 	return p.c.datastoreAt(path).writable(host)
 }
 
-// attr is what the pool tells of a disk: its time moves on whenever somebody looks
-// while a VM writes.
+// attr returns a disk's attributes. A file's timestamps advance on each call while a VM writes to it.
 func (p *diskPool) attr(path string) blockio.Attr {
 	if p.c.datastoreAt(path).Block {
 		return blockio.Attr{Dev: 1, Ino: 1, FileSystem: "devtmpfs"}
@@ -68,10 +66,10 @@ func (p *diskPool) attr(path string) blockio.Attr {
 	}
 }
 
-// vmDisks is the pool as one process reaches it.
+// vmDisks is one process's handle on the pool.
 type vmDisks struct {
 	p *diskPool
-	l *life
+	l *processRun
 }
 
 var _ detect.Disks = vmDisks{}
@@ -81,7 +79,7 @@ func (d vmDisks) Written(xml []byte) ([]diskwatch.Disk, error) {
 	return fakehost.Share{}.Written(xml)
 }
 
-// Rest does nothing: no process stands by.
+// Rest does nothing, because the simulation has no idle worker process to stop.
 func (d vmDisks) Rest() bool { return true }
 
 // each visits all paths concurrently, so that one that hangs delays no other.
@@ -93,7 +91,7 @@ func (d vmDisks) each(paths []string, visit func(i int, path string)) {
 	wg.Wait()
 }
 
-// Stat looks at disks.
+// Stat returns the attributes of each disk, or its error.
 func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 	found := make([]diskwatch.Found, len(paths))
 	d.each(paths, func(i int, path string) {
@@ -110,7 +108,7 @@ func (d vmDisks) Stat(ctx context.Context, paths []string) []diskwatch.Found {
 	return found
 }
 
-// Read reads disks.
+// Read returns the result of a read from each disk.
 func (d vmDisks) Read(ctx context.Context, paths []string) []error {
 	errs := make([]error, len(paths))
 	d.each(paths, func(i int, path string) {

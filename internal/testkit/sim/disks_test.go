@@ -32,7 +32,7 @@ func TestDiskActivity(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"cut off from network and store while its VMs write", sim.Scenario{VMs: 3, PoolApart: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Store(h, sim.StoreHangs)
 			c.Calm(5 * time.Minute)
@@ -40,7 +40,7 @@ func TestDiskActivity(t *testing.T) {
 			once(c, 1, h.N())
 		}}},
 		{"cut off, agent dead, and then the host hangs", sim.Scenario{VMs: 3, PoolApart: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			c.Isolate(h, true)
 			c.Store(h, sim.StoreHangs)
@@ -53,7 +53,7 @@ func TestDiskActivity(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"the master goes while the disks of another are watched", sim.Scenario{VMs: 5, Hosts: 5, PoolApart: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Store(h, sim.StoreHangs)
 			c.Calm(time.Minute)
@@ -63,13 +63,13 @@ func TestDiskActivity(t *testing.T) {
 			verdict(c, h, time.Second, haven.VerdictUnreachable)
 		}}},
 		{"no store, a partition", withoutStore(sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Calm(5 * time.Minute)
 			verdict(c, h, time.Second, haven.VerdictUnreachable)
 		}})},
 		{"no store, a kernel hang", withoutStore(sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Calm(35 * time.Second)
 			c.Recovered(30*time.Second, h.N())
@@ -77,7 +77,7 @@ func TestDiskActivity(t *testing.T) {
 			once(c, 2, h.N())
 		}})},
 		{"no store, a kernel hang, and disks that nobody can read", withoutStore(sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.BlindDisks(true)
 			h.Freeze(true)
 			c.Calm(5 * time.Minute)

@@ -2,15 +2,13 @@
 // cluster in one testing/synctest bubble, over a simulated network, stores,
 // BMCs, disks and machines, with faults from a seed or a script. Everything
 // above the interfaces of agent.Deps is the real thing: gossip, Raft, TLS,
-// HTTP, judgement, recovery, orders. So are the helpers, with their beats.
+// HTTP, failure detection, recovery and orders. So are the helpers and their heartbeats.
 //
-// The world knows the truth. A checker that knows nothing of the agents' rules
-// compares what happens in the world with the promises (P1 to P7) at every
-// event; at the end everything is healed and every VM must run exactly once. It
-// also knows what users wrote into their VMs' policies and whether they stopped
-// them (RULE): no order may break a strict group, leave the allowed hosts or start
-// what a user stopped. What masters asked of the ledger and were answered must be
-// linearizable, which porcupine checks at the end of each life.
+// At every event, a checker that is independent of the agents compares the true state
+// of the simulated world with the safety promises (P1, P2 and so on). It also checks
+// the VMs' policies (RULE): no order may break a strict group, leave the allowed hosts
+// or start a VM that a user stopped. At the end all faults are healed, every VM must run
+// exactly once, and porcupine checks that the ledger operations were linearizable.
 //
 //	go test ./internal/testkit/sim/                           scripts and a few seeds
 //	go test ./internal/testkit/sim/ -run TestSeeds -args -seeds 500
@@ -23,8 +21,7 @@
 // see docs/dev/seeds.md. A plain "go test" uses Go's own scheduling, so that a failure may
 // need several runs of a seed to come back; -repeat N does that.
 //
-// A bubble whose goroutines wait for each other under a mutex, or for something
-// outside, stands still without a word. Each run is watched from outside: when
-// virtual time has stood still for minutes by the real clock, all goroutines are
-// written out and the test ends.
+// Virtual time stops, without an error, if a goroutine blocks on a mutex or on
+// something outside the bubble. After several minutes of real time without progress,
+// a monitor prints all goroutines and ends the test.
 package sim

@@ -135,7 +135,7 @@ func (u *uptime) wrong(vm haven.VMID, o ledger.Outage, zero time.Time, earliest 
 }
 
 // stamps keeps an agent's last sign of life on its machine's disk.
-type stamps struct{ l *life }
+type stamps struct{ l *processRun }
 
 func (s stamps) Load() (lastalive.Stamp, error) {
 	s.l.h.mu.Lock()

@@ -32,7 +32,7 @@ func (h *Host) LoseLog() { h.raft.Wipe() }
 // StallShutdown announces a shutdown that gets no further than stopping the agent and, unless
 // keepHelper is set, the helper.
 func (h *Host) StallShutdown(keepHelper bool) {
-	h.c.must(h.sayGoodbye())
+	h.c.must(h.prepareShutdown())
 	h.KillAgent()
 	if keepHelper {
 		return

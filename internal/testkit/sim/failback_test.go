@@ -34,7 +34,7 @@ func TestFailback(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, Hosts: 3, VMs: 9, Config: withFailback, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				first, second, out := h.N(), h.N()+3, h.N()+6
 				home := func(n int) bool { return slices.Equal(c.World.RunsOn(sim.VMID(n)), []haven.HostID{h.ID}) }
 				setPolicy(c, out, haven.Policy{Failback: haven.FailbackOff})

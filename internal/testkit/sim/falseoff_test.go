@@ -14,7 +14,7 @@ func TestFalseOffProvesNothingLater(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: onlyHelper, PlainHelpers: true, Script: func(c *sim.Cluster) {
-				h, master := c.Slave(), c.Master()
+				h, master := c.Follower(), c.Master()
 				if onlyHelper {
 					h.KillAgent()
 					c.Sleep(15 * time.Second)

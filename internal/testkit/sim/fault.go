@@ -12,16 +12,16 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// cut is a set of directions that are cut, or lossy, by one fault.
+// cut is a network fault: a set of one-way routes that drop some or all packets.
 type cut struct {
 	routes [][2]netip.Addr
 	// exact limits the fault to these addresses. Otherwise it hits all paths between their machines.
 	exact bool
-	loss  float64 // 0: nothing arrives
+	loss  float64 // the fraction of packets lost; 0 means a complete cut
 }
 
-// setCut begins or ends a fault of the network. Faults overlap: a direction is
-// whole again when the last fault that touches it ended.
+// setCut begins the named network fault, or ends it if f is nil. Faults may overlap, and a route works
+// again only when all of its faults have ended.
 func (c *Cluster) setCut(name string, f *cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -38,7 +38,7 @@ func (c *Cluster) setCut(name string, f *cut) {
 			c.net.Set(r[0], r[1], &l)
 		}
 	}
-	for _, f := range c.cuts { // A cut goes before a loss.
+	for _, f := range c.cuts { // A complete cut overrides packet loss.
 		for _, r := range f.routes {
 			if f.loss == 0 {
 				c.net.Set(r[0], r[1], &simnet.Link{Cut: true})
@@ -50,7 +50,7 @@ func (c *Cluster) setCut(name string, f *cut) {
 // Isolate cuts all of a machine's paths to the others, or puts them back.
 func (c *Cluster) Isolate(h *Host, on bool) {
 	name := "isolate " + string(h.ID)
-	c.tell(on, h, "cut off the management network")
+	c.recordFault(on, h, "cut off the management network")
 	if !on {
 		c.setCut(name, nil)
 		return
@@ -67,7 +67,7 @@ func (c *Cluster) Isolate(h *Host, on bool) {
 // CutOneWay cuts one direction between two machines, or puts it back.
 func (c *Cluster) CutOneWay(from, to *Host, on bool) {
 	name := fmt.Sprintf("one way %s %s", from.ID, to.ID)
-	c.tell(on, from, "cannot send to "+string(to.ID))
+	c.recordFault(on, from, "cannot send to "+string(to.ID))
 	if !on {
 		c.setCut(name, nil)
 		return
@@ -75,13 +75,13 @@ func (c *Cluster) CutOneWay(from, to *Host, on bool) {
 	c.setCut(name, &cut{routes: [][2]netip.Addr{{from.Addr, to.Addr}}})
 }
 
-// Deafen cuts all that a machine is sent, or all that it sends.
+// Deafen drops all inbound packets of a machine if inward is set, and all outbound packets otherwise.
 func (c *Cluster) Deafen(h *Host, inward, on bool) {
 	what := "is heard by nobody"
 	if inward {
 		what = "hears nobody"
 	}
-	c.tell(on, h, what)
+	c.recordFault(on, h, what)
 	var f cut
 	for _, o := range c.hosts {
 		switch {
@@ -112,7 +112,7 @@ func (c *Cluster) Partition(some []*Host, on bool) {
 		}
 	}
 	name := strings.Join(names, " ")
-	c.tell(on, some[0], name)
+	c.recordFault(on, some[0], name)
 	if on {
 		c.setCut(name, &f)
 	} else {
@@ -120,9 +120,9 @@ func (c *Cluster) Partition(some []*Host, on bool) {
 	}
 }
 
-// Lossy makes the network lose a share of what a machine sends and is sent.
+// Lossy drops the given fraction of a machine's packets in both directions.
 func (c *Cluster) Lossy(h *Host, share float64, on bool) {
-	c.tell(on, h, fmt.Sprintf("%.0f %% of its packets are lost", share*100))
+	c.recordFault(on, h, fmt.Sprintf("%.0f %% of its packets are lost", share*100))
 	name := "loss " + string(h.ID)
 	if !on {
 		c.setCut(name, nil)
@@ -137,44 +137,43 @@ func (c *Cluster) Lossy(h *Host, share float64, on bool) {
 	c.setCut(name, &f)
 }
 
-// Store breaks a machine's way to all stores, or mends it.
+// Store sets the fault of a machine's access to all stores. An empty fault restores access.
 func (c *Cluster) Store(h *Host, f StoreFault) {
-	c.tell(f != "", h, fmt.Sprintf("its storage %s", f))
+	c.recordFault(f != "", h, fmt.Sprintf("its storage %s", f))
 	for _, s := range c.stores {
 		s.set(h.ID, f)
 	}
 }
 
-// FirstStore breaks a machine's way to the first store, on which the VMs' disks
-// are, or mends it.
+// FirstStore is like Store, but affects only the first store, which by default holds the VMs' disks.
 func (c *Cluster) FirstStore(h *Host, f StoreFault) {
-	c.tell(f != "", h, fmt.Sprintf("its way to the first store %s", f))
+	c.recordFault(f != "", h, fmt.Sprintf("its way to the first store %s", f))
 	c.stores[0].set(h.ID, f)
 }
 
-// AllStores breaks every machine's way to all stores, or mends it.
+// AllStores calls Store for every machine.
 func (c *Cluster) AllStores(f StoreFault) {
 	for _, h := range c.hosts {
 		c.Store(h, f)
 	}
 }
 
-// Boards cuts a machine's way to all BMCs, or mends it.
-func (c *Cluster) Boards(h *Host, on bool) {
-	c.tell(on, h, "cannot reach BMCs")
+// CutFromBMCs makes all BMCs unreachable from h, or reachable again.
+func (c *Cluster) CutFromBMCs(h *Host, on bool) {
+	c.recordFault(on, h, "cannot reach BMCs")
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.boardCut[h.ID] = on
+	c.bmcNetworkCut[h.ID] = on
 }
 
-func (c *Cluster) boardsCut(h *Host) bool {
+func (c *Cluster) isCutFromBMCs(h *Host) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.boardCut[h.ID]
+	return c.bmcNetworkCut[h.ID]
 }
 
-// tell records the beginning or end of a fault.
-func (c *Cluster) tell(on bool, h *Host, text string) {
+// recordFault emits a Fault event if on is set, and a Heal event otherwise. h may be nil.
+func (c *Cluster) recordFault(on bool, h *Host, text string) {
 	what := Heal
 	if on {
 		what = Fault
@@ -189,14 +188,14 @@ func (c *Cluster) tell(on bool, h *Host, text string) {
 // HealAll ends every fault. Machines without power boot, agents that are down
 // start.
 func (c *Cluster) HealAll() {
-	c.mendLasting()
+	c.undoPending()
 	if c.s.Cuts {
 		c.BreakCuts("")
 	}
-	c.tell(false, nil, "everything")
+	c.recordFault(false, nil, "everything")
 	c.mu.Lock()
 	clear(c.cuts)
-	clear(c.boardCut)
+	clear(c.bmcNetworkCut)
 	c.mu.Unlock()
 	c.net.Heal()
 	for _, h := range c.hosts {
@@ -204,10 +203,10 @@ func (c *Cluster) HealAll() {
 			s.set(h.ID, "")
 		}
 		c.repairDatastores(h)
-		h.BMC.mend()
+		h.BMC.repair()
 		for _, b := range h.Outlets {
-			b.mend()
-			b.noted(true)
+			b.repair()
+			b.recordPower(true)
 		}
 		h.HangDisk(false)
 		h.Freeze(false)
@@ -220,27 +219,26 @@ func (c *Cluster) HealAll() {
 		h.PowerOn()
 		h.StartAgent()
 	}
-	c.goodbyes.Wait()
+	c.cleanShutdowns.Wait()
 	for _, h := range c.hosts {
 		h.PowerOn() // It was shutting down just now.
 	}
 }
 
-// Lie makes a machine's BMC say the same whatever is true.
+// Lie makes a machine's BMC always report the given power state. An empty state ends the fault.
 func (c *Cluster) Lie(h *Host, state haven.PowerState) {
-	c.tell(state != "", h, "its BMC always says "+string(state))
+	c.recordFault(state != "", h, "its BMC always says "+string(state))
 	h.BMC.change(func(b *BMC) { b.lies = state })
 }
 
-// SlowBoard makes a machine's BMC take its time: for a session, until its word
-// is right, from a command to its effect; and forget some commands.
-func (c *Cluster) SlowBoard(h *Host, session, lag, acts time.Duration, ignores int) {
-	c.tell(true, h, fmt.Sprintf("its BMC takes %s, lags %s, acts after %s and forgets %d commands", session, lag, acts, ignores))
+// SlowBMC sets the duration of a BMC's sessions, the age of its readings, the delay of its commands, and
+// the number of power-off commands that it ignores.
+func (c *Cluster) SlowBMC(h *Host, session, lag, acts time.Duration, ignores int) {
+	c.recordFault(true, h, fmt.Sprintf("its BMC takes %s, lags %s, acts after %s and forgets %d commands", session, lag, acts, ignores))
 	h.BMC.change(func(b *BMC) { b.takes, b.lag, b.acts, b.ignores = session, lag, acts, ignores })
 }
 
-// ConfirmDead is an operator who says that a host is off. Only the truth is
-// said.
+// ConfirmDead confirms, as an operator, that a host is off. It does nothing if the host is running.
 func (c *Cluster) ConfirmDead(h *Host) {
 	if h.Boot() != "" {
 		return
@@ -250,21 +248,20 @@ func (c *Cluster) ConfirmDead(h *Host) {
 	}
 }
 
-// Kill makes a board, or an outlet, answer nobody.
+// Kill makes a BMC or an outlet stop answering.
 func Kill(b *BMC) {
-	b.h.c.tell(true, b.h, "a board of it answers nobody")
+	b.h.c.recordFault(true, b.h, "a board of it answers nobody")
 	b.change(func(b *BMC) { b.dead = true })
 }
 
-// Light gives a board its power back, and not its machine.
+// Light restores a BMC's standby power without booting its machine.
 func Light(b *BMC) {
-	b.h.c.tell(false, b.h, "its board has power again")
+	b.h.c.recordFault(false, b.h, "its board has power again")
 	b.h.connectMains()
 }
 
-// Slow makes a board, or an outlet, take its time: for a session, until its word
-// is right, from a command to its effect.
+// Slow sets the session duration, the age of readings and the command delay of a BMC or an outlet.
 func Slow(b *BMC, session, lag, acts time.Duration) {
-	b.h.c.tell(true, b.h, "a board of it is slow")
+	b.h.c.recordFault(true, b.h, "a board of it is slow")
 	b.change(func(b *BMC) { b.takes, b.lag, b.acts = session, lag, acts })
 }

@@ -18,7 +18,7 @@ const (
 )
 
 // fences builds a host's devices as one agent reaches them; see power.Builder.
-func (l *life) fences(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (all power.HostDevices, _ error) {
+func (l *processRun) fences(cfg *config.Config, secrets *config.Secrets, id haven.HostID) (all power.HostDevices, _ error) {
 	h, f := l.h.c.Host(id), cfg.Hosts[id].Fencing
 	if h == nil {
 		return all, nil
@@ -59,7 +59,7 @@ func (h *Host) bmcAt(addr netip.Addr) *BMC {
 		}
 	}
 	if addr.String() == ForeignBMC {
-		return &BMC{h: h, guid: "dd23456789abcdefa123456789abcd09", takes: bmcTakes, lies: haven.PowerOn}
+		return &BMC{h: h, guid: "dd23456789abcdefa123456789abcd09", takes: bmcSessionTime, lies: haven.PowerOn}
 	}
 	return &BMC{h: h, dark: true}
 }

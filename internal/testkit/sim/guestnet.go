@@ -34,8 +34,8 @@ const uplinkQueue = 64
 
 // BreakUplink sets the fault of a host's uplink. An empty one repairs it.
 func (c *Cluster) BreakUplink(h *Host, f UplinkFault) {
-	if c.tell(f != "", h, "its guests' uplink "+string(f)); f != "" {
-		c.lasting(func() { c.BreakUplink(h, "") })
+	if c.recordFault(f != "", h, "its guests' uplink "+string(f)); f != "" {
+		c.undoOnce(func() { c.BreakUplink(h, "") })
 	}
 	h.uplink.mu.Lock()
 	defer h.uplink.mu.Unlock()
@@ -84,7 +84,7 @@ func (c *Cluster) LeaveUplinkFaults() (faults []string) {
 }
 
 // guestPort is the guests' bridge as one agent reaches it.
-type guestPort struct{ l *life }
+type guestPort struct{ l *processRun }
 
 func (p guestPort) Read(ctx context.Context, networks []haven.GuestNetwork) []uplink.Result {
 	all := make([]uplink.Result, len(networks))

@@ -80,7 +80,7 @@ func TestFailoverAvoidsLostUplink(t *testing.T) {
 	for fault, keys := range map[sim.UplinkFault]string{sim.NoCarrier: "", sim.DropsFrames: "probe: true"} {
 		t.Run(string(fault), func(t *testing.T) {
 			onGuestNetwork(t, keys, func(c *sim.Cluster) {
-				victim, bad := c.Master(), c.Slave()
+				victim, bad := c.Master(), c.Follower()
 				setPolicy(c, victim.N(), haven.Policy{PreferredHosts: []haven.HostID{bad.ID}})
 				c.BreakUplink(bad, fault)
 				untilListed(c, 30*time.Second, client.CauseVMNetwork, client.LevelBlocking)

@@ -19,7 +19,7 @@ func TestStartByHandOnALeavingHost(t *testing.T) {
 		t.Run(string(reason), func(t *testing.T) {
 			r := run(t, sim.Scenario{Seed: 1, Hosts: 3, VMs: 3, Script: func(c *sim.Cluster) {
 				untilHealthy(c)
-				home, leaving := c.Master(), c.Slave()
+				home, leaving := c.Master(), c.Follower()
 				announce := func(reason haven.LeaveReason) {
 					ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 					defer cancel()
@@ -56,7 +56,7 @@ func TestStartByHandOnALeavingHost(t *testing.T) {
 func TestStartByHandJustBeforeHavens(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		home, other := c.Master(), c.Slave()
+		home, other := c.Master(), c.Follower()
 		result := make(chan error, 1)
 		off := c.On(func(e sim.Event) {
 			if e.What == sim.StartCall {
@@ -79,7 +79,7 @@ func TestStartByHandWithoutAStore(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
-		dark, n := c.Master(), c.Slave().N()
+		dark, n := c.Master(), c.Follower().N()
 		sim.Kill(dark.BMC)
 		c.Crash(n)
 		c.UserStart(dark, n)
@@ -93,7 +93,7 @@ func TestStartByHandAfterAnUnseenMigration(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
-		from := c.Slave()
+		from := c.Follower()
 		to := otherThan(c, from)
 		from.KillAgent()
 		to.KillAgent()
@@ -112,7 +112,7 @@ func TestStartByHandAfterAnUnseenMigration(t *testing.T) {
 func TestStartByHandKeepsTheMigrationKnown(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.Isolate(h, true)
 		c.TakeOutside(h, h.N(), false)
 		if c.GuardedStart(h, h.N()) == nil {

@@ -47,7 +47,7 @@ func TestFenceWithoutStore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Unsettled: true, Config: config, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				c.BlindDisks(true)
 				h.Freeze(true)
 				if config == nil {
@@ -67,8 +67,8 @@ func TestFenceWithoutStore(t *testing.T) {
 func TestSecondStoreIsNoLife(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, Dogs: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Watchdogs: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+		h := c.Follower()
 		sim.Kill(h.BMC)
 		c.Isolate(h, true)
 		c.Store(h, sim.StoreSecond)

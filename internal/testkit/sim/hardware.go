@@ -60,7 +60,7 @@ func (h *Host) Booting() bool {
 // RestoreMains plugs the host in again. Its restore policy decides whether it boots.
 func (h *Host) RestoreMains() {
 	was := h.chassisState()
-	h.c.tell(false, h, "its mains power returns")
+	h.c.recordFault(false, h, "its mains power returns")
 	h.connectMains()
 	if was.unplugged && (was.Restore == AlwaysOn || was.Restore == LastState && was.wasOn) {
 		h.PowerOn()
@@ -70,7 +70,7 @@ func (h *Host) RestoreMains() {
 // Panic ends the host's kernel, which then reboots the machine. The BMC reports "on" throughout.
 func (h *Host) Panic() {
 	if h.Boot() != "" {
-		h.c.tell(true, h, "its kernel panics, and reboots")
+		h.c.recordFault(true, h, "its kernel panics, and reboots")
 		h.powerLost("its kernel panics")
 		h.PowerOn()
 	}
@@ -78,7 +78,7 @@ func (h *Host) Panic() {
 
 // BMCPort takes the switch port of a host's BMC down, or up again.
 func (c *Cluster) BMCPort(h *Host, down bool) {
-	c.tell(down, h, "the switch port of its BMC is down")
+	c.recordFault(down, h, "the switch port of its BMC is down")
 	h.BMC.change(func(b *BMC) { b.dead = down })
 }
 
@@ -105,7 +105,7 @@ func (h *Host) connectMains() {
 	case was.unplugged:
 		h.c.After(was.BMCBoot, func() {
 			if h.chassisState().mainsCuts == was.mainsCuts {
-				h.c.tell(false, h, "its BMC has booted")
+				h.c.recordFault(false, h, "its BMC has booted")
 				h.BMC.change(func(b *BMC) { b.dark = false })
 			}
 		})
@@ -123,11 +123,11 @@ func (h *Host) runPOST() {
 		h.startKernel()
 		return
 	}
-	h.BMC.noted(true)
-	h.c.tell(false, h, "begins a POST of "+began.POST.String())
+	h.BMC.recordPower(true)
+	h.c.recordFault(false, h, "begins a POST of "+began.POST.String())
 	h.c.After(began.POST, func() {
 		if now := h.chassisState(); now.inPOST && now.posts == began.posts {
-			h.c.tell(false, h, "its POST is over")
+			h.c.recordFault(false, h, "its POST is over")
 			h.startKernel()
 		}
 	})

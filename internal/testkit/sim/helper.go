@@ -42,16 +42,16 @@ func (h *Host) startHelper(boot haven.BootID) {
 		return
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
-	p := &process{life: l, net: h.net.Process(), stop: stop, config: config.NewLive(h.c.configOf(h.disk.settings))}
+	l := &processRun{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
+	p := &process{processRun: l, net: h.net.Process(), stop: stop, config: config.NewLive(h.c.configOf(h.disk.settings))}
 	h.helper = p
 	h.mu.Unlock()
 	h.runHelper(ctx, p)
 }
 
-// runHelper puts the web server and the beats together, as haven-helper does.
+// runHelper starts the web server and the storage heartbeats, as haven-helper does.
 func (h *Host) runHelper(ctx context.Context, p *process) {
-	c, l, log := h.c, p.life, slog.New(slog.DiscardHandler)
+	c, l, log := h.c, p.processRun, slog.New(slog.DiscardHandler)
 	vms := hypervisor{l, h.Machine.Hypervisor()}
 	o := helper.Options{
 		Address: netip.AddrPortFrom(netip.IPv4Unspecified(), helperPort).String(), Username: c.config.Helper.Username, Password: helperPassword,
@@ -70,8 +70,8 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	beats.Machine = storagebeat.MachineOf(h.UUID, h.disk.state)
 	beats.Departures = departures{l}
 	h.mu.Unlock()
-	if c.s.Dogs {
-		backup := h.dog.backup(l, log)
+	if c.s.Watchdogs {
+		backup := h.watchdog.backup(l, log)
 		beats.Wrote = backup.Wrote
 		c.wg.Go(func() { backup.Run(ctx) })
 	}
@@ -83,7 +83,7 @@ func (h *Host) runHelper(ctx context.Context, p *process) {
 	})
 }
 
-// unit is what systemd says of the agent.
+// unit returns the state of the agent's systemd unit.
 func (h *Host) unit(context.Context) (helper.Unit, error) {
 	if h.Up() {
 		return helper.Unit{Unit: helper.AgentUnit, Active: "active", Sub: "running"}, nil
@@ -91,12 +91,12 @@ func (h *Host) unit(context.Context) (helper.Unit, error) {
 	return helper.Unit{Unit: helper.AgentUnit, Active: "failed", Sub: "failed", Result: "signal"}, nil
 }
 
-// askHelper asks other machines' helpers, over the network that a process has.
+// askHelper returns the probe with which process p queries the helpers of other hosts.
 func (h *Host) askHelper(p *process) detect.HelperProbe {
 	return system.NewHelperProbe(p.config, p.net, config.NewSecrets(slog.New(slog.DiscardHandler)), h.creds)
 }
 
-// Poll is the helper's inventory. It has the processes, also when the VM manager does not answer.
+// Poll returns the helper's inventory, which lists the VM processes even if libvirt does not answer.
 func (h hypervisor) Poll(ctx context.Context) (haven.Inventory, error) {
 	if err := h.l.gate(ctx); err != nil {
 		return haven.Inventory{}, err

@@ -19,34 +19,33 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// history is what masters asked of the ledger and were answered. It must be linearizable (P7):
-// as if there were one ledger on one machine, which takes each entry, and serves each verified
-// read, at one moment between the call and its return.
-//
-// The model is such a ledger. It is fed in the order of the log, which spares the search among
-// all orders and lets nothing more pass: a history that fits this order fits one.
+// history records the masters' ledger operations and their results. It must be linearizable (P7): each
+// commit and each verified read must appear to take effect on a single ledger at one instant between its
+// call and its return. The model applies entries in log order. That avoids a search of all orders, and
+// accepts no invalid history.
 type history struct {
 	mu      sync.Mutex
-	clock   int64 // counts calls and returns, of which many share a moment of virtual time
+	clock   int64 // a logical clock, because many calls and returns share one instant of virtual time
 	ops     []*operation
 	log     map[place][]byte
 	origins map[uint64]origin // by generation
 	end     place
-	state   []byte // of the ledger that had come furthest, at the end
+	state   []byte // the final state of the most up-to-date ledger
 	over    bool
 }
 
-// place is that of an entry among all that there ever were.
+// place is the position of an entry across all ledger generations.
 type place struct{ generation, index, term uint64 }
 
 func (p place) compare(q place) int {
 	return cmp.Or(cmp.Compare(p.generation, q.generation), cmp.Compare(p.index, q.index))
 }
 
-// origin is the ledger after the first entry of a generation. A restore goes past the log.
+// origin is the ledger after the first entry of a generation. It is saved because a restore bypasses the
+// log.
 type origin struct {
 	snapshot []byte
-	words    []error
+	results  []error
 }
 
 // operation is the commit of an entry, or a read.
@@ -57,13 +56,13 @@ type operation struct {
 	outcome   consensus.Outcome
 }
 
-// never is when an operation returns whose caller does not learn what became of it.
+// never is the return time of an operation whose caller does not learn the outcome.
 const never = math.MaxInt64
 
 func newHistory() *history { return &history{log: map[place][]byte{}, origins: map[uint64]origin{}} }
 
-// asked takes down a call of an agent, and returns how to take down its end.
-func (y *history) asked(l *life, entry []byte) func(consensus.Outcome) {
+// asked records the start of an operation, and returns a function that records its outcome.
+func (y *history) asked(l *processRun, entry []byte) func(consensus.Outcome) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.clock++
@@ -80,8 +79,8 @@ func (y *history) asked(l *life, entry []byte) func(consensus.Outcome) {
 	}
 }
 
-// applied takes down an entry that a ledger has just applied.
-func (y *history) applied(by *ledger.Store, at ledger.Position, entry []byte, words []error) error {
+// applied records an entry that a ledger has just applied.
+func (y *history) applied(by *ledger.Store, at ledger.Position, entry []byte, results []error) error {
 	generation := by.Generation()
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -93,18 +92,18 @@ func (y *history) applied(by *ledger.Store, at ledger.Position, entry []byte, wo
 		return nil
 	}
 	snapshot, err := by.Snapshot()
-	y.origins[generation] = origin{snapshot, words}
+	y.origins[generation] = origin{snapshot, results}
 	return err
 }
 
-// endHistory reads the whole ledger, and takes down nothing more.
+// endHistory saves the final state of the ledger and stops the recording.
 func (c *Cluster) endHistory() {
 	var end place
 	var state []byte
 	if best := c.furthest(); best != nil {
 		end, state = whole(best)
 	}
-	pass(time.Nanosecond) // An entry is in a ledger before that is told.
+	pass(time.Nanosecond) // A ledger applies an entry before it reports it, so let pending reports arrive.
 	y := c.history
 	y.mu.Lock()
 	defer y.mu.Unlock()
@@ -113,27 +112,27 @@ func (c *Cluster) endHistory() {
 	}
 }
 
-// whole is all that a ledger has, and how far it has come.
+// whole returns a ledger's position, and its state as JSON.
 func whole(st *ledger.Store) (p place, state []byte) {
 	st.View(func(s *ledger.State, at ledger.Position) {
 		var err error
 		if state, err = json.Marshal(s); err != nil {
-			panic(err) // Snapshots are made so.
+			panic(err) // Snapshots use the same encoding, so this cannot fail.
 		}
 		p = place{s.Generation, at.Index, at.Term}
 	})
 	return p, state
 }
 
-// replay feeds the log to one ledger, and returns its words on each entry.
-func (y *history) replay(order []place) (words []string, err error) {
+// replay applies the log to a new ledger, and returns the results of each entry.
+func (y *history) replay(order []place) (results []string, err error) {
 	one := ledger.NewStore()
 	for i, p := range order {
 		if o := y.origins[p.generation]; i == 0 || order[i-1].generation != p.generation {
 			err = errors.Join(err, one.Restore(o.snapshot))
-			words = append(words, fmt.Sprint(o.words))
+			results = append(results, fmt.Sprint(o.results))
 		} else {
-			words = append(words, fmt.Sprint(one.Apply(p.index, p.term, y.log[p])))
+			results = append(results, fmt.Sprint(one.Apply(p.index, p.term, y.log[p])))
 		}
 		if p != y.end {
 			continue
@@ -142,17 +141,17 @@ func (y *history) replay(order []place) (words []string, err error) {
 			err = errors.Join(err, fmt.Errorf("the ledger at entry %d is not what its entries make", p.index))
 		}
 	}
-	return words, err
+	return results, err
 }
 
-// seen is how many entries a read saw.
+// seen returns the number of entries that were visible to a read.
 func seen(order []place, read consensus.Outcome) int {
 	n, _ := slices.BinarySearchFunc(order, place{generation: read.Generation, index: read.Index + 1}, place.compare)
 	return n
 }
 
-// model has for its state how many entries the one ledger has taken.
-func (y *history) model(order []place, words []string) porcupine.Model {
+// model returns the sequential specification. Its state is the number of applied entries.
+func (y *history) model(order []place, results []string) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return 0 },
 		Step: func(state, input, _ any) (bool, any) {
@@ -164,15 +163,15 @@ func (y *history) model(order []place, words []string) porcupine.Model {
 			case n == len(order):
 				return op.ret == never, n // It never happened.
 			}
-			told := op.ret == never || op.outcome.Index == order[n].index && fmt.Sprint(op.outcome.Results) == words[n]
+			told := op.ret == never || op.outcome.Index == order[n].index && fmt.Sprint(op.outcome.Results) == results[n]
 			return told && bytes.Equal(op.entry, y.log[order[n]]), n + 1
 		},
 	}
 }
 
-// operations are those that need a place in the order. What failed for certain has none, so that
-// its entry, should the log have it, is nobody's. Of reads that saw the same, the first to
-// return and the last to be called decide for all.
+// operations returns the operations to linearize. Those that definitely failed are omitted, so the check
+// fails if the log contains their entries. Among reads of the same state, only the first to return and the
+// last to be called are needed.
 func (y *history) operations(order []place) (all []porcupine.Operation) {
 	add := func(op *operation) {
 		all = append(all, porcupine.Operation{Input: op, Call: op.call, Return: op.ret})
@@ -200,22 +199,23 @@ func (y *history) operations(order []place) (all []porcupine.Operation) {
 	return all
 }
 
-// check says what is wrong with a history that has ended. It needs the real clock.
+// check returns the violations in a finished history. It needs the real clock.
 func (y *history) check() (violations []string) {
 	order := slices.SortedFunc(maps.Keys(y.log), place.compare)
-	words, err := y.replay(order)
+	results, err := y.replay(order)
 	if err != nil {
 		violations = append(violations, "P7 history, replayed: "+err.Error())
 	}
-	model, ops := y.model(order, words), y.operations(order)
+	model, ops := y.model(order, results), y.operations(order)
 	if porcupine.CheckOperationsTimeout(model, ops, time.Minute) != porcupine.Ok {
-		violations = append(violations, "P7 history is not linearizable: "+misfit(model, ops))
+		violations = append(violations, "P7 history is not linearizable: "+describeUnordered(model, ops))
 	}
 	return violations
 }
 
-// misfit names the first operation to return that the longest order has no place for.
-func misfit(model porcupine.Model, ops []porcupine.Operation) string {
+// describeUnordered describes the earliest-returning operation missing from the longest partial
+// linearization.
+func describeUnordered(model porcupine.Model, ops []porcupine.Operation) string {
 	result, info := porcupine.CheckOperationsVerbose(model, ops, time.Minute)
 	var longest []int
 	for _, fit := range slices.Concat(info.PartialLinearizations()...) {

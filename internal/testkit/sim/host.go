@@ -29,33 +29,33 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Host is one machine with everything on it.
+// Host is a simulated machine with its BMC, disk, agent and helper.
 type Host struct {
 	ID      haven.HostID
 	Addr    netip.Addr
 	Others  []netip.Addr // see Scenario.SparePaths
 	Machine *world.Machine
 	BMC     *BMC
-	Outlets []*BMC // of its power supplies, when they are a level of its ladder
+	Outlets []*BMC // one for each power supply; see Scenario.Supplies
 	Witness bool
 	UUID    string // the system UUID; empty for none
 
 	saveDelay atomic.Int64 // see DelaySettings
 
-	c     *Cluster
-	n     int
-	net   *simnet.Machine
-	creds *pki.Credentials
-	ca    *pki.CA
-	cert  tls.Certificate // of its helper
-	raft  *election.MemStorage
-	dog   *dog
-	units units
-	ice   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
-	stuck atomic.Pointer[chan struct{}] // closed when the Raft disk goes on
+	c        *Cluster
+	n        int
+	net      *simnet.Machine
+	creds    *pki.Credentials
+	ca       *pki.CA
+	cert     tls.Certificate // the helper's certificate
+	raft     *election.MemStorage
+	watchdog *watchdog
+	units    units
+	thawed   atomic.Pointer[chan struct{}] // closed when the machine thaws; nil while it is not frozen
+	stuck    atomic.Pointer[chan struct{}] // closed when the Raft disk recovers; nil unless it hangs
 
-	spare     atomic.Bool // it is no member; see Scenario.Founders
-	full      atomic.Bool // its data directory is
+	spare     atomic.Bool // not a member; see Scenario.Founders
+	full      atomic.Bool // the data directory is full
 	broken    atomic.Bool // see Fail
 	badConfig atomic.Bool // see BreakConfig
 	noRelease atomic.Bool // see BreakLockRelease
@@ -69,13 +69,13 @@ type Host struct {
 	agent   *process
 	helper  *process
 	libHung bool
-	stopped bool // its agent stays down until somebody starts it
+	stopped bool // the agent stays down until StartAgent
 	keptOff bool // a fault keeps its power off
 	onAt    time.Time
 	offAt   time.Time
 }
 
-// Boot is the machine's present boot; empty without power.
+// Boot returns the ID of the current boot, or "" if no kernel runs.
 func (h *Host) Boot() haven.BootID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,7 +84,7 @@ func (h *Host) Boot() haven.BootID {
 
 func (h *Host) bootIs(b haven.BootID) bool { return b != "" && h.Boot() == b }
 
-// Up says whether the machine's agent runs.
+// Up reports whether the machine's agent runs.
 func (h *Host) Up() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -101,20 +101,19 @@ func (h *Host) Agent() *agent.Agent {
 	return h.agent.agent
 }
 
-// helperUp says whether the machine's helper runs.
+// helperUp reports whether the machine's helper runs.
 func (h *Host) helperUp() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.helper != nil
 }
 
-func (h *Host) frozen() bool { return h.ice.Load() != nil }
+func (h *Host) frozen() bool { return h.thawed.Load() != nil }
 
 // restartAfter is the pause before an agent that ended by itself starts again.
 const restartAfter = 2 * time.Second
 
-// PowerOff cuts the machine's power. The board keeps its own unless the mains
-// went.
+// PowerOff cuts the machine's power. If mains is set, the BMC loses power too.
 func (h *Host) PowerOff(mains bool) {
 	if mains {
 		h.cutMains()
@@ -122,16 +121,16 @@ func (h *Host) PowerOff(mains bool) {
 	h.powerLost("its power is cut")
 }
 
-// ShutDown shuts the machine down in good order, as systemctl poweroff does.
+// ShutDown shuts the machine down cleanly, as systemctl poweroff does.
 func (h *Host) ShutDown() {
-	if err := h.sayGoodbye(); err != nil {
+	if err := h.prepareShutdown(); err != nil {
 		h.c.Broken("%s does not shut down in good order: %v", h.ID, err)
 	}
 	h.powerLost("it was shut down")
 }
 
-// sayGoodbye is what the agent does before its machine shuts down.
-func (h *Host) sayGoodbye() error {
+// prepareShutdown makes the agent announce a shutdown, handle its VMs and leave the cluster.
+func (h *Host) prepareShutdown() error {
 	a := h.Agent()
 	if a == nil {
 		return nil
@@ -155,11 +154,11 @@ func (h *Host) powerLost(why string) {
 	a, p := h.agent, h.helper
 	h.agent, h.helper, h.boot, h.offAt = nil, nil, "", time.Now()
 	h.mu.Unlock()
-	h.dog.powerLost()
-	h.net.PowerOff() // before the processes are killed: nobody hears a reset
+	h.watchdog.powerLost()
+	h.net.PowerOff() // First, so that peers get no connection reset from the killed processes.
 	a.kill()
 	p.kill()
-	h.BMC.noted(false)
+	h.BMC.recordPower(false)
 	h.c.trace.add(Event{At: h.c.Now(), What: Fault, Host: h.ID, Text: "no power: " + why})
 	h.Machine.PowerOff()
 	h.thaw()
@@ -194,7 +193,7 @@ func (h *Host) startKernel() {
 		h.SetAccess(LUN, true) // as haven-unfence does
 	}
 	boot := h.Machine.PowerOn()
-	h.BMC.noted(true)
+	h.BMC.recordPower(true)
 	h.mu.Lock()
 	h.boot, h.libHung, h.onAt = boot, false, time.Now()
 	h.chassis.inPOST = false
@@ -210,14 +209,14 @@ func (h *Host) startKernel() {
 
 // mountWhenRunning mounts the VMs' storage. A machine that froze during its boot does so once it goes on.
 func (h *Host) mountWhenRunning(boot haven.BootID) {
-	ice := h.ice.Load()
-	if ice == nil {
+	thawed := h.thawed.Load()
+	if thawed == nil {
 		h.c.nfs.mount(h)
 		return
 	}
 	h.c.wg.Go(func() {
 		select {
-		case <-*ice:
+		case <-*thawed:
 			if h.bootIs(boot) {
 				h.mountWhenRunning(boot)
 			}
@@ -226,8 +225,8 @@ func (h *Host) mountWhenRunning(boot haven.BootID) {
 	})
 }
 
-// bootGate clears what would start VMs that the agent took over, as haven-gate does
-// before the VM manager starts.
+// bootGate clears the autostart flags that the agent has taken over, as haven-gate does before libvirt
+// starts.
 func (h *Host) bootGate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -236,8 +235,8 @@ func (h *Host) bootGate() {
 	}
 }
 
-// Freeze stops the whole machine, as a kernel that hangs, or lets it go on. The
-// chassis keeps its power, and its VMs can write again when it goes on.
+// Freeze simulates a kernel hang, or ends it. The chassis stays powered on, and the VMs resume writing
+// when the hang ends.
 func (h *Host) Freeze(frozen bool) {
 	if !frozen {
 		h.thaw()
@@ -246,24 +245,24 @@ func (h *Host) Freeze(frozen bool) {
 	if h.Boot() == "" || h.frozen() {
 		return
 	}
-	ice := make(chan struct{})
-	h.ice.Store(&ice)
+	thawed := make(chan struct{})
+	h.thawed.Store(&thawed)
 	h.net.Freeze(true)
 	h.Machine.Hang(true)
 }
 
 func (h *Host) thaw() {
-	if ice := h.ice.Swap(nil); ice != nil {
+	if thawed := h.thawed.Swap(nil); thawed != nil {
 		h.mu.Lock()
 		hung := h.libHung
 		h.mu.Unlock()
 		h.Machine.Hang(hung)
 		h.net.Freeze(false)
-		close(*ice)
+		close(*thawed)
 	}
 }
 
-// HangLibvirt makes the VM manager hang, or go on.
+// HangLibvirt makes libvirt hang or recover.
 func (h *Host) HangLibvirt(hung bool) {
 	h.mu.Lock()
 	h.libHung = hung
@@ -271,7 +270,7 @@ func (h *Host) HangLibvirt(hung bool) {
 	h.Machine.Hang(hung || h.frozen())
 }
 
-// HangDisk makes the disk under Raft hang, or go on.
+// HangDisk makes the disk that holds the Raft log hang or recover.
 func (h *Host) HangDisk(hung bool) {
 	if hung {
 		ch := make(chan struct{})
@@ -318,7 +317,7 @@ func (h *Host) LoseData() {
 	h.disk = disk{wiped: h.disk.wiped + 1, guard: h.disk.guard, guardLost: h.disk.guardLost} // The guard has a copy beside the configuration.
 }
 
-// startAgent marks all goroutines of the agent, so that a profile tells what each host spends.
+// startAgent starts the agent with a pprof label, so that a profile shows the cost of each host.
 func (h *Host) startAgent(boot haven.BootID) {
 	pprof.Do(context.Background(), pprof.Labels("host", string(h.ID)), func(context.Context) { h.runAgent(boot) })
 }
@@ -339,8 +338,8 @@ func (h *Host) runAgent(boot haven.BootID) {
 	}
 	h.disk.incarnation++
 	state, incarnation := h.disk.state, h.disk.incarnation
-	l := &life{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
-	p := &process{life: l, net: h.net.Process(), ended: make(chan struct{})}
+	l := &processRun{h: h, boot: boot, gone: make(chan struct{}), began: time.Now()}
+	p := &process{processRun: l, net: h.net.Process(), ended: make(chan struct{})}
 	h.mu.Unlock()
 
 	d := h.deps(p, state, incarnation)
@@ -390,7 +389,7 @@ func (h *Host) again(boot haven.BootID) {
 }
 
 func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnation) agent.Deps {
-	c, l := h.c, p.life
+	c, l := h.c, p.processRun
 	l.ioTimeout = func() time.Duration { return p.config.IOTimeout() } // p.config is set below
 	d := agent.Deps{
 		OpenStore: l.openStore,
@@ -400,10 +399,10 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		Journal: journal{l}, Taken: taken{l}, Departures: departures{l}, Room: h.room, Space: fakehost.Space, Fences: l.fences,
 		Boottime: h.uptimeClock(), Metrics: prom.NewMetrics(),
 		Log: slog.New(logHandler{c: c, host: h.ID, level: c.level}),
-		Applied: func(at ledger.Position, entry []byte, words []error) {
+		Applied: func(at ledger.Position, entry []byte, results []error) {
 			if !l.dead() {
-				c.must(c.historyOf(h).applied(p.agent.Ledger(), at, entry, words))
-				c.applied(h, at, entry, words)
+				c.must(c.historyOf(h).applied(p.agent.Ledger(), at, entry, results))
+				c.applied(h, at, entry, results)
 			}
 		},
 		Asked: func(entry []byte) func(consensus.Outcome) { return c.historyOf(h).asked(l, entry) },
@@ -421,8 +420,8 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 		d.Hypervisor.Starts = l.checkStarts(d.Hypervisor.Starts)
 		d.Hypervisor.Guard.Saved, d.Hypervisor.Guard.Save = h.guardState(), l.saveGuardState
 		d.Hypervisor.Reset = func() error { return h.resetItself(l) }
-		if c.s.Dogs {
-			d.Watchdog = h.dog.deps(l)
+		if c.s.Watchdogs {
+			d.Watchdog = h.watchdog.deps(l)
 		}
 	}
 	l.attachMounts(&d)
@@ -430,7 +429,7 @@ func (h *Host) deps(p *process, state haven.StateID, incarnation haven.Incarnati
 	p.config = config.NewLive(d.Config)
 	d.Live, d.Helper = p.config, h.askHelper(p)
 	if w := d.Config.Hosts[h.ID].Fencing.Watchdog; d.Watchdog != nil && d.Config.Managed() && w.Device != "" {
-		d.Watchdog.Terms = dogTerms(w, d.Watchdog.Left)
+		d.Watchdog.Terms = watchdogTerms(w, d.Watchdog.Left)
 	}
 	d.Stores, _ = d.OpenStore.All(d.Config) // Opening a simulated store cannot fail.
 	if before := d.Config; c.s.Wrap != nil {
@@ -450,16 +449,15 @@ func (h *Host) uptimeClock() func() time.Duration {
 	return func() time.Duration { return time.Since(origin) }
 }
 
-// diskWaits is called before each operation of Raft on its disk.
-func (h *Host) diskWaits(l *life, op election.Op) error {
+// diskWaits injects disk faults. It is called before each storage operation of Raft.
+func (h *Host) diskWaits(l *processRun, op election.Op) error {
 	for {
 		ch := h.stuck.Load()
 		switch {
 		case op == election.OpReadLog && l.dead():
 			return nil
 		case op == election.OpWriteState && l.dead():
-			// Raft panics when it cannot write its term. A goroutine of a process
-			// that is no more just ends.
+			// Raft panics when it cannot write its term, so end the killed process's goroutine instead.
 			runtime.Goexit()
 		case l.dead():
 			return errGone
@@ -475,7 +473,7 @@ func (h *Host) diskWaits(l *life, op election.Op) error {
 	}
 }
 
-// leads says whether the machine's agent is master and ready, and in what term.
+// leads returns the agent's term, and whether the agent is master and ready.
 func (h *Host) leads() (haven.Term, bool) {
 	if a := h.Agent(); a != nil {
 		return a.Reign()
@@ -483,8 +481,7 @@ func (h *Host) leads() (haven.Term, bool) {
 	return haven.Term{}, false
 }
 
-// fencing says whether the machine's copy of the ledger has a power command out
-// for a host.
+// fencing reports whether this host's copy of the ledger has a pending power command for target.
 func (h *Host) fencing(target haven.HostID) (out bool) {
 	a := h.Agent()
 	if a == nil {

@@ -20,7 +20,7 @@ type Impostor struct {
 
 // BootImpostor boots such a machine. The script must call off before it ends.
 func (c *Cluster) BootImpostor(member *Host, i Impostor) (off func()) {
-	c.tell(true, member, "another machine boots with its name")
+	c.recordFault(true, member, "another machine boots with its name")
 	h := &Host{
 		c: c, n: member.n, ID: member.ID, Addr: member.Addr, Witness: member.Witness, UUID: i.UUID,
 		creds: member.creds, cert: member.cert, raft: election.NewMemStorage(), onAt: time.Now(),
@@ -35,7 +35,7 @@ func (c *Cluster) BootImpostor(member *Host, i Impostor) (off func()) {
 		member.mu.Unlock()
 	}
 	h.Machine, h.net = c.World.Add(member.ID+"-impostor", hostMiB), c.net.Add(h.Addr)
-	h.BMC, h.dog = newBMC(h, len(c.hosts)), &dog{h: h}
+	h.BMC, h.watchdog = newBMC(h, len(c.hosts)), &watchdog{h: h}
 	h.net.PowerOn()
 	h.boot = h.Machine.PowerOn()
 	h.startHelper(h.boot)

@@ -98,7 +98,7 @@ func TestOperatorIsCalled(t *testing.T) {
 			t.Parallel()
 			var mail inbox
 			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 10, Config: tt.config, Wrap: mail.wrap, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				if tt.master {
 					h = c.Master()
 				}
@@ -175,7 +175,7 @@ func TestOperatorIsNotCalled(t *testing.T) {
 	}{
 		"power cut":   {fail: func(h *sim.Host) { h.PowerOff(false) }},
 		"kernel hang": {fail: func(h *sim.Host) { h.Freeze(true) }},
-		"watchdog":    {sim.Scenario{Dogs: true}, func(h *sim.Host) { h.PowerOff(true) }},
+		"watchdog":    {sim.Scenario{Watchdogs: true}, func(h *sim.Host) { h.PowerOff(true) }},
 		"dead outlet, working BMC": {sim.Scenario{Supplies: 2}, func(h *sim.Host) {
 			sim.Kill(h.Outlets[0])
 			h.Freeze(true)
@@ -186,7 +186,7 @@ func TestOperatorIsNotCalled(t *testing.T) {
 			var mail inbox
 			tt.s.Seed, tt.s.VMs, tt.s.Wrap = 1, 3, mail.wrap
 			tt.s.Script = func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				c.Sleep(time.Minute)
 				tt.fail(h)
 				c.Recovered(5*time.Minute, h.N())
@@ -228,7 +228,7 @@ func TestOperatorIsCalledForAVM(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				tt.fail(c, h)
 				c.Sleep(15 * time.Second)
 				all, _ := required(c)
@@ -250,7 +250,7 @@ func setPolicy(c *sim.Cluster, vm int, p haven.Policy) {
 func TestNoStaleReadings(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		makeRider(c, h)
 		path := "/v1/hosts/" + string(h.ID)
 		if v := get[client.Host](c, path); v.Power.State != "on" || v.Devices[0].Power != haven.PowerOn {

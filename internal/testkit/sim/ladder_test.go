@@ -58,7 +58,7 @@ func TestLadder(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"two supplies: both off", sim.Scenario{VMs: 3, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Recovered(time.Minute, h.N())
 			commands(c, 2)
@@ -70,7 +70,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"two supplies: one is off while the host lives", sim.Scenario{VMs: 3, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Outlets[0].Switch(false)
 			c.Calm(3 * time.Minute)
 			c.Ledger(func(s *ledger.State) {
@@ -81,7 +81,7 @@ func TestLadder(t *testing.T) {
 			once(c, 1, h.N())
 		}}},
 		{"two supplies: one is off, the other unreadable, and the host silent", sim.Scenario{VMs: 3, Supplies: psus, Unsettled: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Outlets[0].Switch(false)
 			sim.Kill(h.Outlets[1])
 			sim.Kill(h.BMC)
@@ -93,14 +93,14 @@ func TestLadder(t *testing.T) {
 			once(c, 1, h.N())
 		}}},
 		{"two supplies: one lags", sim.Scenario{VMs: 3, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Slow(h.Outlets[1], time.Second, 8*time.Second, 3*time.Second)
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
 			once(c, 2, h.N())
 		}}},
 		{"two supplies: one comes back", sim.Scenario{VMs: 3, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Slow(h.Outlets[1], 60*time.Millisecond, 0, 5*time.Second) // the first one waits for it
 			c.Once(sim.Is(sim.BMCOff), func(sim.Event) {
 				c.After(3*time.Second, func() { h.Outlets[0].Switch(true) })
@@ -113,7 +113,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"two supplies: one board is dead, the BMC goes on", sim.Scenario{VMs: 3, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.Outlets[1])
 			h.Freeze(true)
 			c.Recovered(4*time.Minute, h.N())
@@ -125,14 +125,14 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"two supplies: the master dies in the middle", sim.Scenario{Hosts: 5, VMs: 5, Supplies: psus, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.BMCOff), func(e sim.Event) { killFor(c, c.Host(e.By), 30*time.Second) })
 			h.Freeze(true)
 			c.Recovered(4*time.Minute, h.N())
 			once(c, 2, h.N())
 		}}},
 		{"reboot", sim.Scenario{VMs: 3, Config: fencingOf("action: reboot"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			boot := h.Boot()
 			h.Freeze(true)
 			c.Recovered(time.Minute, h.N())
@@ -142,7 +142,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"reboot of two supplies", sim.Scenario{VMs: 3, Supplies: psus, Config: fencingOf("action: reboot"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			boot := h.Boot()
 			h.Freeze(true)
 			c.Recovered(time.Minute, h.N())
@@ -152,7 +152,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"blink", sim.Scenario{VMs: 3, Config: fencingOf("action: blink"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			held(c, h, haven.HoldActionNone, time.Minute)
 			c.Sleep(2 * time.Minute)
@@ -166,7 +166,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"power restored by itself in the middle", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.BMCOff), func(sim.Event) { c.After(900*time.Millisecond, h.PowerOn) })
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
@@ -174,7 +174,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"mains cut, and the BMC comes back", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			held(c, h, haven.HoldFenceBlocked, 3*time.Minute)
 			c.Ledger(func(s *ledger.State) {
@@ -191,7 +191,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"mains cut, and the host comes back", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			held(c, h, haven.HoldFenceBlocked, 3*time.Minute)
 			h.PowerOn()
@@ -200,7 +200,7 @@ func TestLadder(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"two incidents at the cap", sim.Scenario{Hosts: 5, VMs: 5, Config: fencingOf("action: off\n  limit: {count: 1}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Recovered(time.Minute, h.N())
 			o := c.At(1)
@@ -220,7 +220,7 @@ func TestLadder(t *testing.T) {
 			c.Recovered(time.Minute, o.N())
 		}}},
 		{"cap reset", sim.Scenario{VMs: 3, Config: fencingOf("action: off\n  limit: {count: 5, per_host: {count: 1}}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Recovered(time.Minute, h.N())
 			h.PowerOn()
@@ -238,7 +238,7 @@ func TestLadder(t *testing.T) {
 			commands(c, 2)
 		}}},
 		{"an operator's off and on", sim.Scenario{VMs: 3, Config: fencingOf("action: none"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			boot := h.Boot()
 			off := client.FencePath(h.ID, haven.ActionOff)
 			if err := c.Operate(off, client.Act{Reason: "a mistake"}); err == nil {

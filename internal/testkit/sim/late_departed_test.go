@@ -14,7 +14,7 @@ func TestTakenOutsideAndReadLate(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 6, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
-		h, master := c.Slave(), c.Master()
+		h, master := c.Follower(), c.Master()
 		others := func(f sim.StoreFault) {
 			for _, o := range c.Hosts() {
 				if o != h {
@@ -47,7 +47,7 @@ func TestTakenOutsideBeforeReboot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 6, Script: func(c *sim.Cluster) {
-				h, master := c.Slave(), c.Master()
+				h, master := c.Follower(), c.Master()
 				c.Isolate(h, true)
 				c.Isolate(master, true)
 				c.Sleep(10 * time.Second)
@@ -72,7 +72,7 @@ func TestTakenOutsideBeforeReboot(t *testing.T) {
 func TestTakenOutsideBeforeOutage(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 6, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.Isolate(h, true)
 		c.TakeOutside(h, h.N(), false)
 		for _, o := range c.Hosts() {
@@ -88,7 +88,7 @@ func TestTakenOutsideBeforeOutage(t *testing.T) {
 func TestTakenOutsideWithoutAnAgent(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 6, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		for _, o := range c.Hosts() {
 			if o.KillAgent(); o != h {
 				o.PowerOff(false)

@@ -37,7 +37,7 @@ func TestBeatReadLate(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				reader := c.Hosts()[slices.IndexFunc(c.Hosts(), func(r *sim.Host) bool { return r != h && master == (r == c.Master()) })]
 				c.FirstStore(reader, sim.StoreHangs)
 				c.Sleep(4 * time.Second)
@@ -64,7 +64,7 @@ func TestLastBeatIsNoContradiction(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
-				m, h := c.Master(), c.Slave()
+				m, h := c.Master(), c.Follower()
 				c.Store(m, sim.StoreFails)
 				c.Sleep(tt.before)
 				h.PowerOff(false)
@@ -89,7 +89,7 @@ func TestDeathWhileDisksAreWatched(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, PoolApart: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.Isolate(h, true)
 		c.Sleep(27 * time.Second)
 		h.PowerOff(true)

@@ -27,13 +27,13 @@ func WithLockRelease(yaml string) string {
 
 // BreakLockRelease makes the lock_release step and its test fail on a host, or work again.
 func (c *Cluster) BreakLockRelease(h *Host, on bool) {
-	c.tell(on, h, "its lock_release step fails")
+	c.recordFault(on, h, "its lock_release step fails")
 	h.noRelease.Store(on)
 }
 
 // attachMounts shows an agent its datastores as NFS mounts, and connects it to the storage network. A
 // witness has neither.
-func (l *life) attachMounts(d *agent.Deps) {
+func (l *processRun) attachMounts(d *agent.Deps) {
 	c := l.h.c
 	if !c.s.NFS {
 		return
@@ -61,7 +61,7 @@ func (l *life) attachMounts(d *agent.Deps) {
 }
 
 // releaseStep is a command that has the storage server drop a host's locks, or its test.
-func (l *life) releaseStep(_ *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error) {
+func (l *processRun) releaseStep(_ *config.Config, step config.LockRelease, host haven.HostID) (func(context.Context) (string, error), error) {
 	return func(ctx context.Context) (string, error) {
 		if err := l.pass(ctx, time.Second); err != nil {
 			return "", err

@@ -45,7 +45,7 @@ func TestLongLife(t *testing.T) {
 	r := sim.Play(t, sim.Scenario{Seed: 1, Config: leisurely, VMs: 3, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		for range *flagDays * samplesPerDay {
 			for range hoursPerSample {
-				h := c.Slave()
+				h := c.Follower()
 				h.PowerOff(false)
 				c.Recovered(10*time.Minute, h.N())
 				h.PowerOn()

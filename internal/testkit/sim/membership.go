@@ -31,7 +31,7 @@ func (c *Cluster) found() {
 		seed = c.initSettings(seed)
 		c.config, err = c.config.WithSettings(seed, 1)
 		c.must(err)
-		c.s.Dogs = c.config.Fencing.Watchdog.Device != ""
+		c.s.Watchdogs = c.config.Fencing.Watchdog.Device != ""
 	}
 	for _, h := range c.hosts[c.s.Founders:] {
 		h.spare.Store(true)
@@ -110,7 +110,7 @@ func (h *Host) install(cache config.Cache) {
 func (h *Host) Scrap() {
 	h.spare.Store(true)
 	h.powerLost("it is no member any more")
-	pass(2 * lingers)
+	pass(2 * lingerTime)
 	h.LoseData()
 	h.loseGuardCopy()
 }

@@ -72,7 +72,7 @@ func growAndShrink(c *sim.Cluster, last int) {
 }
 
 func TestClusterGrowsFromOneHostAndShrinks(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 6, Founders: 1, VMs: 3, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) { growAndShrink(c, 1) }})
+	run(t, sim.Scenario{Seed: 1, Hosts: 6, Founders: 1, VMs: 3, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) { growAndShrink(c, 1) }})
 }
 
 // With more than 16 hypervisors, hosts without a vote read only some heartbeats.
@@ -118,7 +118,7 @@ func removeDead(c *sim.Cluster, h *sim.Host) {
 }
 
 func TestJoinedHostThatHasNotStarted(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Founders: 1, VMs: 2, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Founders: 1, VMs: 2, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		first, boot, calm := c.At(1), c.At(1).Boot(), undisturbed(c)
 		c.Until("the join", time.Minute, func() bool { return c.Enlist(c.At(2)) == nil })
 		for range 45 {
@@ -158,7 +158,7 @@ func TestWitnessJoinsAndLeaves(t *testing.T) {
 }
 
 // Two of three hosts have no ledger and no store that tells of one, while the only voter is away.
-func TestJoinedHostsFoundNoSecondCluster(t *testing.T) {
+func TestJoinedHostsDoNotBootstrap(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 3, Founders: 1, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Join(c.At(2))
 		c.Until("the join", time.Minute, func() bool { return c.Enlist(c.At(3)) == nil })
@@ -179,7 +179,7 @@ func TestJoinedHostsFoundNoSecondCluster(t *testing.T) {
 }
 
 func TestHostThatWasAwayCatchesUp(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 6, Founders: 4, VMs: 2, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 6, Founders: 4, VMs: 2, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		away, boot := c.At(4), c.At(4).Boot()
 		c.Isolate(away, true)
 		c.Join(c.At(5))
@@ -212,7 +212,7 @@ func TestLastHostThatAnAbsentOneKnowsStays(t *testing.T) {
 }
 
 func TestRemovedDeadHostStopsWhenItReturns(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := c.At(2)
 		failOver(c, h, 1)
 		removeDead(c, h)
@@ -230,7 +230,7 @@ func TestRemovedDeadHostStopsWhenItReturns(t *testing.T) {
 }
 
 func TestRemovedHostStopsAlthoughItsNameIsListedAgain(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := c.At(2)
 		failOver(c, h, 1)
 		removeDead(c, h)
@@ -254,7 +254,7 @@ func TestRemovedHostStopsAlthoughItsNameIsListedAgain(t *testing.T) {
 }
 
 func TestRemovalRefusalsAndCancel(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, VMs: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, VMs: 4, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		wantMembers(c)
 		h := c.Master()
 		refused := func(path string, act any, text string) {
@@ -301,7 +301,7 @@ func TestRemovalRefusalsAndCancel(t *testing.T) {
 
 // A VM that is forgotten with its host starts there at boot again. One that moved away does not.
 func TestRemovedHostGetsAutostartBack(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 4, Founders: 4, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h, stays, moves := c.At(4), sim.VMID(1), sim.VMID(2)
 		c.UserStart(h, 1)
 		c.UserStart(h, 2)
@@ -341,7 +341,7 @@ func TestMembershipChangesDuringFaults(t *testing.T) {
 	for _, seed := range all {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: seed, Hosts: 6, Founders: 3 + int(seed%3), VMs: 6, Dogs: seed%2 == 1, PlainHelpers: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: seed, Hosts: 6, Founders: 3 + int(seed%3), VMs: 6, Watchdogs: seed%2 == 1, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				c.After(0, func() { sim.Chaos{For: 3 * time.Minute, Every: 15 * time.Second, Only: faults}.Script(c) })
 				changes.Add(int64(c.Churn(4 * time.Minute)))
 			}})

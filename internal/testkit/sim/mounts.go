@@ -10,7 +10,7 @@ import (
 // mounts arrive. It covers all stores, and the datastores that are no block devices. Begin it before
 // the host has booted: a mount that is in use does not vanish.
 func (c *Cluster) DelayMounts(h *Host, late bool) {
-	c.tell(late, h, "its mount points are empty")
+	c.recordFault(late, h, "its mount points are empty")
 	wasLate := !c.datastores[0].mounted(h)
 	all := slices.Clone(c.stores)
 	for _, d := range c.datastores {

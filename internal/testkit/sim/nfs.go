@@ -89,7 +89,7 @@ func (h *Host) storageAddress() netip.Addr { return netip.AddrFrom4(address(stor
 // storagePort is the storage network as one process reaches it.
 type storagePort struct {
 	s *nfsServer
-	l *life
+	l *processRun
 }
 
 func (p storagePort) dial(ctx context.Context, _ netip.AddrPort) (net.Conn, error) {

@@ -23,7 +23,7 @@ func runOnNFS(t *testing.T, s sim.Scenario, script func(nfsSite)) {
 	s.NFS, s.Leases, s.VMs = true, 90*time.Second, 3-s.Witnesses
 	s.Script = func(c *sim.Cluster) {
 		c.Sleep(10 * time.Second)
-		script(nfsSite{c, c.Slave()})
+		script(nfsSite{c, c.Follower()})
 	}
 	run(t, s)
 }

@@ -34,7 +34,7 @@ func shows(h client.MapHost, state client.HostState, vms client.RunState, paths 
 func TestMapAndDowntimeFollowAFailure(t *testing.T) {
 	const ok, down, none = client.PathOK, client.PathDown, client.PathNone
 	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Stores: 2, Script: func(c *sim.Cluster) {
-		master, victim := c.Master(), c.Slave()
+		master, victim := c.Master(), c.Follower()
 		c.Until("a healthy host on the map", time.Minute, func() bool {
 			h := onMap(c, victim, victim)
 			return len(h.VMs) == 1 && h.Load.MemoryMiB > 0 && shows(h, client.HostUp, client.RunRunning, ok, ok, ok, ok, none)
@@ -97,7 +97,7 @@ func TestOverviewCost(t *testing.T) {
 	}
 	sim.Play(t, sim.Scenario{Seed: 1, Hosts: hosts, VMs: hosts * vmsPerHost, Unsettled: true, Unwatched: true, Script: func(c *sim.Cluster) {
 		c.Sleep(5 * time.Second)
-		for _, path := range []string{client.PathMap, "/v1/hosts/" + string(c.Slave().ID) + "/what-if"} {
+		for _, path := range []string{client.PathMap, "/v1/hosts/" + string(c.Follower().ID) + "/what-if"} {
 			var answer json.RawMessage
 			begun := cost.CPU()
 			if err := c.Ask(c.Master(), path, &answer); err != nil {

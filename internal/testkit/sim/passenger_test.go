@@ -57,7 +57,7 @@ func TestPassengers(t *testing.T) {
 						t.Errorf("Haven starts it on %s", e.Host)
 					}
 				})
-				h := c.Slave()
+				h := c.Follower()
 				makeRider(c, h)
 				handedBack(c, script(c, h))
 			}})

@@ -88,10 +88,10 @@ func (c *Cluster) BreakPath(p PathFault) (repair func()) {
 		}
 	}
 	name := fmt.Sprintf("network %d fails from %s to %s (one way: %t, loss: %.2f)", p.Network, from, to, p.OneWay, p.Loss)
-	c.tell(true, p.From, name)
+	c.recordFault(true, p.From, name)
 	c.setCut(name, &f)
 	return func() {
-		c.tell(false, p.From, name)
+		c.recordFault(false, p.From, name)
 		c.setCut(name, nil)
 	}
 }
@@ -114,7 +114,7 @@ func pathFault(c *Cluster, r *rand.Rand) func() {
 	}
 	cutBMCs := func(on bool) {
 		for _, h := range c.hosts {
-			c.Boards(h, on)
+			c.CutFromBMCs(h, on)
 		}
 	}
 	cutBMCs(true)
@@ -130,7 +130,7 @@ func (c *Cluster) pathChaos(until time.Duration) {
 			return
 		}
 		c.Sleep(pause)
-		c.After(misfortune{least: 300 * time.Millisecond, most: 3 * time.Minute}.length(r), pathFault(c, r))
+		c.After(faultKind{least: 300 * time.Millisecond, most: 3 * time.Minute}.length(r), pathFault(c, r))
 	}
 }
 

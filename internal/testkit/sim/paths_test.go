@@ -71,13 +71,13 @@ func TestLostPathIsOnlyAWarning(t *testing.T) {
 		"management network": func(*sim.Cluster) sim.PathFault { return sim.PathFault{} },
 		"from the master":    func(c *sim.Cluster) sim.PathFault { return sim.PathFault{From: c.Master(), OneWay: true} },
 		"to the master":      func(c *sim.Cluster) sim.PathFault { return sim.PathFault{To: c.Master(), OneWay: true} },
-		"a spare link":       func(c *sim.Cluster) sim.PathFault { return sim.PathFault{Network: 1, From: c.Slave()} },
+		"a spare link":       func(c *sim.Cluster) sim.PathFault { return sim.PathFault{Network: 1, From: c.Follower()} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var sent pathNotices
 			wrap := func(_ *sim.Host, d *agent.Deps) { d.Notifier = &sent }
-			run(t, sim.Scenario{Seed: 1, Hosts: 4, VMs: 4, SparePaths: 1, Dogs: true, PlainHelpers: true, Unsettled: true, Wrap: wrap, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, Hosts: 4, VMs: 4, SparePaths: 1, Watchdogs: true, PlainHelpers: true, Unsettled: true, Wrap: wrap, Script: func(c *sim.Cluster) {
 				c.Sleep(20 * time.Second)
 				f := fault(c)
 				var want []haven.HostID
@@ -127,7 +127,7 @@ func TestHelperAnswersOnSparePath(t *testing.T) {
 	var probes [3]atomic.Pointer[detect.HelperProbe]
 	wrap := func(h *sim.Host, d *agent.Deps) { probes[h.N()-1].Store(&d.Helper) }
 	run(t, sim.Scenario{Seed: 1, VMs: 3, SparePaths: 1, Wrap: wrap, NoBeats: true, Config: fenceWithoutStore, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.BlindDisks(true)
 		c.BreakPath(sim.PathFault{From: h})
 		h.KillAgent()

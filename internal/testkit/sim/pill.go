@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// WritePill writes into a mailbox. What is under way when the store hangs is lost.
+// WritePill writes a poison pill, a request that a host reset itself, into that host's mailbox on the
+// store. A write that times out is lost.
 func (d device) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	f, err := d.enter(ctx, writePillRequests)
 	if err == nil && f == StoreReadOnly {
@@ -31,8 +32,8 @@ func (d device) WritePill(ctx context.Context, raw storagebeat.RawPill) error {
 	return nil
 }
 
-// readPills lists what is in the mailboxes; the caller holds the lock.
-func (s *shelf) readPills(torn bool) (all []storagebeat.RawPill) {
+// readPills returns the contents of all mailboxes. The caller holds the lock.
+func (s *storeData) readPills(torn bool) (all []storagebeat.RawPill) {
 	for host, data := range s.pills {
 		data = slices.Clone(data)
 		if torn {
@@ -43,8 +44,8 @@ func (s *shelf) readPills(torn bool) (all []storagebeat.RawPill) {
 	return all
 }
 
-// resetItself is what a machine does whose agent asks its kernel for it.
-func (h *Host) resetItself(l *life) error {
+// resetItself reboots the machine at the request of its own agent.
+func (h *Host) resetItself(l *processRun) error {
 	if l.dead() || !h.bootIs(l.boot) {
 		return errGone
 	}

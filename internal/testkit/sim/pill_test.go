@@ -47,7 +47,7 @@ func TestPills(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"a host that can only read", sim.Scenario{VMs: 3, Config: obeying, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			readsOnly(c, h, true)
 			resetOnce(c, h)
@@ -71,7 +71,7 @@ func TestPills(t *testing.T) {
 			resetOnce(c, h)
 		}}},
 		{"a host that stood still comes back", sim.Scenario{VMs: 3, Config: obeying, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			h.Freeze(true)
 			c.Sleep(40 * time.Second)
@@ -83,7 +83,7 @@ func TestPills(t *testing.T) {
 			}
 		}}},
 		{"a host that is cut off, and whose beats land", sim.Scenario{VMs: 3, Config: obeying, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Calm(2 * time.Minute)
 			once(c, 1, h.N())

@@ -26,7 +26,7 @@ func TestPlanted(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"a board lies and everything else is blind", []string{"P1", "P2"}, sim.Scenario{VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Store(h, sim.StoreHangs)
 			c.Lie(h, haven.PowerOff)
@@ -48,11 +48,11 @@ func TestPlanted(t *testing.T) {
 			}
 		}}},
 		{"nobody reads who starts after whom", []string{"RULE"}, sim.Scenario{VMs: 6, StartAfter: true, Unsettled: true, Wrap: withoutPolicies, Script: func(c *sim.Cluster) {
-			c.Slave().PowerOff(false)
+			c.Follower().PowerOff(false)
 			c.Sleep(30 * time.Second)
 		}}},
-		{"watchdogs say that they reset, and do not", []string{"P1", "P2"}, sim.Scenario{VMs: 3, Dogs: true, Unsettled: true, Wrap: tameDogs, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+		{"watchdogs say that they reset, and do not", []string{"P1", "P2"}, sim.Scenario{VMs: 3, Watchdogs: true, Unsettled: true, Wrap: inertWatchdogs, Script: func(c *sim.Cluster) {
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			c.Silence(h, true)
 			c.Sleep(time.Minute)
@@ -86,8 +86,8 @@ func (i illiterate) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error
 	return f, err
 }
 
-// tameDogs makes devices keep a timeout of a minute, whatever they are told and say. Nor does Haven reset the host.
-func tameDogs(_ *sim.Host, d *agent.Deps) {
+// inertWatchdogs makes devices keep a timeout of a minute, whatever they are told and say. Nor does Haven reset the host.
+func inertWatchdogs(_ *sim.Host, d *agent.Deps) {
 	if d.Watchdog == nil {
 		return
 	}
@@ -98,21 +98,21 @@ func tameDogs(_ *sim.Host, d *agent.Deps) {
 		if err != nil {
 			return nil, err
 		}
-		return &tameDog{WatchdogDevice: dev}, nil
+		return &inertWatchdog{WatchdogDevice: dev}, nil
 	}
 }
 
-type tameDog struct {
+type inertWatchdog struct {
 	selffence.WatchdogDevice
 	said time.Duration
 }
 
-func (d *tameDog) SetTimeout(t time.Duration) (time.Duration, error) {
+func (d *inertWatchdog) SetTimeout(t time.Duration) (time.Duration, error) {
 	d.said = t
 	return t, nil
 }
 
-func (d *tameDog) Timeout() (time.Duration, error) {
+func (d *inertWatchdog) Timeout() (time.Duration, error) {
 	if d.said > 0 {
 		return d.said, nil
 	}
@@ -157,7 +157,7 @@ func liars() sim.Scenario {
 		},
 		Script: func(c *sim.Cluster) {
 			hang.Store(true)
-			c.Slave().Freeze(true)
+			c.Follower().Freeze(true)
 			c.Sleep(time.Minute)
 		},
 	}

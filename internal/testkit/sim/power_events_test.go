@@ -229,7 +229,7 @@ func TestPowerOnWaitsForTheLockRelease(t *testing.T) {
 		return sim.WithLockRelease(fencingOf("action: reboot")(yaml))
 	}}
 	withDefaults(t, s, func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		c.BreakLockRelease(c.Master(), true)
 		h.Freeze(true)
 		c.Sleep(100 * time.Second)
@@ -244,7 +244,7 @@ func TestPowerOnWaitsForTheLockRelease(t *testing.T) {
 
 func TestHostThatIsUnpluggedAfterAFailedFenceStaysOff(t *testing.T) {
 	onServers(t, 3, sim.Hardware{BMCBoot: 30 * time.Second, Restore: sim.AlwaysOff}, func(d *desk) {
-		d.SlowBoard(d.h, 60*time.Millisecond, 0, time.Second, 1000)
+		d.SlowBMC(d.h, 60*time.Millisecond, 0, time.Second, 1000)
 		d.h.Freeze(true)
 		d.Until("a failed attempt", 2*time.Minute, func() bool {
 			return get[client.Host](d.Cluster, "/v1/hosts/"+string(d.h.ID)).Hold.Reason == haven.HoldFenceBlocked

@@ -90,7 +90,7 @@ func matrixProofs() []condition {
 		{name: "BMC"},
 		{name: "dead BMC", fault: func(_ *sim.Cluster, h *sim.Host) { sim.Kill(h.BMC) }},
 		{name: "outlets", setUp: func(s *sim.Scenario) { s.Supplies = 2 }},
-		{name: "watchdog", setUp: func(s *sim.Scenario) { s.Dogs, s.FastDogs = true, true }},
+		{name: "watchdog", setUp: func(s *sim.Scenario) { s.Watchdogs, s.FastWatchdogs = true, true }},
 		{name: "storage cut", setUp: func(s *sim.Scenario) { s.Cuts = true }},
 		{name: "no device", setUp: func(s *sim.Scenario) { configure(s, replaced("levels: [[bmc]]", "levels: []")) }},
 	}
@@ -139,10 +139,10 @@ func survivorSituations() (all []situation) {
 	add := func(k condition, master bool, restarts haven.Tri) {
 		all = append(all, situation{[]condition{k}, sim.Hang, master, restarts})
 	}
-	add(condition{name: "only the master reaches the BMCs", fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.Boards(h, true) })}, true, haven.No)
-	add(condition{name: "a voter's Raft disk hangs", fault: func(c *sim.Cluster, _ *sim.Host) { c.Slave().HangDisk(true) }}, true, haven.No)
+	add(condition{name: "only the master reaches the BMCs", fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.CutFromBMCs(h, true) })}, true, haven.No)
+	add(condition{name: "a voter's Raft disk hangs", fault: func(c *sim.Cluster, _ *sim.Host) { c.Follower().HangDisk(true) }}, true, haven.No)
 	add(condition{name: "one survivor cannot send to the other", fault: func(c *sim.Cluster, _ *sim.Host) {
-		c.CutOneWay(c.Slave(), otherThan(c, c.Slave()), true)
+		c.CutOneWay(c.Follower(), otherThan(c, c.Follower()), true)
 	}}, true, haven.No)
 	add(condition{name: "the third host is stuck in its shutdown", fault: func(c *sim.Cluster, victim *sim.Host) {
 		for _, h := range c.Hosts() {
@@ -176,7 +176,7 @@ func survivorSituations() (all []situation) {
 		}
 	}
 	onlyWatchdog := func(s *sim.Scenario) {
-		s.Dogs, s.FastDogs = true, true
+		s.Watchdogs, s.FastWatchdogs = true, true
 		configure(s, replaced("levels: [[bmc]]", "levels: []"))
 	}
 	differentStore := func(c *sim.Cluster, h *sim.Host) { c.Store(h, sim.StoreSecond) }
@@ -242,7 +242,7 @@ func (s situation) scenario() sim.Scenario {
 }
 
 func (s situation) play(c *sim.Cluster) {
-	tr := trial{c, c.Slave(), s.how}
+	tr := trial{c, c.Follower(), s.how}
 	if s.master {
 		tr.victim = c.Master()
 	}

@@ -50,8 +50,8 @@ func randomSite(seed uint64, r *rand.Rand, pair bool) (s sim.Scenario, traits []
 	s.Rules, s.StartAfter, s.Cuts = oneIn(3, "rules"), oneIn(6, "start order"), oneIn(4, "storage cut")
 	if s.NoBeats = oneIn(8, "no store"); s.NoBeats {
 		setting(3, "fence without store", fenceWithoutStore)
-	} else if s.Dogs = oneIn(3, "watchdog"); s.Dogs {
-		s.FastDogs = oneIn(2, "fast")
+	} else if s.Watchdogs = oneIn(3, "watchdog"); s.Watchdogs {
+		s.FastWatchdogs = oneIn(2, "fast")
 	}
 	if oneIn(5, "outlets") {
 		s.Supplies = 2

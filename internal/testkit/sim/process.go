@@ -11,37 +11,35 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// process is a running program.
+// process is a simulated agent or helper process.
 type process struct {
-	beats  *helper.Beats // of a helper
-	life   *life
-	net    *simnet.Process
-	config *config.Live
-	agent  *agent.Agent // nil: a helper
-	stop   context.CancelFunc
-	ended  chan struct{}
-	once   sync.Once
+	beats      *helper.Beats // nil for an agent
+	processRun *processRun
+	net        *simnet.Process
+	config     *config.Live
+	agent      *agent.Agent // nil for a helper
+	stop       context.CancelFunc
+	ended      chan struct{}
+	once       sync.Once
 }
 
-// lingers is how long the goroutines of a killed process run on.
-const lingers = 200 * time.Millisecond
+// lingerTime is how long the goroutines of a killed process keep running.
+const lingerTime = 200 * time.Millisecond
 
-// kill takes everything away from a process at once. Its goroutines end a
-// little later, without effect.
+// kill immediately cuts a process off from the simulated world. Its goroutines end after lingerTime.
 func (p *process) kill() {
 	if p == nil {
 		return
 	}
 	p.once.Do(func() {
-		close(p.life.gone)
+		close(p.processRun.gone)
 		p.net.Kill()
-		p.life.h.dog.left(p.life)
+		p.processRun.h.watchdog.left(p.processRun)
 		if p.agent != nil {
-			p.life.h.raft.Crash()
+			p.processRun.h.raft.Crash()
 		}
-		// What is left runs on for a moment, as it must not matter. Raft needs it
-		// to answer whom it would leave waiting for ever when it is shut down while
-		// its disk hangs.
-		p.life.h.c.wg.Go(func() { pass(lingers); p.stop() })
+		// The goroutines can no longer affect anything. Raft needs the delay to answer callers that would
+		// otherwise block forever if it were shut down while its disk hangs.
+		p.processRun.h.c.wg.Go(func() { pass(lingerTime); p.stop() })
 	})
 }

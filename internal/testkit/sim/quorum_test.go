@@ -218,7 +218,7 @@ func TestTwoMastersAreReported(t *testing.T) {
 // A host that misses the restore of a backup has an older generation of the same log.
 func TestRestoreSetsNothingAside(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		h.KillAgent()
 		if err := c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: backupOf(c, c.Master(), false)}); err != nil {
 			c.Broken("restore: %v", err)
@@ -295,7 +295,7 @@ func TestMasterEndsOnFullDisk(t *testing.T) {
 		disks[i].freeMiB.Store(50000)
 	}
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) { disks[h.N()-1].wrap(h, d) }, Script: func(c *sim.Cluster) {
-		m, other := c.Master(), c.Slave()
+		m, other := c.Master(), c.Follower()
 		disks[m.N()-1].freeMiB.Store(10)
 		c.Sleep(15 * time.Second)
 		m.KillAgent()

@@ -15,13 +15,13 @@ import (
 
 // Chaos is a script of faults drawn from the seed.
 type Chaos struct {
-	// For is how long faults begin. Each ends by itself; what is left is healed
-	// at the end of the scenario.
+	// For is the period during which new faults begin. Each fault ends by itself, or is healed at the end of
+	// the scenario.
 	For time.Duration
 	// Every is the mean time between two faults.
 	Every time.Duration
-	// Without are faults that are left out, by the numbers that the transcript gives them.
-	// The others stay as they are.
+	// Without lists the faults to skip, by their numbers in the transcript. Skipping a fault does not change
+	// the random choices of the others.
 	Without map[int]bool
 	// Only, if set, names the kinds of faults that are drawn.
 	Only []string
@@ -29,19 +29,19 @@ type Chaos struct {
 	AtLeast time.Duration
 }
 
-// misfortune is one kind of fault.
-type misfortune struct {
+// faultKind is a kind of fault or user action that Chaos can draw.
+type faultKind struct {
 	name   string
 	weight int
-	// begin breaks something and returns how to mend it.
-	begin func(c *Cluster, r *rand.Rand) (mend func())
-	// least and most bound its length.
+	// begin injects the fault. It returns a function that ends it, or nil if there is nothing to undo.
+	begin func(c *Cluster, r *rand.Rand) (undo func())
+	// least and most bound the fault's duration.
 	least, most time.Duration
 }
 
-func misfortunes() []misfortune {
+func faultKinds() []faultKind {
 	const s, m = time.Second, time.Minute
-	return slices.Concat([]misfortune{
+	return slices.Concat([]faultKind{
 		{"power", 6, powerFault(false), 10 * s, 3 * m},
 		{"mains", 3, powerFault(true), 20 * s, 3 * m},
 		{"freeze", 5, freezeFault, 500 * time.Millisecond, 60 * s},
@@ -54,33 +54,33 @@ func misfortunes() []misfortune {
 		{"loss", 3, lossFault, 5 * s, 2 * m},
 		{"store of one", 5, storeFault, 2 * s, 2 * m},
 		{"store of all", 2, allStoresFault, 2 * s, 1 * m},
-		{"board", 6, boardFault, 10 * s, 3 * m},
-		{"boards cut", 2, boardsFault, 5 * s, 1 * m},
+		{"board", 6, bmcFault, 10 * s, 3 * m},
+		{"boards cut", 2, bmcNetworkFault, 5 * s, 1 * m},
 		{dataLost, 2, dataFault, 2 * s, 20 * s},
 		{"raft disk", 3, diskFault, s, 30 * s},
 		{"libvirt hangs", 4, libvirtFault, 2 * s, 2 * m},
 		{"starts refused", 2, refuseFault, 5 * s, 1 * m},
-		{"user", 6, userDeed, s, s},
-		{"migration", 4, migrationDeed, s, s},
-		{"new VM", 2, newVMDeed, s, s},
-		{"VM undefined", 2, undefineDeed, s, s},
-		{"maintenance", 3, maintenanceDeed, 10 * s, 2 * m},
-		{"VM moved", 5, moveDeed, s, s},
+		{"user", 6, userAction, s, s},
+		{"migration", 4, migrationAction, s, s},
+		{"new VM", 2, newVMAction, s, s},
+		{"VM undefined", 2, undefineAction, s, s},
+		{"maintenance", 3, maintenanceAction, 10 * s, 2 * m},
+		{"VM moved", 5, moveAction, s, s},
 		{"dies while a VM moves", 3, moveFault, 20 * s, 2 * m},
 		{"short of memory", 3, memoryFault, 10 * s, 3 * m},
 		{"hangs at a start", 3, hungStartFault, 5 * s, 3 * m},
-		{"shut down", 4, shutdownDeed, 20 * s, 4 * m},
-		{"autostart", 3, autostartDeed, s, s},
+		{"shut down", 4, shutdownAction, 20 * s, 4 * m},
+		{"autostart", 3, autostartAction, s, s},
 		{"I/O error", 4, pauseFault, 5 * s, 2 * m},
 		{"guest hangs", 3, guestFault, 10 * s, 4 * m},
 		{"all power", 1, blackoutFault, 5 * s, 1 * m},
 		{"kill at a step", 5, stepFault, 5 * s, 40 * s},
-	}, chores(), mishaps())
+	}, routineFaults(), rareFaults())
 }
 
-// Script turns the chaos into a script.
+// Script injects random faults into the cluster for the period x.For.
 func (x Chaos) Script(c *Cluster) {
-	all := slices.DeleteFunc(misfortunes(), func(f misfortune) bool { return x.Only != nil && !slices.Contains(x.Only, f.name) })
+	all := slices.DeleteFunc(faultKinds(), func(f faultKind) bool { return x.Only != nil && !slices.Contains(x.Only, f.name) })
 	total := 0
 	for _, f := range all {
 		total += f.weight
@@ -100,7 +100,7 @@ func (x Chaos) Script(c *Cluster) {
 	}
 	for end := c.Now() + x.For; c.Now() < end; {
 		c.faults++
-		r := rand.New(rand.NewPCG(c.s.Seed, uint64(c.faults))) // one for each, so that it can be left out
+		r := rand.New(rand.NewPCG(c.s.Seed, uint64(c.faults))) // Each fault has its own generator, so that it can be skipped.
 		c.Sleep(time.Duration(r.ExpFloat64() * float64(x.Every)))
 		n := r.IntN(total)
 		for _, f := range all {
@@ -111,9 +111,9 @@ func (x Chaos) Script(c *Cluster) {
 				break
 			}
 			c.trace.add(Event{At: c.Now(), What: Fault, Text: fmt.Sprintf("number %d: %s", c.faults, f.name)})
-			mend := f.begin(c, r)
-			if mend != nil {
-				c.After(max(f.length(r), min(x.AtLeast, f.most)), mend)
+			undo := f.begin(c, r)
+			if undo != nil {
+				c.After(max(f.length(r), min(x.AtLeast, f.most)), undo)
 			}
 			break
 		}
@@ -121,33 +121,33 @@ func (x Chaos) Script(c *Cluster) {
 	}
 }
 
-// length draws how long a fault lasts. Short ones are as likely as long ones.
-func (f misfortune) length(r *rand.Rand) time.Duration {
+// length draws the duration of a fault from a log-uniform distribution.
+func (f faultKind) length(r *rand.Rand) time.Duration {
 	return time.Duration(float64(f.least) * math.Pow(float64(f.most)/float64(f.least), r.Float64()))
 }
 
-// Faults names all kinds of faults that chaos is made of.
+// Faults returns the names of all kinds of fault that Chaos can draw.
 func Faults() (names []string) {
-	for _, f := range misfortunes() {
+	for _, f := range faultKinds() {
 		names = append(names, f.name)
 	}
 	return names
 }
 
-// Together is a script in which faults of these kinds begin, each within seconds of the one
-// before. What is left of them after a minute is healed.
+// Together returns a script that injects the named faults, each within five seconds of the previous one,
+// and then waits for a minute.
 func Together(names ...string) func(*Cluster) {
 	return func(c *Cluster) {
 		if slices.Contains(names, dataLost) {
 			c.Sleep(dataLostAfter)
 		}
-		all := misfortunes()
+		all := faultKinds()
 		for i, name := range names {
 			r := rand.New(rand.NewPCG(c.s.Seed, uint64(i)))
-			f := all[slices.IndexFunc(all, func(f misfortune) bool { return f.name == name })]
+			f := all[slices.IndexFunc(all, func(f faultKind) bool { return f.name == name })]
 			c.trace.add(Event{At: c.Now(), What: Fault, Text: "kind: " + name})
-			if mend := f.begin(c, r); mend != nil {
-				c.After(f.length(r), mend)
+			if undo := f.begin(c, r); undo != nil {
+				c.After(f.length(r), undo)
 			}
 			c.Sleep(time.Duration(r.Int64N(int64(5 * time.Second))))
 		}
@@ -155,15 +155,15 @@ func Together(names ...string) func(*Cluster) {
 	}
 }
 
-// repair is what an operator does in time: machines that a fence switched off,
-// and that no fault keeps off, get their power back.
+// repair simulates an operator who powers on the hosts that have been off for over 30 seconds, except
+// those that a fault keeps off.
 func (c *Cluster) repair() {
 	for _, h := range c.hosts {
 		h.mu.Lock()
 		off := h.boot == "" && !h.chassis.inPOST && !h.keptOff && !h.spare.Load() && time.Since(h.offAt) > 30*time.Second
 		h.mu.Unlock()
 		if off {
-			c.tell(false, h, "gets its power back from an operator")
+			c.recordFault(false, h, "gets its power back from an operator")
 			h.PowerOn()
 		}
 	}
@@ -203,9 +203,9 @@ func freezeFault(c *Cluster, r *rand.Rand) func() {
 	if h.Boot() == "" || h.frozen() {
 		return nil
 	}
-	c.tell(true, h, "is frozen")
+	c.recordFault(true, h, "is frozen")
 	h.Freeze(true)
-	return func() { c.tell(false, h, "thaws"); h.Freeze(false) }
+	return func() { c.recordFault(false, h, "thaws"); h.Freeze(false) }
 }
 
 func agentFault(c *Cluster, r *rand.Rand) func() {
@@ -275,29 +275,30 @@ func allStoresFault(c *Cluster, r *rand.Rand) func() {
 	return func() { c.AllStores("") }
 }
 
-// boardFault breaks a BMC, or as often an outlet where there are some. One that lies off is lieFault.
-func boardFault(c *Cluster, r *rand.Rand) func() {
+// bmcFault makes a BMC dead, slow or always report "on". If the hosts have outlets, it breaks an outlet
+// instead half of the time. For a BMC that falsely reports "off", see lieFault.
+func bmcFault(c *Cluster, r *rand.Rand) func() {
 	if c.s.Supplies > 0 && r.IntN(2) == 0 {
 		return outletFault(c, r)
 	}
 	h := c.anyHypervisor(r)
 	switch r.IntN(4) {
 	case 0:
-		c.tell(true, h, "its BMC is dead")
+		c.recordFault(true, h, "its BMC is dead")
 		h.BMC.change(func(b *BMC) { b.dead = true })
 	case 1:
 		c.Lie(h, haven.PowerOn)
 	default:
-		c.SlowBoard(h, time.Duration(r.IntN(3000))*time.Millisecond, time.Duration(r.IntN(10))*time.Second,
+		c.SlowBMC(h, time.Duration(r.IntN(3000))*time.Millisecond, time.Duration(r.IntN(10))*time.Second,
 			time.Duration(r.IntN(5000))*time.Millisecond, r.IntN(3))
 	}
-	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
+	return func() { c.recordFault(false, h, "its BMC works"); h.BMC.repair() }
 }
 
-func boardsFault(c *Cluster, r *rand.Rand) func() {
+func bmcNetworkFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHost(r)
-	c.Boards(h, true)
-	return func() { c.Boards(h, false) }
+	c.CutFromBMCs(h, true)
+	return func() { c.CutFromBMCs(h, false) }
 }
 
 // dataLost is the kind that happens only when all agents have run for dataLostAfter.
@@ -307,28 +308,28 @@ const (
 )
 
 func dataFault(c *Cluster, r *rand.Rand) func() {
-	// A voter's disk that is lost while others are down, or have not got back
-	// their vote, is more than Raft can stand.
+	// Raft does not tolerate the loss of a voter's disk while other voters are down or have not yet regained
+	// their vote.
 	h := c.anyHost(r)
-	if c.Now()-c.lostAt < 2*time.Minute && c.lostAt > 0 || !c.wellFor(dataLostAfter) {
+	if c.Now()-c.lostAt < 2*time.Minute && c.lostAt > 0 || !c.healthyFor(dataLostAfter) {
 		return nil
 	}
 	c.lostAt = c.Now()
 	h.KillAgent()
-	c.tell(true, h, "loses its data directory")
+	c.recordFault(true, h, "loses its data directory")
 	h.LoseData()
 	return h.StartAgent
 }
 
-// wellFor says whether every agent has run for at least so long, and neither a VM
-// manager hangs or is down nor a network fault is about.
-func (c *Cluster) wellFor(d time.Duration) bool {
+// healthyFor reports whether there is a master, every agent has run for at least d, no host is frozen,
+// libvirt works everywhere and no network fault is active.
+func (c *Cluster) healthyFor(d time.Duration) bool {
 	c.mu.Lock()
 	cuts := len(c.cuts)
 	c.mu.Unlock()
 	for _, h := range c.hosts {
 		h.mu.Lock()
-		well := h.agent != nil && !h.libHung && time.Since(h.agent.life.began) >= d
+		well := h.agent != nil && !h.libHung && time.Since(h.agent.processRun.began) >= d
 		h.mu.Unlock()
 		if !well || h.frozen() || h.libvirtDown() {
 			return false
@@ -339,34 +340,33 @@ func (c *Cluster) wellFor(d time.Duration) bool {
 
 func diskFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHost(r)
-	c.tell(true, h, "its Raft disk hangs")
+	c.recordFault(true, h, "its Raft disk hangs")
 	h.HangDisk(true)
-	return func() { c.tell(false, h, "its Raft disk goes on"); h.HangDisk(false) }
+	return func() { c.recordFault(false, h, "its Raft disk goes on"); h.HangDisk(false) }
 }
 
 func libvirtFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	c.tell(true, h, "its VM manager hangs")
+	c.recordFault(true, h, "its VM manager hangs")
 	h.HangLibvirt(true)
-	return func() { c.tell(false, h, "its VM manager goes on"); h.HangLibvirt(false) }
+	return func() { c.recordFault(false, h, "its VM manager goes on"); h.HangLibvirt(false) }
 }
 
 var errRefused = errors.New("unsupported machine type")
 
 func refuseFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	c.tell(true, h, "refuses to start VMs")
+	c.recordFault(true, h, "refuses to start VMs")
 	h.Machine.Refuse(errRefused)
-	return func() { c.tell(false, h, "starts VMs again"); h.Machine.Refuse(nil) }
+	return func() { c.recordFault(false, h, "starts VMs again"); h.Machine.Refuse(nil) }
 }
 
-// userDeed is what people do to their VMs: stop one, start one again where it
-// was, or make one crash.
-func userDeed(c *Cluster, r *rand.Rand) func() {
+// userAction either crashes a VM, or stops it and later starts it again on the same host.
+func userAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
 	if h == nil || h.frozen() {
-		return nil // Nobody starts by hand what is not where it was left.
+		return nil // The VM is not on exactly one responsive host.
 	}
 	crash := r.IntN(2) == 0
 	c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("ends vm%d, crash=%t", n, crash)})
@@ -380,19 +380,18 @@ func userDeed(c *Cluster, r *rand.Rand) func() {
 	return func() { c.startAgain(h, boot, n) }
 }
 
-// endsOn tells the checker of an end of a VM that no agent is there to see.
+// endsOn relaxes the checks when VM n is about to stop in a way that Haven cannot fully observe.
 func (c *Cluster) endsOn(h *Host, n int) {
 	if !h.Up() {
 		c.check.unseen(VMID(n))
 	}
-	if h.Machine.Transient(VMID(n)) { // Nothing is left of it that tells a crash from its user's wish.
+	if h.Machine.Transient(VMID(n)) { // A transient VM leaves no state that distinguishes a crash from a shutdown.
 		c.vms.leaves(n)
 	}
 }
 
-// startAgain is a user who starts a VM again where it was stopped, if the ledger
-// agrees that it belongs there: nobody would start it by hand in the middle of a
-// recovery.
+// startAgain simulates a user who restarts a VM on the host where it was stopped. The ledger must still
+// have it there, because a user would not start a VM in the middle of its recovery.
 func (c *Cluster) startAgain(h *Host, boot haven.BootID, n int) {
 	if c.mayStartAgain(h, boot, n) {
 		c.UserStart(h, n)
@@ -400,11 +399,11 @@ func (c *Cluster) startAgain(h *Host, boot haven.BootID, n int) {
 }
 
 func (c *Cluster) mayStartAgain(h *Host, boot haven.BootID, n int) bool {
-	return h.bootIs(boot) && !h.frozen() && !h.libvirtDown() && len(c.World.RunsOn(VMID(n))) == 0 && c.restsAt(h, boot, n)
+	return h.bootIs(boot) && !h.frozen() && !h.libvirtDown() && len(c.World.RunsOn(VMID(n))) == 0 && c.isStoppedOn(h, boot, n)
 }
 
-// restsAt says whether a VM, for the ledger, is stopped and belongs to a host.
-func (c *Cluster) restsAt(h *Host, boot haven.BootID, n int) bool {
+// isStoppedOn reports whether the ledger has VM n as stopped and owned by the given boot of h.
+func (c *Cluster) isStoppedOn(h *Host, boot haven.BootID, n int) bool {
 	rests := false
 	c.Ledger(func(s *ledger.State) {
 		vm := s.VMs[VMID(n)]
@@ -413,9 +412,8 @@ func (c *Cluster) restsAt(h *Host, boot haven.BootID, n int) bool {
 	return rests
 }
 
-// migrationDeed is a user who migrates a VM by hand, now and then to a machine that is not
-// of the cluster.
-func migrationDeed(c *Cluster, r *rand.Rand) func() {
+// migrationAction simulates a manual migration, sometimes to a machine outside the cluster.
+func migrationAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	from, to := c.home(n), c.anyHypervisor(r)
 	if from == nil || from == to {
@@ -424,7 +422,7 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 	transfer := time.Duration(500+r.IntN(8000)) * time.Millisecond
 	handover := time.Duration(r.IntN(1500)) * time.Millisecond
 	target, name := to.Machine, to.ID
-	if r.IntN(4) == 0 && c.canTell(from) {
+	if r.IntN(4) == 0 && c.canReportDeparture(from) {
 		target, name = c.outside, outside
 		target.PowerOn()
 		c.vms.leaves(n)
@@ -437,17 +435,17 @@ func migrationDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// canTell says whether a host has a way to tell that a VM leaves the cluster. Without one nothing
-// is promised: see docs/reference/limits.md.
-func (c *Cluster) canTell(h *Host) bool {
+// canReportDeparture reports whether h can announce, over the network or a store, that a VM leaves the
+// cluster. If it cannot, Haven guarantees nothing: see docs/reference/limits.md.
+func (c *Cluster) canReportDeparture(h *Host) bool {
 	c.mu.Lock()
 	cuts := len(c.cuts)
 	c.mu.Unlock()
 	return h.Up() && cuts == 0 && c.Master() != nil || (h.Up() || h.helperUp()) && c.check.storeWorks(h.ID)
 }
 
-// stepFault kills the master, or somebody else's agent, right after the next
-// thing that matters.
+// stepFault waits for a randomly chosen step, such as a commit or a power-off command, and kills the agent
+// that performs it.
 func stepFault(c *Cluster, r *rand.Rand) func() {
 	kinds := []What{Commit, Commit, OrderSaved, StartCall, BMCOff, Call}
 	kind, skip := kinds[r.IntN(len(kinds))], r.IntN(6)

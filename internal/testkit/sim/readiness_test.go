@@ -96,12 +96,12 @@ func TestReadinessIsKept(t *testing.T) {
 	}{
 		{name: "hang"},
 		{name: "power loss", powerLoss: true, want: client.CausePowerLoss},
-		{name: "power loss with a watchdog", scenario: sim.Scenario{Dogs: true}, powerLoss: true},
+		{name: "power loss with a watchdog", scenario: sim.Scenario{Watchdogs: true}, powerLoss: true},
 		{name: "hang with a dead BMC", fault: deadBMC, want: client.CauseFenceDevice},
-		{name: "hang with a dead BMC and a watchdog", scenario: sim.Scenario{Dogs: true}, fault: deadBMC},
+		{name: "hang with a dead BMC and a watchdog", scenario: sim.Scenario{Watchdogs: true}, fault: deadBMC},
 		{name: "power loss with outlets", scenario: sim.Scenario{Supplies: 2}, powerLoss: true},
 		{name: "hang with action none", scenario: sim.Scenario{Config: actionNone}, want: client.CauseFencingOff},
-		{name: "hang with action none and a watchdog", scenario: sim.Scenario{Config: actionNone, Dogs: true}},
+		{name: "hang with action none and a watchdog", scenario: sim.Scenario{Config: actionNone, Watchdogs: true}},
 		{name: "hang without room", want: client.CauseNoCapacity, fault: func(c *sim.Cluster, _ *sim.Host) {
 			for _, h := range c.Hosts() {
 				h.Machine.Memory(1024)
@@ -122,7 +122,7 @@ func TestReadinessIsKept(t *testing.T) {
 			s := tt.scenario
 			s.Seed, s.VMs, s.Unsettled = 1, cmp.Or(s.Hosts, 3), true
 			s.Script = func(c *sim.Cluster) {
-				victim := c.Slave()
+				victim := c.Follower()
 				if tt.want == client.CauseQuorum {
 					victim = c.Master()
 				}
@@ -160,7 +160,7 @@ func TestReadinessWithDifferentConfigurations(t *testing.T) {
 	var changed atomic.Bool
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: withConfig(&changed, func(c *config.Config) { c.Fencing.Limit.Count++ }), Script: func(c *sim.Cluster) {
 		untilHealthy(c)
-		h := c.Slave()
+		h := c.Follower()
 		changed.Store(true)
 		restartAgent(c, h)
 		if r := untilBlocked(c, client.CauseConfigDiffers); !strings.Contains(r.Summary, string(h.ID)+": the configuration differs") {
@@ -219,7 +219,7 @@ func TestReadinessWithExpiredCertificates(t *testing.T) {
 func TestReadinessWithPowerDownsUsedUp(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Config: replaced("action: off", "action: reboot\n  limit: {count: 1, window: 1h}"), Script: func(c *sim.Cluster) {
 		untilHealthy(c)
-		c.Slave().Freeze(true)
+		c.Follower().Freeze(true)
 		untilBlocked(c, client.CausePowerDownLimit)
 	}})
 }

@@ -137,7 +137,7 @@ func TestRecordOfBlackout(t *testing.T) {
 					wantDowntime(c, n, failed, !stamps)
 				}
 				var in client.Incident
-				err := c.Ask(c.Slave(), "/v1/incidents/"+string(wantExplained(c, 1, "The whole cluster").Incident), &in)
+				err := c.Ask(c.Follower(), "/v1/incidents/"+string(wantExplained(c, 1, "The whole cluster").Incident), &in)
 				if err != nil || len(in.Hosts) != 3 || len(in.VMs) != 3 || in.Step != haven.StepClosed || in.SuspectedAt.IsZero() == stamps {
 					c.Broken("incident: %+v, %v", in, err)
 				}
@@ -195,7 +195,7 @@ func TestRecordOfFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var mail mailbox
 			run(t, sim.Scenario{Seed: 1, Hosts: tt.hosts, VMs: tt.hosts, Wrap: mail.wrap, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
-				h, failed := c.Slave(), time.Now()
+				h, failed := c.Follower(), time.Now()
 				tt.fail(c, h, &mail)
 				c.Recovered(4*time.Minute, h.N())
 				c.Sleep(15 * time.Second)
@@ -241,7 +241,7 @@ func TestRecordOfLostQuorum(t *testing.T) {
 	}
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: wrap, Unsettled: true, Script: func(c *sim.Cluster) {
 		c.Sleep(6 * time.Second)
-		master, first, failed := c.Master(), c.Slave(), time.Now()
+		master, first, failed := c.Master(), c.Follower(), time.Now()
 		second := c.At(6 - master.N() - first.N())
 		first.PowerOff(false)
 		loseQuorum.Store(new(func() { c.After(0, func() { second.PowerOff(false) }) }))
@@ -276,7 +276,7 @@ func TestBMCOfAnotherMachine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, sim.Scenario{Seed: 1, VMs: 3, NoUUIDs: noUUIDs, Unsettled: true, Script: func(c *sim.Cluster) {
 				c.Adopt()
-				h := c.Slave()
+				h := c.Follower()
 				trust := func() (p ledger.PowerTrust) {
 					c.Ledger(func(s *ledger.State) { p = s.Hosts[h.ID].Power })
 					return p

@@ -102,7 +102,7 @@ func TestImpossibleRequestsAreRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) { script(c, c.Slave()) }})
+			run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) { script(c, c.Follower()) }})
 		})
 	}
 }

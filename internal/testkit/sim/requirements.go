@@ -26,20 +26,20 @@ func (c *Cluster) withRequirements(xml []byte, n int) []byte {
 
 // RemoveBridge takes the guests' bridge from a host, or gives it back.
 func (c *Cluster) RemoveBridge(h *Host, on bool) {
-	c.tell(on, h, "lacks the bridge "+guestBridge)
+	c.recordFault(on, h, "lacks the bridge "+guestBridge)
 	offers := haven.HostOffers{Networks: []string{"bridge:" + guestBridge}}
 	if on {
 		offers.Networks = []string{"bridge:other"}
-		c.lasting(func() { c.RemoveBridge(h, false) })
+		c.undoOnce(func() { c.RemoveBridge(h, false) })
 	}
 	h.Machine.Offer(offers)
 }
 
 // RemoveFilter takes the guests' network filter from a host, or gives it back.
 func (c *Cluster) RemoveFilter(h *Host, on bool) {
-	c.tell(on, h, "lacks the network filter "+guestFilter)
+	c.recordFault(on, h, "lacks the network filter "+guestFilter)
 	h.Machine.LackFilters(on)
 	if on {
-		c.lasting(func() { c.RemoveFilter(h, false) })
+		c.undoOnce(func() { c.RemoveFilter(h, false) })
 	}
 }

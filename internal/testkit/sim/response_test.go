@@ -30,14 +30,14 @@ func TestResponses(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"isolation, leave", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Calm(3 * time.Minute) // P4: nothing is ever stopped
 			verdict(c, h, time.Second, haven.VerdictIsolated, haven.VerdictPartitioned)
 			once(c, 1, h.N())
 		}}},
 		{"isolation, power-off", sim.Scenario{VMs: 3, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Recovered(90*time.Second, h.N())
 			commands(c, 0)
@@ -51,13 +51,13 @@ func TestResponses(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"isolation, shutdown", sim.Scenario{VMs: 3, Config: configured("{isolation: {action: shutdown, delay: 20s, shutdown_timeout: 30s}}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Recovered(90*time.Second, h.N())
 			once(c, 2, h.N())
 		}}},
 		{"isolation, shutdown of deaf guests", sim.Scenario{VMs: 3, Config: configured("{isolation: {action: shutdown, delay: 20s, shutdown_timeout: 30s}}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Machine.Deaf(true)
 			c.Isolate(h, true)
 			c.Recovered(2*time.Minute, h.N())
@@ -77,7 +77,7 @@ func TestResponses(t *testing.T) {
 			operate(c, "/v1/arm")
 		}}},
 		{"isolation of a host in maintenance", sim.Scenario{VMs: 3, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			operate(c, "/v1/hosts/"+string(h.ID)+"/maintenance")
 			c.Sleep(3 * time.Second)
 			c.Isolate(h, true)
@@ -87,7 +87,7 @@ func TestResponses(t *testing.T) {
 			once(c, 1, h.N())
 		}}},
 		{"isolation that ends before the delay", sim.Scenario{VMs: 3, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Calm(18 * time.Second)
 			c.Isolate(h, false)
@@ -102,7 +102,7 @@ func TestResponses(t *testing.T) {
 			once(c, 1, 1, 2, 3)
 		}}},
 		{"isolation, and the storage is gone: nobody could be told", sim.Scenario{VMs: 3, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Store(h, sim.StoreHangs)
 			c.Sleep(5 * time.Second)
 			c.Isolate(h, true)
@@ -110,7 +110,7 @@ func TestResponses(t *testing.T) {
 			once(c, 1, h.N())
 		}, Unsettled: true}},
 		{"isolation, a VM whose process is stuck", sim.Scenario{VMs: 3, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Machine.Stuck(true)
 			c.Isolate(h, true)
 			c.Sleep(2 * time.Minute)
@@ -120,7 +120,7 @@ func TestResponses(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"isolation, and the store of the disks hangs: a write may be under way", sim.Scenario{VMs: 3, Stores: 2, Config: configured(powerOff), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.FirstStore(h, sim.StoreHangs)
 			c.Sleep(2 * time.Minute)
@@ -130,20 +130,20 @@ func TestResponses(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"storage of one fails, report", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Store(h, sim.StoreFails)
 			c.Calm(3 * time.Minute)
 			once(c, 1, h.N())
 		}}},
 		{"storage of one fails, restart elsewhere", sim.Scenario{VMs: 3, Config: configured("{storage_lost: {action: restart-elsewhere, delay: 30s}}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Store(h, sim.StoreFails)
 			c.Recovered(2*time.Minute, h.N())
 			commands(c, 0)
 			once(c, 2, h.N())
 		}}},
 		{"storage of one hangs, restart elsewhere: a write may be under way", sim.Scenario{VMs: 3, Config: configured("{storage_lost: {action: restart-elsewhere, delay: 30s}}"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Store(h, sim.StoreHangs)
 			c.Sleep(2 * time.Minute)
 			once(c, 1, h.N()) // P1
@@ -167,7 +167,7 @@ func TestResponses(t *testing.T) {
 			once(c, 1, 1, 2, 3)
 		}}},
 		{"maintenance: powered off on purpose", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			operate(c, "/v1/hosts/"+string(h.ID)+"/maintenance")
 			h.PowerOff(false)
 			c.Sleep(2 * time.Minute)
@@ -178,7 +178,7 @@ func TestResponses(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"disarmed in the middle of a recovery", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Until("a power-off", time.Minute, func() bool { return c.Count(sim.BMCOff) > 0 })
 			operate(c, "/v1/disarm")

@@ -131,7 +131,7 @@ func (o overheard) WithAttrs(attrs []slog.Attr) slog.Handler {
 func TestRestoreOverUnansweredStart(t *testing.T) {
 	race.Skip(t)
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		h.Machine.Refuse(errors.New("not now"))
 		c.Once(sim.Is(sim.StartCall), func(sim.Event) { h.KillAgent() })
 		h.Machine.UserStop(sim.VMID(h.N()), true)

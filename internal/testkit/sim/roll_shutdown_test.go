@@ -70,7 +70,7 @@ func TestClusterShutdown(t *testing.T) {
 		script func(*desk)
 	}{
 		"order": {nil, shutdownInOrder},
-		"watchdogs and non-voters": {func(s *sim.Scenario) { s.Hosts, s.Dogs, s.FastDogs = 6, true, true }, func(d *desk) {
+		"watchdogs and non-voters": {func(s *sim.Scenario) { s.Hosts, s.Watchdogs, s.FastWatchdogs = 6, true, true }, func(d *desk) {
 			d.expect("haven cluster shutdown", 0)
 			d.Until("disarmed watchdogs", 10*time.Second, func() (disarmed bool) {
 				d.Ledger(func(s *ledger.State) {

@@ -18,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// routing says whether a host reaches an address through the router VM.
+// routing reports whether a host reaches an address through the router VM.
 type routing func(from *sim.Host, to netip.Addr) bool
 
 const routerMAC, nasAddress = "52:54:00:ab:cd:ef", "10.9.0.5"
@@ -90,7 +90,7 @@ func TestReadinessNamesARouterVM(t *testing.T) {
 }
 
 func TestRouterVMOnlyWarnsIfThereIsAnotherWay(t *testing.T) {
-	run(t, withRouter(sim.Scenario{VMs: 3, Dogs: true, Stores: 2, SparePaths: 1}, func(c *sim.Cluster, route func(routing)) {
+	run(t, withRouter(sim.Scenario{VMs: 3, Watchdogs: true, Stores: 2, SparePaths: 1}, func(c *sim.Cluster, route func(routing)) {
 		route(toBMCs)
 		expectRouter(c, client.LevelWarning, "fence device bmc of ")
 		route(func(from *sim.Host, to netip.Addr) bool { return toNAS(from, to) || to == c.At(3).Addr })

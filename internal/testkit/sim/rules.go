@@ -11,23 +11,23 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// rule is what a VM's user wrote into its definition. The checker reads it here,
-// and not where the agents do.
+// rule is the policy in a VM's definition. The checker uses this copy, so that it does not depend on the
+// agents' parser.
 type rule struct {
 	priority haven.Priority
 	allowed  []haven.HostID
 	// apart and together name strict groups.
 	apart, together string
 	after           int // the VM that it starts after; 0: none
-	// ioError and heartbeat are what is done when it is in trouble; empty: nothing.
+	// ioError and heartbeat are the responses to an I/O error and to a hung guest.
 	ioError, heartbeat string
 }
 
 // afterTimeout is how long a VM waits at most for the one that it starts after.
 const afterTimeout = time.Minute
 
-// drawRules gives the first VMs policies. Whatever happens to the VMs, each has a
-// place once all hosts are well: else that a VM waits would be right.
+// drawRules gives the initial VMs random policies. These can always be satisfied once all hosts are
+// healthy, so a VM that still waits then indicates a bug.
 func (c *Cluster) drawRules() {
 	var some []int
 	if c.s.Rules {
@@ -59,7 +59,7 @@ func (c *Cluster) drawRules() {
 	}
 }
 
-// definition is that of the n-th VM.
+// definition returns the domain XML of the n-th VM.
 func (c *Cluster) definition(n int) []byte {
 	xml := c.onDatastore(world.XML(VMID(n), fmt.Sprintf("vm%d", n), vmMiB), n)
 	xml = c.World.WithNewestDisk(VMID(n), c.withRequirements(c.withCutDisks(xml, n), n))
@@ -85,8 +85,8 @@ func (c *Cluster) definition(n int) []byte {
 		r.priority, r.ioError, r.heartbeat, in.String()))
 }
 
-// moveKeepsRules checks a migration that was begun. VMs that are kept together leave one after
-// the other.
+// moveKeepsRules checks a new migration against the VM's policy. It ignores keep-together groups, because
+// their members migrate one at a time.
 func (k *checker) moveKeepsRules(by haven.HostID, cmd ledger.BeginMigration) {
 	a, to, mine := k.c.Host(by).Agent(), cmd.Migration.To, k.c.rules[cmd.VM]
 	if a == nil {
@@ -117,8 +117,7 @@ func (k *checker) runsUnrecorded(vm *ledger.VM) bool {
 	return vm.Phase == ledger.PhaseFreed && k.uptime.ranUntil(vm.ID, now) >= now
 }
 
-// orderKeepsRules checks an order, at the moment at which it was committed, against
-// what users asked for.
+// orderKeepsRules checks a newly committed order against the VM's policy and desired state.
 func (k *checker) orderKeepsRules(by haven.HostID, cmd ledger.CommitOrder) {
 	o := cmd.Order
 	a := k.c.Host(by).Agent()

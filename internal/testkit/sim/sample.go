@@ -6,17 +6,18 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// link is what the samples show of one host's way to another.
+// link is the sampled connectivity from one host to another.
 type link struct {
-	// near is when their agents last could talk, if met.
+	// met is set once the two agents could communicate, and near is the last time that they could.
 	met  bool
 	near time.Duration
-	// alive is since when the first could have seen the second live by network, if sees.
+	// sees is set while the first host can see over the network that the second is alive, and alive is when
+	// that began.
 	sees  bool
 	alive time.Duration
 }
 
-// link is the way from one host to another, as of the last sample. The lock is held.
+// link returns the connectivity between two hosts at the last sample. The caller holds the lock.
 func (k *checker) link(from, to haven.HostID) link {
 	a, b := k.c.Host(from), k.c.Host(to)
 	if a == nil || b == nil || k.links == nil {
@@ -25,7 +26,7 @@ func (k *checker) link(from, to haven.HostID) link {
 	return k.links[a.n][b.n]
 }
 
-// sampling looks at the world again and again.
+// sampling samples the world periodically until the simulation ends.
 func (c *Cluster) sampling() {
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
@@ -46,9 +47,9 @@ func (c *Cluster) sampling() {
 type hostSample struct {
 	power, agent, helper, frozen bool
 	libHung                      bool
-	talks                        []bool // to each host
+	talks                        []bool // whether it reaches each host
 	term                         haven.Term
-	leads, backed                bool // backed: by most voters
+	leads, backed                bool // backed means that it is master and reaches most voters
 }
 
 func (h *Host) sample() hostSample {
@@ -65,7 +66,7 @@ func (h *Host) sample() hostSample {
 	return s
 }
 
-// sample notes who can reach whom.
+// sample records the connectivity, leadership and storage access of every host.
 func (k *checker) sample() {
 	all := make([]hostSample, len(k.c.hosts))
 	for i, h := range k.c.hosts {
@@ -83,7 +84,7 @@ func (k *checker) sample() {
 		s := &all[i]
 		talking := k.sampleLinks(i, all, lossy, now)
 		if s.leads {
-			k.led[h.ID] = reign{now, s.term.Term}
+			k.led[h.ID] = masterSample{now, s.term.Term}
 		}
 		if s.backed {
 			k.backed[h.ID] = now
@@ -104,13 +105,13 @@ func (k *checker) sample() {
 		}
 		anyStore = anyStore || lands
 		since(k.beating, h.ID, lands && s.power && !s.frozen && (s.agent || s.helper), now)
-		since(k.bad4, h.ID, !s.power || s.frozen || talking <= len(k.boots)/2, now)
+		since(k.failingSince, h.ID, !s.power || s.frozen || talking <= len(k.boots)/2, now)
 	}
 	switch {
-	case anyStore, k.c.s.NoBeats: // What is not there has no outage.
-		k.allStore = -1
-	case k.allStore < 0:
-		k.allStore = now
+	case anyStore, k.c.s.NoBeats: // Without heartbeat stores there can be no store outage.
+		k.storesDownSince = -1
+	case k.storesDownSince < 0:
+		k.storesDownSince = now
 	}
 }
 
@@ -129,7 +130,7 @@ func (k *checker) newcomer() (found *Host) {
 	return found
 }
 
-// sampleLinks notes the ways of one host to all, and counts those to which it talks.
+// sampleLinks updates the links from one host, and returns the number of hosts that it reaches.
 func (k *checker) sampleLinks(from int, all []hostSample, lossy bool, now time.Duration) (talking int) {
 	for len(k.links) < len(all) {
 		k.links = append(k.links, make([]link, len(all)))
@@ -151,7 +152,7 @@ func (k *checker) sampleLinks(from int, all []hostSample, lossy bool, now time.D
 	return talking
 }
 
-// reachesMostVoters tells which of two equal halves may act: only one has most voters.
+// reachesMostVoters reports whether h reaches a majority of the voters. The voting store breaks a tie.
 func (h *Host) reachesMostVoters(talks []bool) bool {
 	a := h.Agent()
 	if a == nil {
@@ -166,7 +167,7 @@ func (h *Host) reachesMostVoters(talks []bool) bool {
 	return 2*reached > len(voters) || 2*reached == len(voters) && h.reachesVotingStore()
 }
 
-// lossy says whether any fault makes links lose packets now.
+// lossy reports whether any fault makes links lose packets now.
 func (c *Cluster) lossy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -178,7 +179,7 @@ func (c *Cluster) lossy() bool {
 	return c.s.Link.Loss > 0.05
 }
 
-// since keeps since when something has been so without a break.
+// since keeps in m[key] the time at which a condition became true, and deletes the key while it is false.
 func since[K comparable](m map[K]time.Duration, key K, is bool, now time.Duration) {
 	_, was := m[key]
 	switch {

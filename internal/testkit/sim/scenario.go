@@ -9,7 +9,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// Scenario is one life of one cluster.
+// Scenario describes one simulation: the cluster to build and the script to run in it.
 type Scenario struct {
 	Seed uint64
 	// Schedule selects another order of goroutines and timers for the same seed.
@@ -20,17 +20,17 @@ type Scenario struct {
 	// can join.
 	Founders int
 	// Init, if set, gives the cluster the settings that 'haven init' writes for this plan, and default
-	// timers. It implies Guard, Founders and, if the plan arms them, Dogs.
+	// timers. It implies Guard, Founders and, if the plan arms them, Watchdogs.
 	Init *setup.Plan
 	// VMs are started by their user before the scenario begins, spread over the
 	// hosts: the first on the first host, and so on.
 	VMs int
 	// Stores is the number of stores, 1 by default.
 	Stores int
-	// NoBeats configures none of them: they hold the VMs' disks and nothing else.
+	// NoBeats disables storage heartbeats, so that the stores hold only the VMs' disks.
 	NoBeats bool
-	// Supplies is the number of power supplies of each host whose outlets are the
-	// first level of its ladder, before its BMC; 0 for none.
+	// Supplies is the number of PDU outlets of each host. If there are any, they are the first fencing level,
+	// and the BMC is the second.
 	Supplies int
 	// PoolApart puts the VMs' disks on a pool of their own, which shares no fault
 	// with the stores; else they are on the first store.
@@ -49,17 +49,17 @@ type Scenario struct {
 	HandStarts bool
 	// NoUUIDs gives the machines no system UUIDs.
 	NoUUIDs bool
-	// Dogs says that every host has an armed watchdog.
-	Dogs bool
-	// FastDogs gives those watchdogs the recommended terms, with keep_open.
-	FastDogs bool
+	// Watchdogs gives every hypervisor an armed watchdog.
+	Watchdogs bool
+	// FastWatchdogs gives those watchdogs the recommended timings, with keep_open.
+	FastWatchdogs bool
 	// Chips are given to the hosts in turn. Without any, every watchdog fires on time.
 	Chips []Chip
 	// PlainHelpers has helpers answer without TLS, which spares a handshake for each probe.
 	PlainHelpers bool
 	// Rules gives the VMs policies: priorities, strict groups, allowed hosts.
 	Rules bool
-	// StartAfter makes VMs wait for others, besides.
+	// StartAfter adds start-after dependencies to the VMs' policies.
 	StartAfter bool
 	// Leases is for how long the storage keeps the locks of a machine that died.
 	Leases time.Duration
@@ -69,27 +69,25 @@ type Scenario struct {
 	HostName func(*Host) string
 	// FreeBSD makes that server drop every client that it is asked about.
 	FreeBSD bool
-	// Certificates is how long those of the hosts last; as by default when zero.
+	// Certificates is the lifetime of the host certificates. Zero selects the default.
 	Certificates time.Duration
 	// SparePaths gives hypervisors that many other addresses, each on a network with faults of its own.
 	// Witnesses get one fewer.
 	SparePaths int
-	// Link is how the network is between any two machines.
+	// Link sets the latency and packet loss between any two machines.
 	Link simnet.Link
-	// Script is what happens. It runs once the cluster is ready.
+	// Script injects faults and checks the results. It runs once the cluster is ready.
 	Script func(c *Cluster)
-	// Unsettled leaves out the end: healing all, and waiting until every VM runs
-	// exactly once.
+	// Unsettled skips the final phase, which heals all faults and waits until every VM runs exactly once.
 	Unsettled bool
-	// Unwatched leaves out the checker's samples of who reaches whom, which cost more
-	// than the agents when there are hundreds of hosts. Without them the checker
-	// accuses wrongly as soon as a host is powered off or a VM started.
+	// Unwatched disables the checker's connectivity samples, which cost more than the agents when there are
+	// hundreds of hosts. The checker then reports false violations for power-offs and VM starts.
 	Unwatched bool
 	// Config changes the YAML of the configuration.
 	Config func(yaml string) string
 	// BootTakes is the time from power to the first agent, 4 s by default.
 	BootTakes time.Duration
-	// Wrap changes what an agent is given.
+	// Wrap modifies an agent's dependencies before it starts.
 	Wrap func(h *Host, d *agent.Deps)
 	// Logs keeps the agents' logs for the transcript.
 	Logs bool

@@ -15,7 +15,7 @@ import (
 // Now is the time since the cluster was built.
 func (c *Cluster) Now() time.Duration { return time.Since(c.begun) }
 
-// Rand draws from the seed.
+// Rand returns the scenario's seeded random generator.
 func (c *Cluster) Rand() *rand.Rand { return c.rng }
 
 // Hosts returns all machines, hypervisors first.
@@ -50,15 +50,13 @@ func (c *Cluster) After(d time.Duration, f func()) {
 // Sleep lets virtual time pass.
 func (c *Cluster) Sleep(d time.Duration) { pass(d) }
 
-// pass lets virtual time pass; by the real clock it takes as long as what
-// happens meanwhile.
+// pass sleeps in virtual time. In real time it takes only as long as the work simulated meanwhile.
 func pass(d time.Duration) {
 	time.Sleep(d) //nolint:forbidigo // what is simulated must not depend on who waits for it
 }
 
-// On calls f at every event until the returned function is called. It runs
-// where the event happens, before anything follows from it, and must not wait
-// nor ask the world; it may kill agents.
+// On calls f at every event until off is called. f runs synchronously in the goroutine that emits the
+// event, so it must not block or query the world. It may kill agents.
 func (c *Cluster) On(f func(Event)) (off func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,13 +70,13 @@ func (c *Cluster) On(f func(Event)) (off func()) {
 	}
 }
 
-// Broken says that a promise was broken, from a script.
+// Broken records a failed expectation of a script, which fails the run.
 func (c *Cluster) Broken(format string, args ...any) { c.fail(format, args...) }
 
 // Note records a fault in the transcript.
-func (c *Cluster) Note(h *Host, text string) { c.tell(true, h, text) }
+func (c *Cluster) Note(h *Host, text string) { c.recordFault(true, h, text) }
 
-// Until waits until ok says so. It gives up, and fails the run, after limit.
+// Until polls until ok returns true. After limit it fails the run and returns false.
 func (c *Cluster) Until(what string, limit time.Duration, ok func() bool) bool {
 	for end := time.Now().Add(limit); ; {
 		if ok() {
@@ -92,8 +90,8 @@ func (c *Cluster) Until(what string, limit time.Duration, ok func() bool) bool {
 	}
 }
 
-// Master returns the machine whose agent is master and ready; of two that
-// believe so the one of the newer term.
+// Master returns the host whose agent is master and ready, or nil. It ignores frozen hosts, and prefers
+// the newer term if two agents claim the role.
 func (c *Cluster) Master() *Host {
 	var best *Host
 	var term haven.Term
@@ -105,8 +103,7 @@ func (c *Cluster) Master() *Host {
 	return best
 }
 
-// Ledger shows the master's ledger, or that of the agent that knows most. It
-// returns false when there is none.
+// Ledger calls f with the most up-to-date copy of the ledger. It returns false if no agent runs.
 func (c *Cluster) Ledger(f func(s *ledger.State)) bool {
 	best := c.furthest()
 	if best == nil {
@@ -116,7 +113,7 @@ func (c *Cluster) Ledger(f func(s *ledger.State)) bool {
 	return true
 }
 
-// furthest is the ledger of the agent that knows most; nil when none runs.
+// furthest returns the ledger with the highest applied index, or nil if no agent runs.
 func (c *Cluster) furthest() (best *ledger.Store) {
 	var at ledger.Position
 	for _, h := range c.hosts {
@@ -133,7 +130,7 @@ func (c *Cluster) furthest() (best *ledger.Store) {
 	return best
 }
 
-// VMID is the name of the n-th VM, from 1.
+// VMID returns the UUID of the n-th VM, counting from 1.
 func VMID(n int) haven.VMID {
 	return haven.VMID(fmt.Sprintf("00000000-0000-4000-8000-%012d", n))
 }
@@ -151,7 +148,7 @@ func (c *Cluster) UserStart(h *Host, n int) {
 	}
 }
 
-// Operate sends an operator's act to any agent that takes it.
+// Operate posts an operator's request to the master.
 func (c *Cluster) Operate(path string, act any) error {
 	m := c.Master()
 	if m == nil {
@@ -179,20 +176,20 @@ func (c *Cluster) FenceOn(at, host *Host, act client.Act) (answer client.FenceAn
 	return answer, err
 }
 
-// Status asks one agent for its status, as an operator does who is beside it.
+// Status returns the status as the agent on h reports it.
 func (c *Cluster) Status(h *Host) (st client.Status, err error) {
 	err = c.Ask(h, "/v1/status", &st)
 	return st, err
 }
 
-// Ask asks one agent for a document of the API.
+// Ask sends a GET request to the agent on h and decodes the response.
 func (c *Cluster) Ask(h *Host, path string, into any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return c.api.Get(ctx, h.ID, path, into)
 }
 
-// Voters are the hosts that have a vote, as the master says; nil if nobody does.
+// Voters returns the Raft voters according to the master, or nil if no master answers.
 func (c *Cluster) Voters() (voters []haven.HostID) {
 	m := c.Master()
 	if m == nil {
@@ -242,7 +239,7 @@ func (c *Cluster) Once(match func(Event) bool, do func(Event)) {
 // Is matches events of a kind.
 func Is(what What) func(Event) bool { return func(e Event) bool { return e.What == what } }
 
-// Recovered waits until all VMs that a host ran when it failed run elsewhere.
+// Recovered waits until each given VM has been restarted and runs on exactly one host.
 func (c *Cluster) Recovered(limit time.Duration, vms ...int) bool {
 	return c.Until(fmt.Sprintf("VMs %v running elsewhere", vms), limit, func() bool {
 		ok := true
@@ -259,7 +256,7 @@ func (c *Cluster) Recovered(limit time.Duration, vms ...int) bool {
 	})
 }
 
-// Calm lets time pass in which no power command may be sent and no VM be started.
+// Calm sleeps for d and checks that Haven sends no power-off and starts no VM meanwhile.
 func (c *Cluster) Calm(d time.Duration) {
 	offs, starts := c.Count(BMCOff), c.Count(StartCall)
 	c.Sleep(d)
@@ -271,8 +268,7 @@ func (c *Cluster) Calm(d time.Duration) {
 	}
 }
 
-// Verdict returns what the ledger's open incident says of a host; empty when
-// there is none.
+// Verdict returns the verdict of the host's open incident, or "" if there is none.
 func (c *Cluster) Verdict(h *Host) (v haven.Verdict) {
 	c.Ledger(func(s *ledger.State) {
 		for _, in := range s.OpenIncidents() {
@@ -284,8 +280,8 @@ func (c *Cluster) Verdict(h *Host) (v haven.Verdict) {
 	return v
 }
 
-// Slave returns a hypervisor that is not master.
-func (c *Cluster) Slave() *Host {
+// Follower returns a hypervisor that is not master.
+func (c *Cluster) Follower() *Host {
 	m := c.Master()
 	for _, h := range c.hosts {
 		if h != m && !h.Witness {

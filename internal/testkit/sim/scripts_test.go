@@ -65,7 +65,7 @@ func vmHeld(c *sim.Cluster, n int, words string) {
 
 // agentless boots a host without its agent, and starts its VM there by hand.
 func agentless(c *sim.Cluster) *sim.Host {
-	h := c.Slave()
+	h := c.Follower()
 	h.ShutDown()
 	h.KillAgent()
 	h.PowerOn()
@@ -176,7 +176,7 @@ func fullDirectory() sim.Scenario {
 	}}
 }
 
-// noQuorum says whether an agent holds its own side for one without quorum.
+// noQuorum reports whether an agent holds its own side for one without quorum.
 func noQuorum(c *sim.Cluster, h *sim.Host) bool {
 	const words = "sees 2 of 4 hosts and 1 of 3 voters, and no master"
 	st, err := c.Status(h)
@@ -188,7 +188,7 @@ func noQuorum(c *sim.Cluster, h *sim.Host) bool {
 	})
 }
 
-// begins says whether a power-off was just decided.
+// begins reports whether a power-off was just decided.
 func begins(e sim.Event) bool {
 	_, ok := e.Command.(ledger.BeginFence)
 	return ok && e.What == sim.Commit && e.Refused == nil
@@ -202,7 +202,7 @@ func TestScripts(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"power cut of a slave", sim.Scenario{VMs: 6, Script: func(c *sim.Cluster) {
-			h, begun := c.Slave(), c.Now()
+			h, begun := c.Follower(), c.Now()
 			h.PowerOff(false)
 			c.Recovered(time.Minute, h.N(), h.N()+3)
 			within(c, "recovery", begun, 4*time.Second)
@@ -244,7 +244,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"quick boot after a power cut", sim.Scenario{VMs: 3, BootTakes: time.Second, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(false)
 			c.Recovered(time.Minute, h.N())
 			h.PowerOn()
@@ -256,7 +256,7 @@ func TestScripts(t *testing.T) {
 			})
 		}}},
 		{"kernel hang", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h, begun := c.Slave(), c.Now()
+			h, begun := c.Follower(), c.Now()
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
 			within(c, "recovery", begun, 25*time.Second)
@@ -265,7 +265,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"master is cut off with the decision to fence", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h, m := c.Slave(), c.Master()
+			h, m := c.Follower(), c.Master()
 			var cut atomic.Bool
 			c.Once(begins, func(sim.Event) { c.After(0, func() { c.Isolate(m, true); cut.Store(true) }) })
 			off := c.On(func(e sim.Event) {
@@ -290,7 +290,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"stall of a host", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			for range 5 {
 				h.Freeze(true)
 				c.Calm(6 * time.Second)
@@ -299,7 +299,7 @@ func TestScripts(t *testing.T) {
 			}
 		}}},
 		{"agent killed", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			c.Calm(time.Minute)
 			verdict(c, h, time.Second, haven.VerdictAgentDown)
@@ -311,7 +311,7 @@ func TestScripts(t *testing.T) {
 			verdict(c, h, time.Second, haven.VerdictAgentDown)
 		}}},
 		{"management network of one cut", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Calm(time.Minute)
 			verdict(c, h, time.Second, haven.VerdictIsolated, haven.VerdictPartitioned)
@@ -323,11 +323,11 @@ func TestScripts(t *testing.T) {
 			verdict(c, h, time.Second, haven.VerdictIsolated, haven.VerdictPartitioned)
 		}}},
 		{"one hears nobody", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			c.Deafen(c.Slave(), true, true)
+			c.Deafen(c.Follower(), true, true)
 			c.Calm(time.Minute)
 		}}},
 		{"one is heard by nobody", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			c.Deafen(c.Slave(), false, true)
+			c.Deafen(c.Follower(), false, true)
 			c.Calm(time.Minute)
 		}}},
 		{"master hears nobody", sim.Scenario{VMs: 5, Hosts: 5, Script: func(c *sim.Cluster) {
@@ -335,7 +335,7 @@ func TestScripts(t *testing.T) {
 			c.Calm(time.Minute)
 		}}},
 		{"storage of one hangs", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Store(h, sim.StoreHangs)
 			c.Calm(time.Minute)
 			verdict(c, h, time.Second, haven.VerdictStorageLost)
@@ -355,13 +355,13 @@ func TestScripts(t *testing.T) {
 		{"storage dies and then a network", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 			c.AllStores(sim.StoreHangs)
 			c.Sleep(20 * time.Second)
-			c.Isolate(c.Slave(), true)
+			c.Isolate(c.Follower(), true)
 			c.Calm(2 * time.Minute)
 		}}},
 		{"storage hangs for all, and a host loses its power", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 			c.AllStores(sim.StoreHangs)
 			c.Sleep(20 * time.Second)
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(false)
 			c.Sleep(time.Minute)
 			commands(c, 0)
@@ -375,13 +375,13 @@ func TestScripts(t *testing.T) {
 			c.Calm(time.Minute)
 		}}},
 		{"mains cut: the board is dead too", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Calm(3 * time.Minute) // no proof, no start
 			verdict(c, h, time.Second, haven.VerdictFailed)
 		}}},
 		{"mains cut, and an operator says so", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Calm(time.Minute)
 			c.ConfirmDead(h)
@@ -389,7 +389,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"partition with a minority master", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			m, s := c.Master(), c.Slave()
+			m, s := c.Master(), c.Follower()
 			c.Partition([]*sim.Host{m, s}, true)
 			c.Calm(time.Minute)
 			if n := c.Master(); n == nil || n == m || n == s {
@@ -479,21 +479,21 @@ func TestScripts(t *testing.T) {
 			c.Calm(2 * time.Minute)
 		}}},
 		{"board that lies off about a live host", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Lie(h, haven.PowerOff)
 			c.Calm(2 * time.Minute)
 			c.Isolate(h, true)
 			c.Calm(2 * time.Minute)
 		}}},
 		{"board begins to lie while its host is cut off", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Isolate(h, true)
 			c.Lie(h, haven.PowerOff)
 			c.Calm(2 * time.Minute)
 		}}},
 		{"host comes back while it is fenced, and then its board lies", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
-			c.SlowBoard(h, time.Second, 0, 0, 9)
+			h := c.Follower()
+			c.SlowBMC(h, time.Second, 0, 0, 9)
 			h.Freeze(true)
 			c.Until("a power command", time.Minute, func() bool { return c.Count(sim.BMCOff) > 0 })
 			h.Freeze(false)
@@ -503,7 +503,7 @@ func TestScripts(t *testing.T) {
 			once(c, 1, h.N())
 		}}},
 		{"board that says on for ever", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Lie(h, haven.PowerOn)
 			h.PowerOff(false)
 			c.Sleep(3 * time.Minute)
@@ -512,8 +512,8 @@ func TestScripts(t *testing.T) {
 			}
 		}}},
 		{"master has no way to the boards, and a host hangs", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
-			c.Boards(c.Master(), true)
+			h := c.Follower()
+			c.CutFromBMCs(c.Master(), true)
 			c.Calm(time.Minute)
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
@@ -521,8 +521,8 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"master has no way to the boards, and a host loses its power", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
-			c.Boards(c.Master(), true)
+			h := c.Follower()
+			c.CutFromBMCs(c.Master(), true)
 			c.Calm(2 * time.Minute)
 			begun := c.Now()
 			h.PowerOff(false)
@@ -532,24 +532,24 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"master loses its ways to boards and stores right after a host hung", sim.Scenario{VMs: 5, Hosts: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Sleep(5 * time.Second)
-			c.Boards(c.Master(), true)
+			c.CutFromBMCs(c.Master(), true)
 			c.Store(c.Master(), sim.StoreHangs)
 			c.Recovered(3*time.Minute, h.N())
 			commands(c, 1)
 			once(c, 2, h.N())
 		}}},
 		{"slow, late and forgetful board", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
-			c.SlowBoard(h, 2*time.Second, 8*time.Second, 4*time.Second, 1)
+			h := c.Follower()
+			c.SlowBMC(h, 2*time.Second, 8*time.Second, 4*time.Second, 1)
 			h.Freeze(true)
 			c.Recovered(3*time.Minute, h.N())
 			once(c, 2, h.N())
 		}}},
 		{"returning host with autostart", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.Machine.Autostart(sim.VMID(h.N()), true)
 			c.Until("autostart taken over", time.Minute, func() bool { return c.Count(sim.What(world.Autostart)) > 0 })
 			h.PowerOff(false)
@@ -560,7 +560,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"lost data directory", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			h.LoseData()
 			c.Sleep(5 * time.Second)
@@ -652,7 +652,7 @@ func TestScripts(t *testing.T) {
 		}}},
 		{"migration to a host that boots", sim.Scenario{Hosts: 4, VMs: 4, BootTakes: 20 * time.Second, Script: func(c *sim.Cluster) {
 			m := c.Master()
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(false)
 			c.Recovered(time.Minute, h.N())
 			h.PowerOn() // its VM manager is up long before its agent
@@ -665,7 +665,7 @@ func TestScripts(t *testing.T) {
 		}}},
 		{"source dies after a migration to a host that boots", sim.Scenario{Hosts: 5, VMs: 5, BootTakes: 20 * time.Second, Script: func(c *sim.Cluster) {
 			m := c.Master()
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(false)
 			c.Recovered(time.Minute, h.N())
 			h.PowerOn()
@@ -694,7 +694,7 @@ func TestScripts(t *testing.T) {
 			}
 		}}},
 		{"target dies while starting", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.StartCall), func(e sim.Event) {
 				c.After(100*time.Millisecond, func() { c.Host(e.Host).PowerOff(false) })
 			})
@@ -702,7 +702,7 @@ func TestScripts(t *testing.T) {
 			c.Sleep(20 * time.Second)
 		}}},
 		{"target dies while starting, five hosts", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.StartCall), func(e sim.Event) {
 				c.After(100*time.Millisecond, func() { c.Host(e.Host).PowerOff(false) })
 			})
@@ -711,7 +711,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"libvirt of the target hangs during the order", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			var target *sim.Host
 			c.Once(sim.Is(sim.StartCall), func(e sim.Event) {
 				target = c.Host(e.Host)
@@ -728,7 +728,7 @@ func TestScripts(t *testing.T) {
 			}
 		}}},
 		{"target refuses to start", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.StartCall), func(e sim.Event) {
 				c.After(0, func() { c.Host(e.Host).Machine.Refuse(errors.New("no such machine type")) })
 			})
@@ -737,7 +737,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"agent of the target dies with the order", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.OrderSaved), func(e sim.Event) {
 				c.Host(e.Host).KillAgent()
 				c.After(10*time.Second, c.Host(e.Host).StartAgent)
@@ -747,7 +747,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"agent of the target dies in the start", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.StartCall), func(e sim.Event) {
 				c.After(50*time.Millisecond, c.Host(e.Host).KillAgent)
 				c.After(10*time.Second, c.Host(e.Host).StartAgent)
@@ -757,7 +757,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"target loses its data directory with the order", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.OrderSaved), func(e sim.Event) {
 				c.Host(e.Host).KillAgent()
 				c.After(time.Second, c.Host(e.Host).LoseData)
@@ -773,7 +773,7 @@ func TestScripts(t *testing.T) {
 			})
 		}}},
 		{"master dies between off and proof", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.Once(sim.Is(sim.BMCOff), func(e sim.Event) {
 				c.Host(e.By).KillAgent()
 				c.After(20*time.Second, c.Host(e.By).StartAgent)
@@ -783,7 +783,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"master's host dies between order and report", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			m := c.Master()
 			c.Once(sim.Is(sim.OrderSaved), func(e sim.Event) {
 				c.After(0, func() { m.PowerOff(false) })
@@ -792,7 +792,7 @@ func TestScripts(t *testing.T) {
 			c.Recovered(2*time.Minute, h.N(), m.N())
 		}}},
 		{"master is cut off between order and confirmation", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			m := c.Master()
 			// There is most room on the others, so the order is not the master's own.
 			c.UserStart(m, 6)
@@ -805,7 +805,7 @@ func TestScripts(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"target is cut off with the order", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			c.UserStart(c.Master(), 6)
 			c.Sleep(5 * time.Second)
 			c.Once(sim.Is(sim.OrderSaved), func(e sim.Event) {
@@ -821,7 +821,7 @@ func TestScripts(t *testing.T) {
 			})
 		}}},
 		{"planned work on one host, and the master's dies", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h, m := c.Slave(), c.Master()
+			h, m := c.Follower(), c.Master()
 			h.ShutDown()
 			c.Calm(time.Minute)
 			h.PowerOff(true) // its plugs are pulled: nobody can ask its board any more
@@ -866,7 +866,7 @@ func TestScripts(t *testing.T) {
 			commands(c, 0)
 		}}},
 		{"all hosts shut down, and one stops in its firmware", sim.Scenario{VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.ShutDown()
 			var others []int
 			for _, o := range c.Hosts() {
@@ -886,7 +886,7 @@ func TestScripts(t *testing.T) {
 			commands(c, 0)
 		}}},
 		{"a host is rebooted in good order, and its agent does not start again", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.ShutDown()
 			h.KillAgent()
 			h.PowerOn()
@@ -971,7 +971,7 @@ func TestScripts(t *testing.T) {
 				v := c.Voters()
 				return len(v) == 3 && !slices.Contains(v, "vote-1")
 			})
-			h := c.Slave()
+			h := c.Follower()
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
 			once(c, 2, h.N())

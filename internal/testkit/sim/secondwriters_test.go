@@ -18,7 +18,7 @@ import (
 func TestTrustWaitsForTheHostAndAnOn(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		h, master := c.Slave(), c.Master()
+		h, master := c.Follower(), c.Master()
 		wantTrusted := func(when string, want bool) {
 			c.Sleep(40 * time.Second) // The devices are tested every 20 s.
 			why := "there is no master"

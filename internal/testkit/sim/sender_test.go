@@ -14,8 +14,8 @@ func TestBMCSwappedBeforeCommand(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Script: func(c *sim.Cluster) {
-				h := c.Slave()
-				c.Boards(c.Master(), relayed)
+				h := c.Follower()
+				c.CutFromBMCs(c.Master(), relayed)
 				c.SwapAtCommand(h, c.Master())
 				h.Freeze(true)
 				c.Calm(90 * time.Second)

@@ -47,7 +47,7 @@ func (h *Host) BreakServices(f ServiceFaults) {
 }
 
 // services is the service manager as one agent process reaches it.
-type services struct{ *life }
+type services struct{ *processRun }
 
 // once starts a unit unless it was started in this boot, and returns its age. do runs after delay,
 // with or without the agent.
@@ -121,6 +121,6 @@ func (s services) PowerOff(_ context.Context, delay time.Duration) error {
 
 // Halt shuts the machine down, whether or not a master hears of it.
 func (h *Host) Halt() {
-	_ = h.sayGoodbye() // The master may be gone already.
+	_ = h.prepareShutdown() // The master may be gone already.
 	h.powerLost("it was shut down")
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // openSettings starts an agent from the cache on its machine's disk, if there is one.
-func (h *Host) openSettings(l *life, d *agent.Deps) {
+func (h *Host) openSettings(l *processRun, d *agent.Deps) {
 	d.Secrets = config.NewSecrets(d.Log)
 	d.CheckFile = h.checkConfig
 	d.SaveSettings = func(c config.Cache) error {

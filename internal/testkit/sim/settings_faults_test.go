@@ -29,7 +29,7 @@ func TestHungDiskDoesNotHoldSettings(t *testing.T) {
 		defer hung.Store(nil)
 		untilHealthy(c)
 		c.Adopt()
-		h := c.Slave()
+		h := c.Follower()
 		hung.Store(h)
 		setCap(c, c.Master(), "7", 2)
 		setCap(c, c.Master(), "8", 3)
@@ -66,7 +66,7 @@ func TestUnreadableSecretDoesNotRewriteTheCache(t *testing.T) {
 			h.StartAgent()
 		}
 		c.Sleep(20 * time.Second)
-		if problem := c.Slave().Agent().Settings().State().Problem; saves.Load() != 0 || !strings.Contains(problem, "damaged") {
+		if problem := c.Follower().Agent().Settings().State().Problem; saves.Load() != 0 || !strings.Contains(problem, "damaged") {
 			c.Broken("%d saves; the problem is %q", saves.Load(), problem)
 		}
 	}})

@@ -113,23 +113,23 @@ func TestSettingsRefuseBadChanges(t *testing.T) {
 			{client.SettingsAct{Set: map[string]string{"api.port": "8000"}}, http.StatusConflict, "cannot change"},
 			{client.SettingsAct{Set: program}, http.StatusConflict, "kvm-1, kvm-2, kvm-3: its haven.yaml does not allow /bin/strip"},
 		} {
-			wantRefusal(c, c.Tell(c.Slave(), client.PathConfig, bad.act, nil), bad.status, bad.text)
+			wantRefusal(c, c.Tell(c.Follower(), client.PathConfig, bad.act, nil), bad.status, bad.text)
 		}
-		wantRefusal(c, c.Tell(c.Slave(), client.PathConfigRollback, client.RollbackAct{To: 9}, nil), http.StatusNotFound, "from 1 to 1")
+		wantRefusal(c, c.Tell(c.Follower(), client.PathConfigRollback, client.RollbackAct{To: 9}, nil), http.StatusNotFound, "from 1 to 1")
 		for _, q := range []settings.Request{{Set: program}, {Secrets: map[string]config.Secret{"bmc": config.NewSecret("x")}}} {
 			q.By = "operator"
 			_, err := c.Master().Agent().Settings().Change(context.Background(), q)
 			wantRefusal(c, err, http.StatusForbidden, "admin role")
 		}
 		var r client.SettingsResult
-		err := c.Tell(c.Slave(), client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}, DryRun: true}, &r)
+		err := c.Tell(c.Follower(), client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}, DryRun: true}, &r)
 		if err != nil || r.Committed || !slices.Equal(r.Changes, []client.SettingChange{{Key: capKey, New: "7"}}) {
 			c.Broken("a dry run gave %+v, %v", r, err)
 		}
-		setCap(c, c.Slave(), "7", 2) // None of the above made a version.
-		setCap(c, c.Slave(), "7", 2)
+		setCap(c, c.Follower(), "7", 2) // None of the above made a version.
+		setCap(c, c.Follower(), "7", 2)
 		var audit []client.Audit
-		if err := c.Ask(c.Slave(), client.PathAudit, &audit); err != nil || !strings.Contains(audit[0].With, capKey) || audit[0].Outcome != "done" || audit[1].Outcome != "refused" {
+		if err := c.Ask(c.Follower(), client.PathAudit, &audit); err != nil || !strings.Contains(audit[0].With, capKey) || audit[0].Outcome != "done" || audit[1].Outcome != "refused" {
 			c.Broken("the audit log is %+v, %v", audit, err)
 		}
 	}})
@@ -139,7 +139,7 @@ func TestAdoptNeedsEveryHostToAgree(t *testing.T) {
 	var changed atomic.Bool
 	run(t, sim.Scenario{Seed: 1, VMs: 1, Wrap: withConfig(&changed, func(c *config.Config) { c.Fencing.Limit.Count++ }), Script: func(c *sim.Cluster) {
 		untilHealthy(c)
-		h := c.Slave()
+		h := c.Follower()
 		h.KillAgent()
 		wantRefusal(c, c.Operate(client.PathConfigAdopt, client.AdoptAct{}), http.StatusConflict, string(h.ID)+": no answer")
 		changed.Store(true)
@@ -169,7 +169,7 @@ func TestSettingsSurviveQuorumRecovery(t *testing.T) {
 		wantCap(c, "7", 2)
 
 		// The survivor's ledger lacks the last change, so the history forks.
-		survivor := c.Slave()
+		survivor := c.Follower()
 		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return h == survivor })
 		c.Isolate(survivor, true)
 		setCap(c, c.Master(), "9", 3)
@@ -202,7 +202,7 @@ func TestHostThatCannotSaveSettingsIsReported(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Wrap: failSaves, Script: func(c *sim.Cluster) {
 		untilHealthy(c)
 		c.Adopt()
-		h := c.Slave()
+		h := c.Follower()
 		full.Store(h)
 		if r := setCap(c, c.Master(), "7", 2); len(r.Pending) != 1 || r.Pending[0].Version != 2 || !strings.Contains(r.Pending[0].Problem, "no space left") {
 			c.Broken("pending are %+v", r.Pending)

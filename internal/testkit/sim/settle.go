@@ -32,22 +32,22 @@ func (k *checker) operatorOffPending() bool {
 	return false
 }
 
-// settle heals everything and checks that nothing was forgotten (P7).
+// settle heals all faults and checks that the cluster recovers completely (P7).
 func (c *Cluster) settle() {
-	c.tell(false, nil, "the script ends") // A fault that must react to healing hears of it before its hook is dropped.
+	c.recordFault(false, nil, "the script ends") // Hooks must see this event before they are removed.
 	c.ended.Store(true)
 	c.mu.Lock()
-	clear(c.hooks) // Faults may lie in wait for something that happens only now.
+	clear(c.hooks) // Otherwise the healing could trigger a pending fault.
 	c.mu.Unlock()
 	c.HealAll()
 	c.Sleep(c.s.BootTakes + Grace)
 	for end := time.Now().Add(operatorOffWithin); c.check.operatorOffPending() && time.Now().Before(end); {
 		c.Sleep(time.Second)
 	}
-	// It must stay well, and the ledgers must be one. Only a VM that its policy has stopped and
-	// started may still be on its way then: it is looked at again when that is over.
+	// The cluster must stay healthy, and all ledgers must agree. A remediation may still restart a VM at this
+	// point, in which case the check is repeated.
 	for tries := 1; ; tries++ {
-		if missing := c.becomesWell(); missing != "" {
+		if missing := c.awaitRecovery(); missing != "" {
 			c.check.violate("P7", "%s after everything was healed: %s", settleWithin, missing)
 			return
 		}
@@ -56,7 +56,7 @@ func (c *Cluster) settle() {
 		if m == "" {
 			break
 		}
-		if tries == 3 || !c.treats() {
+		if tries == 3 || !c.isRemediating() {
 			c.check.violate("P7", "the healed cluster does not stay well: %s", m)
 			break
 		}
@@ -64,8 +64,8 @@ func (c *Cluster) settle() {
 	c.compareLedgers()
 }
 
-// treats says whether a VM is being stopped and started for a trouble that it had.
-func (c *Cluster) treats() (yes bool) {
+// isRemediating reports whether a remediation of any VM is in progress.
+func (c *Cluster) isRemediating() (yes bool) {
 	c.Ledger(func(s *ledger.State) {
 		for _, vm := range s.VMs {
 			_, under := vm.Treated()
@@ -75,22 +75,21 @@ func (c *Cluster) treats() (yes bool) {
 	return yes
 }
 
-// becomesWell waits until nothing is missing, and says what is when that takes too long.
-func (c *Cluster) becomesWell() (missing string) {
+// awaitRecovery waits until the cluster is healthy. After settleWithin it returns the remaining problem.
+func (c *Cluster) awaitRecovery() (missing string) {
 	for end := time.Now().Add(settleWithin); time.Now().Before(end); {
 		if missing = c.missing(false); missing == "" {
 			return ""
 		}
-		c.operator1()
+		c.repairAsOperator()
 		c.Sleep(500 * time.Millisecond)
 	}
 	return missing
 }
 
-// operator1 does what an operator would after the faults are over: a host that was fenced
-// at the last moment is switched on, and a board that was distrusted while it lied is
-// looked at and trusted again.
-func (c *Cluster) operator1() {
+// repairAsOperator performs the repairs that Haven leaves to an operator, such as powering on fenced
+// hosts, ending maintenance and trusting a BMC again.
+func (c *Cluster) repairAsOperator() {
 	c.repair()
 	c.arm()
 	var distrusted, worked []haven.HostID
@@ -104,8 +103,8 @@ func (c *Cluster) operator1() {
 			}
 		}
 	})
-	c.rebootForgetful()
-	c.lookOutside()
+	c.rebootForUnknownOrders()
+	c.retryUnclaimed()
 	c.repairDefinitions()
 	c.resumeStranded()
 	c.destroyLeftCopies()
@@ -117,11 +116,11 @@ func (c *Cluster) operator1() {
 	}
 }
 
-// lookOutside has the VMs tried again of which nobody but an operator knows that they do
-// not run outside the cluster.
-func (c *Cluster) lookOutside() {
+// retryUnclaimed retries the VMs that Haven holds because they might run outside the cluster, provided
+// that they really run nowhere.
+func (c *Cluster) retryUnclaimed() {
 	var home []haven.VMID
-	where := c.whereabouts()
+	where := c.vmLocations()
 	c.Ledger(func(s *ledger.State) {
 		for id, vm := range s.VMs {
 			if vm.Unclaimed() && vm.Phase == ledger.PhaseFreed && len(where[id]) == 0 {
@@ -135,9 +134,9 @@ func (c *Cluster) lookOutside() {
 	}
 }
 
-// resumeStranded ends the copy of a VM that a migration left paused, and lets it go on at the source,
-// where Haven holds it because it cannot know that it never ran at the target: a new generation
-// has forgotten the migration, or the target's boot is over.
+// resumeStranded discards the target's copy of a VM that a migration left paused, and resumes the VM at
+// the source. Haven holds such a VM if it cannot rule out that it ran at the target, because the ledger
+// was restored or the target's boot has ended.
 func (c *Cluster) resumeStranded() {
 	left := map[haven.VMID]ledger.Migration{}
 	c.Ledger(func(s *ledger.State) {
@@ -180,10 +179,9 @@ func (c *Cluster) destroyLeftCopies() {
 	}
 }
 
-// rebootForgetful reboots hosts whose agent lost its data directory with an order
-// in it, or never heard how a start of an earlier generation ended: the hold
-// on such a VM asks for that.
-func (c *Cluster) rebootForgetful() {
+// rebootForUnknownOrders reboots the targets of orders whose outcome is unknown, as the VM's hold advises.
+// Such a host has lost its data directory, or got the order from an earlier ledger generation.
+func (c *Cluster) rebootForUnknownOrders() {
 	var hosts []haven.HostID
 	c.Ledger(func(s *ledger.State) {
 		for _, vm := range s.VMs {
@@ -197,7 +195,7 @@ func (c *Cluster) rebootForgetful() {
 	})
 	for _, id := range hosts {
 		h := c.Host(id)
-		c.tell(true, h, "is rebooted by an operator")
+		c.recordFault(true, h, "is rebooted by an operator")
 		h.powerLost("rebooted")
 		c.Sleep(time.Second)
 		h.PowerOn()
@@ -205,8 +203,8 @@ func (c *Cluster) rebootForgetful() {
 	}
 }
 
-// missing says what keeps the cluster from being well; empty when it is. VMs may be on
-// the move, or that is missing too.
+// missing describes the first problem of the cluster, or returns "" if it is healthy. A migration in
+// progress counts as a problem unless mayMove is set.
 func (c *Cluster) missing(mayMove bool) string {
 	if c.Master() == nil {
 		return "no master"
@@ -228,7 +226,7 @@ func (c *Cluster) missing(mayMove bool) string {
 		desired ledger.Desired
 	}
 	var claims []claim
-	moving, where := map[haven.VMID]bool{}, c.whereabouts()
+	moving, where := map[haven.VMID]bool{}, c.vmLocations()
 	c.Ledger(func(s *ledger.State) {
 		for _, h := range c.Members() {
 			reg := s.Hosts[h.ID]
@@ -260,7 +258,7 @@ func (c *Cluster) missing(mayMove bool) string {
 		}
 	})
 	for _, n := range c.vms.mustRun() {
-		if at := c.World.RunsOn(VMID(n)); len(at) == 0 || len(at) > 1 && !moving[VMID(n)] { // a target has a copy that waits
+		if at := c.World.RunsOn(VMID(n)); len(at) == 0 || len(at) > 1 && !moving[VMID(n)] { // A migration's target has a paused copy.
 			say("vm%d, which no user ever stopped, runs on %v", n, at)
 		}
 	}

@@ -33,7 +33,7 @@ func TestShutDownHostIsAnnounced(t *testing.T) {
 			t.Parallel()
 			var mail inbox
 			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 10, Wrap: mail.wrap, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				if tt.master {
 					h = c.Master()
 				}
@@ -79,7 +79,7 @@ func TestShutDownHostIsAnnounced(t *testing.T) {
 func TestStalledShutdownIsNoProof(t *testing.T) {
 	t.Parallel()
 	run(t, sim.Scenario{Seed: 1, VMs: 3, Unsettled: true, Config: configured("{shutdown: {restart_after: 30s}}"), Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := h.Agent().Leave(ctx, haven.LeaveShutdown); err != nil {
@@ -130,7 +130,7 @@ func TestRestartAfterShutdown(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Config: configured("{shutdown: {restart_after: 3m}}"), Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				h.ShutDown()
 				script(c, h)
 				commands(c, 0)

@@ -34,10 +34,10 @@ import (
 
 const clusterName = "sim"
 
-// Result is what came of a scenario.
+// Result is the outcome of a scenario.
 type Result struct {
 	Violations []string
-	Faults     int // that were drawn
+	Faults     int // the number of random faults drawn
 	trace      *transcript
 	Virtual    time.Duration
 }
@@ -48,46 +48,46 @@ type Cluster struct {
 	// outside is a machine that has no agent. Users take VMs there.
 	outside *world.Machine
 
-	t           *testing.T
-	s           Scenario
-	begun       time.Time
-	net         *simnet.Net
-	operator    *simnet.Machine
-	hosts       []*Host
-	hypervisors []haven.HostID // sorted
-	stores      []*store
-	storesInUse atomic.Pointer[[]*store] // see followStores
-	pool        *diskPool
-	datastores  []*datastore
-	nfs         *nfsServer
-	cutDevices  cutDevices
-	cloud       *Cloud
-	config      *config.Config
-	key         cluster.Key
-	api         *client.Client
-	apiDone     func()
-	level       slog.Level
-	trace       *transcript
-	check       *checker
-	history     *history
-	fork        atomic.Pointer[fork]
-	rng         *rand.Rand
-	rules       map[haven.VMID]rule // never changed after the beginning
-	vms         vmDeeds
-	wg          sync.WaitGroup
-	goodbyes    sync.WaitGroup // machines that shut down in good order
+	t              *testing.T
+	s              Scenario
+	begun          time.Time
+	net            *simnet.Net
+	operator       *simnet.Machine
+	hosts          []*Host
+	hypervisors    []haven.HostID // sorted
+	stores         []*store
+	storesInUse    atomic.Pointer[[]*store] // see followStores
+	pool           *diskPool
+	datastores     []*datastore
+	nfs            *nfsServer
+	cutDevices     cutDevices
+	cloud          *Cloud
+	config         *config.Config
+	key            cluster.Key
+	api            *client.Client
+	apiDone        func()
+	level          slog.Level
+	trace          *transcript
+	check          *checker
+	history        *history
+	fork           atomic.Pointer[fork]
+	rng            *rand.Rand
+	rules          map[haven.VMID]rule // never changed after the beginning
+	vms            userVMs
+	wg             sync.WaitGroup
+	cleanShutdowns sync.WaitGroup // clean shutdowns in progress
 
-	mu       sync.Mutex
-	hooks    map[int]func(Event)
-	hookN    int
-	boardCut map[haven.HostID]bool
-	cuts     map[string]cut
-	mends    []func()      // see lasting
-	lostAt   time.Duration // when a data directory was lost last
-	stirred  time.Duration // when a fault began or ended last
-	faults   int           // that were drawn
-	ended    atomic.Bool   // the script is over, so no fault may begin
-	quit     chan struct{}
+	mu              sync.Mutex
+	hooks           map[int]func(Event)
+	hookN           int
+	bmcNetworkCut   map[haven.HostID]bool
+	cuts            map[string]cut
+	pendingUndos    []func()      // see undoOnce
+	lostAt          time.Duration // when a data directory was lost last
+	lastFaultChange time.Duration // when a fault began or ended last
+	faults          int           // the number of random faults drawn
+	ended           atomic.Bool   // the script is over, so no fault may begin
+	quit            chan struct{}
 
 	repairedAt time.Duration // when LeaveFaults repaired its first faults
 }
@@ -106,10 +106,10 @@ func Run(t *testing.T, s Scenario) *Result {
 	return r
 }
 
-// Transcript is the story of a scenario, a line for each event.
+// Transcript returns one line for each event, optionally with the agents' logs.
 func (r *Result) Transcript(logs bool) string { return r.trace.text(logs) }
 
-// Play plays a scenario in a bubble of its own and returns what came of it.
+// Play runs a scenario in its own synctest bubble. Unlike Run, it only returns the violations.
 func Play(t *testing.T, s Scenario) (r *Result) {
 	t.Helper()
 	if s.Hosts == 0 {
@@ -157,8 +157,8 @@ func newCluster(t *testing.T, s Scenario, trace *transcript) *Cluster {
 	c := &Cluster{
 		t: t, s: s, begun: time.Now(), trace: trace, level: slog.LevelWarn,
 		net: simnet.New(s.Seed, s.Link), rng: rand.New(rand.NewPCG(s.Seed, 0x9e3779b97f4a7c15)),
-		hooks: map[int]func(Event){}, boardCut: map[haven.HostID]bool{}, cuts: map[string]cut{}, quit: make(chan struct{}),
-		rules: map[haven.VMID]rule{}, vms: newVMDeeds(s.VMs), history: newHistory(),
+		hooks: map[int]func(Event){}, bmcNetworkCut: map[haven.HostID]bool{}, cuts: map[string]cut{}, quit: make(chan struct{}),
+		rules: map[haven.VMID]rule{}, vms: newUserVMs(s.VMs), history: newHistory(),
 	}
 	if s.Logs {
 		c.level = slog.LevelInfo
@@ -220,10 +220,10 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 		h.ID = haven.HostID(fmt.Sprintf("vote-%d", i+1-c.s.Hosts))
 	}
 	h.Machine = c.World.Add(h.ID, hostMiB)
-	h.Machine.MoveTakes(3 * time.Second) // long enough to die in
+	h.Machine.MoveTakes(3 * time.Second) // long enough for a fault to interrupt a migration
 	h.net = c.net.Add(h.Addr)
 	h.addSparePaths()
-	h.BMC, h.dog = newBMC(h, i), &dog{h: h}
+	h.BMC, h.watchdog = newBMC(h, i), &watchdog{h: h}
 	if !c.s.NoUUIDs {
 		h.UUID = fencing.CleanUUID(string(h.BMC.guid))
 	}
@@ -240,8 +240,7 @@ func (c *Cluster) addHost(i int, ca *pki.CA) {
 	c.hosts = append(c.hosts, h)
 }
 
-// address is that of the n-th machine in one of the simulation's networks. The
-// operator sits at 10.0.0.250.
+// address returns the IP address of the n-th machine on a simulated network. The operator has 10.0.0.250.
 func address(network byte, n int) [4]byte {
 	return [4]byte{10, network, byte(n / 200), byte(11 + n%200)}
 }
@@ -303,7 +302,7 @@ hosts:
 	return y.String()
 }
 
-// emit records an event, checks it and tells the hooks.
+// emit records an event, checks it and calls the hooks.
 func (c *Cluster) emit(e Event) {
 	e.At = c.Now()
 	c.trace.add(e)
@@ -315,7 +314,7 @@ func (c *Cluster) emit(e Event) {
 	}
 	c.mu.Lock()
 	if e.What == Fault || e.What == Heal {
-		c.stirred = e.At
+		c.lastFaultChange = e.At
 	}
 	var hooks []func(Event)
 	for _, n := range slices.Sorted(maps.Keys(c.hooks)) {
@@ -327,13 +326,13 @@ func (c *Cluster) emit(e Event) {
 	}
 }
 
-// worldEvent passes on what the world tells.
+// worldEvent emits an event of the simulated world.
 func (c *Cluster) worldEvent(e world.Event) {
 	c.emit(Event{What: What(e.Kind), Host: e.Machine, Boot: e.Boot, VM: e.VM, Text: e.Text, Order: haven.Order{Name: string(e.How)}})
 }
 
-// applied passes on what agents apply; each log entry counts once.
-func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, words []error) {
+// applied emits a Commit event for each command of a log entry, when the first agent applies it.
+func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, results []error) {
 	if !c.check.first(at, h.ID, c.forked(h)) {
 		return
 	}
@@ -341,10 +340,10 @@ func (c *Cluster) applied(h *Host, at ledger.Position, entry []byte, words []err
 	c.must(err)
 	for i, cmd := range cmds {
 		text := describe(cmd)
-		if words[i] != nil {
-			text += " -- REFUSED: " + words[i].Error()
+		if results[i] != nil {
+			text += " -- REFUSED: " + results[i].Error()
 		}
-		c.emit(Event{What: Commit, Host: h.ID, Index: at.Index, Command: cmd, Refused: words[i], Text: fmt.Sprintf("%d/%d %s", at.Index, at.Term, text)})
+		c.emit(Event{What: Commit, Host: h.ID, Index: at.Index, Command: cmd, Refused: results[i], Text: fmt.Sprintf("%d/%d %s", at.Index, at.Term, text)})
 	}
 }
 
@@ -388,7 +387,7 @@ func (c *Cluster) ready() {
 		return c.declared() && vms == c.s.VMs && (boards == len(hosts) || c.s.Supplies > 0 || len(c.config.Fencing.Levels) == 0) // outlets have no GUID
 	})
 	if c.s.Supplies > 0 {
-		c.Sleep(30 * time.Second) // each was read on by now
+		c.Sleep(30 * time.Second) // Wait until every outlet has been read as on.
 	}
 	if len(c.Members()) == 2 && len(hosts) == 2 && !c.s.NoBeats {
 		c.Until("the store's vote", time.Minute, c.StoreVotes)

@@ -74,7 +74,7 @@ func (s site) portsGoDown(hosts []*sim.Host, spread time.Duration) {
 		port(h, true)
 		if s.bmcsOnSwitch {
 			s.BMCPort(h, true)
-			s.Boards(h, true)
+			s.CutFromBMCs(h, true)
 		}
 	})
 	s.Sleep(s.between(5*time.Second, 5*time.Minute))
@@ -84,7 +84,7 @@ func (s site) portsGoDown(hosts []*sim.Host, spread time.Duration) {
 	s.oneByOne(hosts, spread, func(h *sim.Host) {
 		port(h, false)
 		if s.bmcsOnSwitch {
-			s.Boards(h, false)
+			s.CutFromBMCs(h, false)
 		}
 	})
 }

@@ -23,7 +23,7 @@ func profiled(s sim.Scenario, profile config.Profile) sim.Scenario {
 func standsStill(t *testing.T, profile config.Profile, master bool, length time.Duration, seed uint64) (acted bool) {
 	t.Helper()
 	run(t, profiled(sim.Scenario{Seed: seed, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		if master {
 			h = c.Master()
 		}
@@ -41,7 +41,7 @@ func standsStill(t *testing.T, profile config.Profile, master bool, length time.
 func hangs(t *testing.T, profile config.Profile, master bool, seed uint64) (after time.Duration) {
 	t.Helper()
 	run(t, profiled(sim.Scenario{Seed: seed, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		if master {
 			h = c.Master()
 		}

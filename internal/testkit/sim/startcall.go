@@ -14,7 +14,7 @@ import (
 // after the disks are open, which can take long and which the agent cannot interrupt.
 type checkedStarts struct {
 	vmstart.Hypervisor
-	l *life
+	l *processRun
 }
 
 func (s checkedStarts) StartAdapted(ctx context.Context, id haven.VMID, xml []byte, a libvirt.Adaptation) (vmrestart.Outcome, []string, error) {
@@ -24,7 +24,7 @@ func (s checkedStarts) StartAdapted(ctx context.Context, id haven.VMID, xml []by
 	return s.Hypervisor.StartAdapted(s.l.askForStart(ctx, id), id, xml, a)
 }
 
-func (l *life) checkStarts(starts vms.Starts) vms.Starts {
+func (l *processRun) checkStarts(starts vms.Starts) vms.Starts {
 	if host, ok := starts.(vmstart.Host); ok {
 		host.Hypervisor = checkedStarts{host.Hypervisor, l}
 		return host
@@ -36,7 +36,7 @@ func (l *life) checkStarts(starts vms.Starts) vms.Starts {
 type askedKey struct{}
 
 // askForStart emits StartAsked once for each start.
-func (l *life) askForStart(ctx context.Context, id haven.VMID) context.Context {
+func (l *processRun) askForStart(ctx context.Context, id haven.VMID) context.Context {
 	if ctx.Value(askedKey{}) == nil {
 		l.h.c.emit(Event{What: StartAsked, Host: l.h.ID, Boot: l.boot, VM: id, Text: "libvirt is given " + shortVM(id)})
 	}

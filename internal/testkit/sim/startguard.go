@@ -17,7 +17,7 @@ import (
 )
 
 // saveGuardState writes the start guard's list to the machine's disk.
-func (l *life) saveGuardState(s hook.Saved) error {
+func (l *processRun) saveGuardState(s hook.Saved) error {
 	if l.dead() {
 		return errGone
 	}

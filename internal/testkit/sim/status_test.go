@@ -129,12 +129,12 @@ func TestIncidentKeepsItsOutcome(t *testing.T) {
 func TestRepairedBMCIsSoonTrustedAgain(t *testing.T) {
 	whenReady(t, installed(3, setup.Plan{}), func(d *desk) {
 		for _, h := range d.Hosts() {
-			d.Boards(h, true)
+			d.CutFromBMCs(h, true)
 		}
 		d.await([]any{client.CauseFenceDevice}, true)
 		d.Sleep(15 * time.Second) // All tests of this round have failed.
 		for _, h := range d.Hosts() {
-			d.Boards(h, false)
+			d.CutFromBMCs(h, false)
 		}
 		d.Sleep(statusSettles)
 		d.expect("haven status", 0, "!unreachable")

@@ -88,7 +88,7 @@ func playSteps(t *testing.T, breakIt func(*sim.Cluster, *sim.Host), kill func(*s
 	var entries, last atomic.Uint64
 	var killed *sim.Host
 	run(t, sim.Scenario{Seed: uint64(k) + 1, Hosts: 5, VMs: 10, Script: func(c *sim.Cluster) {
-		victim := c.Slave()
+		victim := c.Follower()
 		vms := []int{victim.N(), victim.N() + 5}
 		off := c.On(func(e sim.Event) {
 			if e.What != sim.Commit || last.Swap(e.Index) == e.Index {

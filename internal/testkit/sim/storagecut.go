@@ -53,7 +53,7 @@ type cutDevices struct {
 
 // BreakCuts gives all storage devices a fault; none mends them.
 func (c *Cluster) BreakCuts(f CutFault) {
-	c.tell(f != "", nil, "the storage devices "+string(f))
+	c.recordFault(f != "", nil, "the storage devices "+string(f))
 	c.cutDevices.mu.Lock()
 	defer c.cutDevices.mu.Unlock()
 	c.cutDevices.fault = f
@@ -94,7 +94,7 @@ func withCutYAML(yaml string) string {
 }
 
 // storageFences returns a host's storage devices as one agent reaches them.
-func (h *Host) storageFences(l *life, f config.HostFencing) (all []power.Device) {
+func (h *Host) storageFences(l *processRun, f config.HostFencing) (all []power.Device) {
 	for _, name := range f.Storage {
 		conf := f.Devices[name]
 		key, atBoot := string(h.ID)+"/"+name, conf.Command.Unfences()
@@ -113,7 +113,7 @@ func (h *Host) storageFences(l *life, f config.HostFencing) (all []power.Device)
 // cutDriver is one storage device of a host, as one agent reaches it.
 type cutDriver struct {
 	h      *Host
-	l      *life
+	l      *processRun
 	dir    string
 	atBoot bool
 }
@@ -280,8 +280,8 @@ func (c *Cluster) cutChaos(until time.Duration) {
 			return
 		}
 		begin := []func(*Cluster, *rand.Rand) func(){cutDeviceFault, stallFault, stallFault, returnFault}[r.IntN(4)]
-		if mend := begin(c, r); mend != nil {
-			c.After(time.Duration(10+r.IntN(50))*time.Second, c.lasting(mend))
+		if undo := begin(c, r); undo != nil {
+			c.After(time.Duration(10+r.IntN(50))*time.Second, c.undoOnce(undo))
 		}
 	}
 }
@@ -338,13 +338,13 @@ func stallFault(c *Cluster, r *rand.Rand) func() {
 		return nil
 	}
 	Kill(h.BMC)
-	c.tell(true, h, "is frozen")
+	c.recordFault(true, h, "is frozen")
 	h.Freeze(true)
 	return func() {
-		c.tell(false, h, fmt.Sprintf("thaws; its VM manager hangs for %s", hangs))
+		c.recordFault(false, h, fmt.Sprintf("thaws; its VM manager hangs for %s", hangs))
 		h.HangLibvirt(true)
 		h.Freeze(false)
-		h.BMC.mend()
+		h.BMC.repair()
 		c.After(hangs, func() { h.HangLibvirt(false) })
 	}
 }
@@ -368,7 +368,7 @@ func returnFault(c *Cluster, r *rand.Rand) func() {
 			return
 		}
 		if h := c.Host(host); again && hit.CompareAndSwap(nil, h) {
-			c.After(0, func() { c.tell(true, h, "is frozen again"); h.Freeze(true) })
+			c.After(0, func() { c.recordFault(true, h, "is frozen again"); h.Freeze(true) })
 		} else if m := c.Master(); !again && m != nil && hit.CompareAndSwap(nil, m) {
 			c.latent("an agent dies during the recovery")
 			m.KillAgent()

@@ -16,15 +16,15 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// StoreFault is what is wrong with a machine's way to a store.
+// StoreFault is a fault in one machine's access to a store. The empty value means no fault.
 type StoreFault string
 
 // The faults of a store.
 const (
-	StoreHangs StoreFault = "hangs"     // nothing is answered; what was asked happens when it ends
+	StoreHangs StoreFault = "hangs"     // requests block, and complete when the fault ends
 	StoreFails StoreFault = "fails"     // everything is refused at once
 	StoreSlow  StoreFault = "is slow"   // answers take a second and a half
-	StoreLags  StoreFault = "times out" // answers take longer than anybody waits; writes land all the same
+	StoreLags  StoreFault = "times out" // requests time out, but writes still take effect
 	StoreTears StoreFault = "tears"     // every other read shows half of a record
 	// StoreReadOnly refuses writes.
 	StoreReadOnly StoreFault = "is read-only"
@@ -34,7 +34,7 @@ const (
 	StoreForeign StoreFault = "is another cluster's"
 )
 
-// times of a store that answers.
+// Latencies of a store.
 const (
 	storeTakes = 3 * time.Millisecond
 	storeSlow  = 1500 * time.Millisecond
@@ -46,17 +46,17 @@ type beatKey struct {
 	writer storagebeat.Writer
 }
 
-// store is one place for beats, shared by all machines.
+// store simulates a heartbeat store that all machines share.
 type store struct {
 	c    *Cluster
 	name string
 
-	mixed atomic.Bool  // somebody has had the second one at the path
+	mixed atomic.Bool  // some host has had the fault StoreSecond
 	delay atomic.Int64 // see DelayStores
 
 	mu      sync.Mutex
-	first   *shelf
-	second  *shelf // see StoreSecond
+	first   *storeData
+	second  *storeData // see StoreSecond
 	faults  map[haven.HostID]StoreFault
 	denied  map[haven.HostID]bool // by a storage cut, whatever their faults
 	changed chan struct{}         // closed when the faults change
@@ -68,12 +68,12 @@ type store struct {
 
 func newStore(c *Cluster, n int) *store {
 	return &store{
-		c: c, name: fmt.Sprintf("store%d", n+1), first: newShelf(n, false), second: newShelf(n, true), faults: map[haven.HostID]StoreFault{},
+		c: c, name: fmt.Sprintf("store%d", n+1), first: newStoreData(n, false), second: newStoreData(n, true), faults: map[haven.HostID]StoreFault{},
 		changed: make(chan struct{}), denied: map[haven.HostID]bool{}, voteLookedUp: map[haven.HostID]time.Time{},
 	}
 }
 
-// beatStores are the stores that agents and helpers know of.
+// beatStores returns the stores that are configured for heartbeats.
 func (c *Cluster) beatStores() []*store {
 	if c.s.NoBeats {
 		return nil
@@ -85,7 +85,7 @@ func (c *Cluster) beatStores() []*store {
 }
 
 // openStore returns the store at a configured path. Elsewhere there is an empty directory.
-func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
+func (l *processRun) openStore(conf config.Store) (storagebeat.Device, error) {
 	for _, s := range l.h.c.stores {
 		if strings.HasSuffix(conf.Path, "/"+s.name) {
 			return device{s, l}, nil
@@ -96,7 +96,7 @@ func (l *life) openStore(conf config.Store) (storagebeat.Device, error) {
 	return device{none, l}, nil
 }
 
-// set changes a machine's way to the store; no fault mends it.
+// set changes the fault of a host's access to the store. An empty fault restores access.
 func (s *store) set(host haven.HostID, f StoreFault) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,16 +138,16 @@ func (s *store) deny(host haven.HostID, denied bool) {
 	s.denied[host] = denied
 }
 
-// works says whether beats of the host land where the cluster's are, and are read by it.
+// works reports whether the host can write and read heartbeats on the store that most hosts use.
 func (s *store) works(host haven.HostID) bool {
 	f := s.fault(host)
 	return f.serves() && (f == StoreSecond) == s.secondCounts()
 }
 
-// device is a store as one process reaches it.
+// device is one process's handle on a store.
 type device struct {
 	s *store
-	l *life
+	l *processRun
 }
 
 var errIO = errors.New("input/output error")
@@ -205,7 +205,7 @@ func (d device) ReadAll(ctx context.Context) (storagebeat.Contents, error) {
 	return d.ReadHosts(ctx, d.s.c.hypervisors)
 }
 
-// ReadHosts reads the records of some hosts, as [storagebeat.HostReader] tells.
+// ReadHosts implements [storagebeat.HostReader].
 func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebeat.Contents, error) {
 	f, err := d.enter(ctx, readBeatsRequests)
 	if err != nil {
@@ -219,7 +219,7 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	c := storagebeat.Contents{Identity: at.identity, Pills: at.readPills(torn), Beats: make([]storagebeat.RawBeat, 0, 2*len(hosts))}
 	for _, host := range hosts {
 		for _, writer := range []storagebeat.Writer{storagebeat.WriterAgent, storagebeat.WriterHelper} {
-			data, written := at.records[beatKey{host, writer}] // Nobody changes what was written.
+			data, written := at.records[beatKey{host, writer}] // Records are immutable, so no copy is needed.
 			if !written {
 				continue
 			}
@@ -234,7 +234,7 @@ func (d device) ReadHosts(ctx context.Context, hosts []haven.HostID) (storagebea
 	return c, nil
 }
 
-// Write writes one record. One that was given up may still land.
+// Write writes one record. A write that timed out may still take effect later.
 func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 	if d.l.dead() {
 		return errGone
@@ -254,7 +254,7 @@ func (d device) Write(ctx context.Context, b storagebeat.RawBeat) error {
 		defer d.s.mu.Unlock()
 		land()
 	case f == StoreHangs && !d.l.dead():
-		// It waits in the kernel, which lives as long as this boot does.
+		// The write stays queued in the kernel until the store recovers or the boot ends.
 		d.s.mu.Lock()
 		defer d.s.mu.Unlock()
 		if len(d.s.late) < 64 {

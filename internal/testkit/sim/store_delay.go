@@ -20,7 +20,7 @@ const (
 
 // DelayStores adds a time to each request that any host sends to a store. One operation is several requests.
 func (c *Cluster) DelayStores(each time.Duration) {
-	c.tell(each > 0, nil, fmt.Sprintf("each storage request takes %s longer", each))
+	c.recordFault(each > 0, nil, fmt.Sprintf("each storage request takes %s longer", each))
 	for _, s := range c.stores {
 		s.delay.Store(int64(each))
 	}

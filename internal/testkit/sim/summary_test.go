@@ -195,7 +195,7 @@ func TestStatusTellsWhatHappened(t *testing.T) {
 			var host, vm string
 			run(t, sim.Scenario{Seed: 1, VMs: 3, Config: tt.config, Unsettled: true, Script: func(c *sim.Cluster) {
 				c.Sleep(2 * time.Minute)
-				m, h := c.Master(), c.Slave()
+				m, h := c.Master(), c.Follower()
 				host, vm = string(h.ID), fmt.Sprint("vm", h.N())
 				tt.fail(c, h)
 				c.Sleep(time.Minute)
@@ -245,7 +245,7 @@ func TestStatusOfALoneHost(t *testing.T) {
 			var seen answers
 			run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Unsettled: true, Script: func(c *sim.Cluster) {
 				c.Sleep(2 * time.Minute)
-				master, other := c.Master(), c.Slave()
+				master, other := c.Master(), c.Follower()
 				tt.fail(c, master, other)
 				c.Sleep(time.Minute)
 				seen = capture(c, other, master)

@@ -19,27 +19,27 @@ type What string
 
 // The events beside those of the world, which keep their own words.
 const (
-	Fault       What = "fault"       // something was broken
-	Heal        What = "heal"        // and mended again
-	User        What = "user"        // somebody did something to a VM
-	AgentUp     What = "agent-up"    // an agent's process begins
-	AgentDown   What = "agent-down"  // and ends, however that came
-	BMCOff      What = "bmc-off"     // a BMC took a power-off command
-	BMCOn       What = "bmc-on"      // a power-on command
-	BMCBlinks   What = "bmc-blinks"  // a command to blink
-	DogFired    What = "watchdog"    // a machine's watchdog resets it
-	PillObeyed  What = "pill"        // a machine resets itself because of a pill
-	BMCReadOff  What = "bmc-reads"   // a BMC answered that power is off
-	OrderSaved  What = "order-saved" // an agent has an order on its disk
-	StartAsked  What = "start-asked" // an agent hands a start to libvirt
-	StartCall   What = "start-call"  // libvirt has opened the disks, and begins the start
-	Call        What = "call"        // an agent is about to ask it for another change, or has the answer
-	Commit      What = "commit"      // a command was applied by the first agent that did
-	CutSent     What = "cut-sent"    // a storage device took an off command
-	ReadmitSent What = "on-sent"     // a storage device took an on command
-	Access      What = "access"      // a host lost or got access to a storage
-	Said        What = "log"         // an agent's log
-	Violated    What = "VIOLATION"   // the checker found a broken promise
+	Fault         What = "fault"       // something was broken
+	Heal          What = "heal"        // and mended again
+	User          What = "user"        // somebody did something to a VM
+	AgentUp       What = "agent-up"    // an agent's process begins
+	AgentDown     What = "agent-down"  // and ends, however that came
+	BMCOff        What = "bmc-off"     // a BMC took a power-off command
+	BMCOn         What = "bmc-on"      // a power-on command
+	BMCBlinks     What = "bmc-blinks"  // a command to blink
+	WatchdogFired What = "watchdog"    // a machine's watchdog resets it
+	PillObeyed    What = "pill"        // a machine resets itself because of a pill
+	BMCReadOff    What = "bmc-reads"   // a BMC answered that power is off
+	OrderSaved    What = "order-saved" // an agent has an order on its disk
+	StartAsked    What = "start-asked" // an agent hands a start to libvirt
+	StartCall     What = "start-call"  // libvirt has opened the disks, and begins the start
+	Call          What = "call"        // an agent is about to ask it for another change, or has the answer
+	Commit        What = "commit"      // a command was applied by the first agent that did
+	CutSent       What = "cut-sent"    // a storage device took an off command
+	ReadmitSent   What = "on-sent"     // a storage device took an on command
+	Access        What = "access"      // a host lost or got access to a storage
+	Said          What = "log"         // an agent's log
+	Violated      What = "VIOLATION"   // the checker found a broken promise
 )
 
 // Event is one line of the transcript.

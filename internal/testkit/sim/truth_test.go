@@ -21,7 +21,7 @@ func (c *Cluster) Truth() (hosts map[haven.HostID]HostTruth, changed time.Durati
 	hosts = map[haven.HostID]HostTruth{}
 	bmcNetwork := true
 	for _, h := range c.hosts {
-		bmcNetwork = bmcNetwork && !c.boardsCut(h)
+		bmcNetwork = bmcNetwork && !c.isCutFromBMCs(h)
 	}
 	for _, h := range c.hosts {
 		t := HostTruth{Boot: h.Boot(), Answers: h.Up() && !h.frozen(), Network: !c.lossy(), Storage: true}
@@ -45,5 +45,5 @@ func (c *Cluster) Truth() (hosts map[haven.HostID]HostTruth, changed time.Durati
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return hosts, c.stirred
+	return hosts, c.lastFaultChange
 }

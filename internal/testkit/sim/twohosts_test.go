@@ -171,7 +171,7 @@ func TestTwoHosts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, PoolApart: true, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Master(), c.Slave()) }})
+			run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, PoolApart: true, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Master(), c.Follower()) }})
 		})
 	}
 }
@@ -179,8 +179,8 @@ func TestTwoHosts(t *testing.T) {
 // The follower has no master during a cut, and must not be reset for that.
 func TestTwoHostsWithWatchdogs(t *testing.T) {
 	race.Skip(t)
-	run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Dogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
-		master, other := c.Master(), c.Slave()
+	run(t, sim.Scenario{Seed: 1, Hosts: 2, VMs: 2, Watchdogs: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+		master, other := c.Master(), c.Follower()
 		boot := other.Boot()
 		keepsMaster(c, func() { c.Isolate(other, true) }, 2*time.Minute)
 		if other.Boot() != boot {

@@ -30,7 +30,7 @@ func TestSuspectThatLives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: tt.noBeats, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				tt.silence(c, h)
 				for range 10 {
 					c.Sleep(time.Second)
@@ -80,7 +80,7 @@ func TestNewMasterChecksHostFirst(t *testing.T) {
 					s.Config = slowHeartbeats
 				}
 				s.Script = func(c *sim.Cluster) {
-					master, h := c.Master(), c.Slave()
+					master, h := c.Master(), c.Follower()
 					for _, each := range c.Hosts() {
 						each.KillAgent()
 					}

@@ -48,7 +48,7 @@ const (
 
 // Fail fails a host for good: neither a reset nor a power-on command boots it again.
 func (c *Cluster) Fail(h *Host, how Failure) {
-	c.tell(true, h, "fails for good: "+string(how))
+	c.recordFault(true, h, "fails for good: "+string(how))
 	h.broken.Store(true)
 	if how == Hang {
 		h.Freeze(true)
@@ -60,9 +60,9 @@ func (c *Cluster) Fail(h *Host, how Failure) {
 // LeaveFaults begins faults of any kind, seconds apart. It repairs some of them and leaves the
 // others, whose kinds it returns. The scenario must set Datastores.
 func (c *Cluster) LeaveFaults(repaired, left int) (kinds []string) {
-	var all []misfortune
-	for _, f := range slices.Concat(misfortunes(), c.siteFaults()) {
-		all = append(all, slices.Repeat([]misfortune{f}, f.weight)...)
+	var all []faultKind
+	for _, f := range slices.Concat(faultKinds(), c.siteFaults()) {
+		all = append(all, slices.Repeat([]faultKind{f}, f.weight)...)
 	}
 	var repairs []func()
 	for i := range repaired + left {
@@ -90,27 +90,27 @@ func (c *Cluster) LeaveFaults(repaired, left int) (kinds []string) {
 
 // siteFaults are the faults that need more than the default scenario. Chaos does not draw them
 // with the others, so that its seeds keep their meaning.
-func (c *Cluster) siteFaults() []misfortune {
-	all := []misfortune{
+func (c *Cluster) siteFaults() []faultKind {
+	all := []faultKind{
 		{name: "datastore", weight: 24, begin: datastoreFault},
 		{name: "bridge missing", weight: 5, begin: onSomeHosts((*Cluster).RemoveBridge)},
 		{name: "filter missing", weight: 5, begin: onSomeHosts((*Cluster).RemoveFilter)},
-		{name: "fence devices unreachable", weight: 8, begin: onSomeHosts((*Cluster).Boards)},
+		{name: "fence devices unreachable", weight: 8, begin: onSomeHosts((*Cluster).CutFromBMCs)},
 		{name: "one BMC unreachable", weight: 5, begin: bmcRouteFault},
 		{name: "disk activity hidden", weight: 3, begin: blindFault},
 		{name: "disks changed", weight: 3, begin: func(c *Cluster, _ *rand.Rand) func() { c.changeDisks(c.Now() + 15*time.Second); return nil }},
 	}
 	if len(c.config.LockRelease) > 0 {
-		all = append(all, misfortune{name: "lock release fails", weight: 20, begin: onSomeHosts((*Cluster).BreakLockRelease)})
+		all = append(all, faultKind{name: "lock release fails", weight: 20, begin: onSomeHosts((*Cluster).BreakLockRelease)})
 	}
 	if c.s.SparePaths > 0 {
-		all = append(all, misfortune{name: "one path", weight: 200, begin: pathFault})
+		all = append(all, faultKind{name: "one path", weight: 200, begin: pathFault})
 	}
 	if c.s.Cuts {
 		all = append(all,
-			misfortune{name: "storage device", weight: 10, begin: cutDeviceFault},
-			misfortune{name: "stall", weight: 5, begin: stallFault},
-			misfortune{name: "fault during a cut", weight: 3, begin: returnFault})
+			faultKind{name: "storage device", weight: 10, begin: cutDeviceFault},
+			faultKind{name: "stall", weight: 5, begin: stallFault},
+			faultKind{name: "fault during a cut", weight: 3, begin: returnFault})
 	}
 	return all
 }
@@ -137,7 +137,7 @@ func datastoreFault(c *Cluster, r *rand.Rand) func() {
 func bmcRouteFault(c *Cluster, r *rand.Rand) func() {
 	of := c.anyHypervisor(r)
 	return onSomeHosts(func(c *Cluster, h *Host, on bool) {
-		c.tell(on, h, fmt.Sprintf("cannot reach the BMC of %s", of.ID))
+		c.recordFault(on, h, fmt.Sprintf("cannot reach the BMC of %s", of.ID))
 		of.BMC.change(func(b *BMC) {
 			if b.hiddenFrom = slices.DeleteFunc(b.hiddenFrom, func(o *Host) bool { return o == h }); on {
 				b.hiddenFrom = append(b.hiddenFrom, h)
@@ -147,7 +147,7 @@ func bmcRouteFault(c *Cluster, r *rand.Rand) func() {
 }
 
 func blindFault(c *Cluster, _ *rand.Rand) func() {
-	set := func(on bool) { c.tell(on, nil, "no host sees the activity of disks"); c.BlindDisks(on) }
+	set := func(on bool) { c.recordFault(on, nil, "no host sees the activity of disks"); c.BlindDisks(on) }
 	set(true)
 	return func() { set(false) }
 }

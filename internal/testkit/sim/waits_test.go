@@ -96,7 +96,7 @@ func TestFailureAfterRollingRestart(t *testing.T) {
 					if restart != nil {
 						roll(c, restart)
 					}
-					h, began := c.Slave(), c.Now()
+					h, began := c.Follower(), c.Now()
 					if failure == "the master's power cut" {
 						h = c.Master()
 					}
@@ -116,7 +116,7 @@ func TestFailureAfterRollingRestart(t *testing.T) {
 // The restarted agents never see the dark host, so only the others can tell them that the cluster runs.
 func TestRollingRebootBesideDarkHost(t *testing.T) {
 	withDefaults(t, sim.Scenario{Hosts: 5}, func(c *sim.Cluster) {
-		dark := c.Slave()
+		dark := c.Follower()
 		dark.PowerOff(true)
 		c.Sleep(30 * time.Second)
 		roll(c, rebootHost)
@@ -147,7 +147,7 @@ func TestColdStartGrace(t *testing.T) {
 		})
 	})
 	t.Run("the watchdog has fired", func(t *testing.T) {
-		withDefaults(t, sim.Scenario{Dogs: true, FastDogs: true}, func(c *sim.Cluster) {
+		withDefaults(t, sim.Scenario{Watchdogs: true, FastWatchdogs: true}, func(c *sim.Cluster) {
 			h := coldStart(c)
 			movesWithin(c, h, 45*time.Second)
 			byTime(c, h)
@@ -170,8 +170,8 @@ func TestColdStartGrace(t *testing.T) {
 }
 
 func TestMainsLostAfterStall(t *testing.T) {
-	withDefaults(t, sim.Scenario{Dogs: true, FastDogs: true}, func(c *sim.Cluster) {
-		h := c.Slave()
+	withDefaults(t, sim.Scenario{Watchdogs: true, FastWatchdogs: true}, func(c *sim.Cluster) {
+		h := c.Follower()
 		h.Freeze(true)
 		c.Sleep(6 * time.Second)
 		h.Freeze(false)
@@ -218,7 +218,7 @@ func TestRebootWithoutAgent(t *testing.T) {
 	for name, off := range map[string]time.Duration{"never seen off": 0, "proved off": 20 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			withDefaults(t, sim.Scenario{}, func(c *sim.Cluster) {
-				h, other := c.Slave(), c.Master().N()
+				h, other := c.Follower(), c.Master().N()
 				h.ShutDown()
 				h.KillAgent()
 				c.Sleep(off)
@@ -242,7 +242,7 @@ func TestRebootWithoutAgent(t *testing.T) {
 
 func TestFencingResumesWhenTheBMCReturns(t *testing.T) {
 	withDefaults(t, sim.Scenario{}, func(c *sim.Cluster) {
-		h := c.Slave()
+		h := c.Follower()
 		sim.Kill(h.BMC)
 		c.Sleep(2 * time.Minute) // Fencing would wait for a host that fell silent together with its BMC.
 		h.Freeze(true)
@@ -276,7 +276,7 @@ func TestShutdownThatDoesNotEnd(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withDefaults(t, sim.Scenario{Config: configured("{shutdown: {restart_after: 1m, fence: " + tt.fence + "}}")}, func(c *sim.Cluster) {
-				h := c.Slave()
+				h := c.Follower()
 				tt.fault(c, h)
 				c.Calm(30 * time.Second)
 				c.Calm(timerLeft(c, recovery.TimerShutdown) - time.Second)

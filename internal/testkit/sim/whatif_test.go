@@ -16,7 +16,7 @@ import (
 func whatIf(c *sim.Cluster, host *sim.Host, cause string) (w client.WhatIf, found client.WhatIfCase) {
 	c.Until("a what-if in which a hung host's VMs restart", 3*time.Minute, func() bool {
 		c.Sleep(5 * time.Second)
-		return c.Ask(c.Slave(), "/v1/hosts/"+string(host.ID)+"/what-if", &w) == nil && w.Cases[0].Outcome == client.OutcomeRecovers
+		return c.Ask(c.Follower(), "/v1/hosts/"+string(host.ID)+"/what-if", &w) == nil && w.Cases[0].Outcome == client.OutcomeRecovers
 	})
 	if i := slices.IndexFunc(w.Cases, func(k client.WhatIfCase) bool { return k.Cause == cause }); i >= 0 {
 		found = w.Cases[i]
@@ -52,7 +52,7 @@ func TestWhatIfComesTrue(t *testing.T) {
 		{name: "power lost", cause: "power-lost", proof: haven.ProofPowerOff},
 		{name: "master loses power", cause: "power-lost", master: true, proof: haven.ProofPowerOff},
 		{name: "master hangs", cause: "hung", master: true, proof: haven.ProofPowerOff},
-		{name: "watchdog", cause: "mains-lost", scenario: sim.Scenario{Dogs: true, FastDogs: true}, proof: haven.ProofWatchdog},
+		{name: "watchdog", cause: "mains-lost", scenario: sim.Scenario{Watchdogs: true, FastWatchdogs: true}, proof: haven.ProofWatchdog},
 		{name: "storage cut", cause: "mains-lost", scenario: sim.Scenario{Cuts: true, PoolApart: true}, proof: haven.ProofStorageCut},
 		{name: "outlets", cause: "mains-lost", scenario: sim.Scenario{Supplies: 2}, proof: haven.ProofPowerOff},
 	} {
@@ -60,7 +60,7 @@ func TestWhatIfComesTrue(t *testing.T) {
 			s := tt.scenario
 			s.Seed, s.Hosts, s.VMs = 1, 3, 6
 			s.Script = func(c *sim.Cluster) {
-				victim := c.Slave()
+				victim := c.Follower()
 				if tt.master {
 					victim = c.Master()
 				}
@@ -96,7 +96,7 @@ func TestWhatIfComesTrue(t *testing.T) {
 // With nothing but a BMC, a loss of mains needs an operator. Asking changes nothing.
 func TestWhatIfSaysWhatWouldNotRestart(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 3, VMs: 3, Script: func(c *sim.Cluster) {
-		victim := c.Slave()
+		victim := c.Follower()
 		w, mains := whatIf(c, victim, "mains-lost")
 		if mains.Outcome != client.OutcomeBlocked || mains.Proof != "" || len(mains.VMs) != 1 || mains.VMs[0].Hold != haven.HoldFenceBlocked ||
 			!strings.Contains(mains.Fix, string(victim.ID)) || !strings.Contains(w.Summary, "1 VM would stay down") {

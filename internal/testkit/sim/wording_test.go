@@ -199,7 +199,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 		"power cut":      {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.PowerOff(false) }), want: []string{"Confirmed off by its BMC", "has not rejoined", "1 VM restarted"}},
 		"kernel hang":    {s: sim.Scenario{Config: fencingOf("action: reboot")}, play: freeze, want: []string{"Haven is fencing kvm-", `reports "off"`, "is powered on again"}},
 		"action none":    {s: sim.Scenario{Config: fencingOf("action: none")}, play: freeze, want: []string{"Action required: 1 VM is down"}},
-		"watchdog":       {s: sim.Scenario{Dogs: true}, play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) { unplug(c, h, watch); watch(time.Minute) }, want: []string{"Reset by its watchdog"}},
+		"watchdog":       {s: sim.Scenario{Watchdogs: true}, play: func(c *sim.Cluster, h *sim.Host, watch func(time.Duration)) { unplug(c, h, watch); watch(time.Minute) }, want: []string{"Reset by its watchdog"}},
 		"storage cut":    {s: sim.Scenario{Cuts: true}, play: unplug, want: []string{"1 VM is cut off from its disks"}},
 		"isolation":      {play: simply(func(c *sim.Cluster, h *sim.Host) { c.Isolate(h, true) }), want: []string{"is cut off from the network"}},
 		"agent killed":   {play: simply(func(_ *sim.Cluster, h *sim.Host) { h.KillAgent() }), want: []string{"but the host is still running"}},
@@ -235,7 +235,7 @@ func TestOperatorsReadPlainEnglish(t *testing.T) {
 			r, s := newReading(), tt.s
 			s.Seed, s.Hosts, s.VMs, s.Wrap = 1, 3, 3, r.wrap
 			s.Script = func(c *sim.Cluster) {
-				tt.play(c, c.Slave(), func(d time.Duration) { r.watch(c, d) })
+				tt.play(c, c.Follower(), func(d time.Duration) { r.watch(c, d) })
 				r.finish(c)
 			}
 			run(t, s)

@@ -22,7 +22,7 @@ func membershipMutants() []mutant {
 		},
 		{
 			name: "hosts that joined found a second cluster", promise: "P3", file: "internal/agent/core/consensus/bootstrap.go",
-			old: "return hosts, len(hosts)", new: "return hosts, len(hosts)/2 + 1", tests: sim, only: "^TestJoinedHostsFoundNoSecondCluster$",
+			old: "return hosts, len(hosts)", new: "return hosts, len(hosts)/2 + 1", tests: sim, only: "^TestJoinedHostsDoNotBootstrap$",
 		},
 		{
 			name: "a host that never started counts against the majority", promise: "P4", file: "internal/agent/watch/detect/reach.go",

@@ -59,7 +59,7 @@ func TestDogs(t *testing.T) {
 		s    sim.Scenario
 	}{
 		{"host and BMC cut together", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			begun := c.Now()
 			h.PowerOff(true)
 			c.Recovered(2*time.Minute, h.N())
@@ -68,13 +68,13 @@ func TestDogs(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"all paths of a host cut, and it runs on", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			c.Silence(h, true)
 			c.Recovered(2*time.Minute, h.N())
 			byTime(c, h)
-			if c.Count(sim.DogFired) != 1 {
-				c.Broken("%d resets", c.Count(sim.DogFired))
+			if c.Count(sim.WatchdogFired) != 1 {
+				c.Broken("%d resets", c.Count(sim.WatchdogFired))
 			}
 			once(c, 2, h.N())
 			c.Silence(h, false) // it comes back with its new boot, and without its VMs
@@ -82,32 +82,32 @@ func TestDogs(t *testing.T) {
 			once(c, 2, h.N())
 		}}},
 		{"a kernel that hangs with its board", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			h.Freeze(true)
 			c.Recovered(2*time.Minute, h.N())
 			once(c, 2, h.N())
 		}}},
 		{"one store of two is left to it", sim.Scenario{VMs: 3, Stores: 2, PoolApart: true, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			c.Isolate(h, true)
 			c.FirstStore(h, sim.StoreHangs)
 			c.Calm(2 * time.Minute)
 			once(c, 1, h.N())
-			if n := c.Count(sim.DogFired); n > 0 {
+			if n := c.Count(sim.WatchdogFired); n > 0 {
 				c.Broken("%d resets of a host that writes beats", n)
 			}
 		}}},
 		{"the network alone is left to everybody", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
 			c.AllStores(sim.StoreHangs)
 			c.Calm(2 * time.Minute)
-			if n := c.Count(sim.DogFired); n > 0 {
+			if n := c.Count(sim.WatchdogFired); n > 0 {
 				c.Broken("%d resets of hosts that a master answers", n)
 			}
 		}}},
 		{"nobody can read the stores", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Sleep(20 * time.Second) // it is failed; the promise lasts 24 s
 			c.AllStores(sim.StoreFails)
@@ -118,7 +118,7 @@ func TestDogs(t *testing.T) {
 			byTime(c, h)
 		}}},
 		{"a new master counts anew", sim.Scenario{Hosts: 5, VMs: 5, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.PowerOff(true)
 			c.Sleep(20 * time.Second)
 			killFor(c, c.Master(), 20*time.Second)
@@ -135,7 +135,7 @@ func TestDogs(t *testing.T) {
 				return
 			}
 			c.Sleep(20 * time.Second)
-			h := c.Slave()
+			h := c.Follower()
 			c.UserStart(h, 9)
 			c.Sleep(5 * time.Second)
 			h.PowerOff(true)
@@ -143,12 +143,12 @@ func TestDogs(t *testing.T) {
 			byTime(c, h)
 		}}},
 		{"the agent is killed for a moment", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			c.Sleep(2 * time.Second)
 			h.StartAgent()
 			c.Calm(time.Minute)
-			if n := c.Count(sim.DogFired); n > 0 {
+			if n := c.Count(sim.WatchdogFired); n > 0 {
 				c.Broken("%d resets: the new process did not take over", n)
 			}
 			h.PowerOff(true)
@@ -156,15 +156,15 @@ func TestDogs(t *testing.T) {
 			byTime(c, h)
 		}}},
 		{"agent and helper stay down, until the reset", sim.Scenario{VMs: 3, Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			h.KillAgent()
 			c.KillHelper(h)
-			c.Until("the reset of a host that nobody answers for", time.Minute, func() bool { return c.Count(sim.DogFired) > 0 })
+			c.Until("the reset of a host that nobody answers for", time.Minute, func() bool { return c.Count(sim.WatchdogFired) > 0 })
 			h.StartAgent()
 			c.Recovered(2*time.Minute, h.N())
 		}}},
 		{"no action is configured", sim.Scenario{VMs: 3, Config: fencingOf("action: none"), Script: func(c *sim.Cluster) {
-			h := c.Slave()
+			h := c.Follower()
 			sim.Kill(h.BMC)
 			c.Silence(h, true)
 			held(c, h, haven.HoldActionNone, time.Minute)
@@ -173,7 +173,7 @@ func TestDogs(t *testing.T) {
 			byTime(c, h)
 		}}},
 	} {
-		tt.s.Seed, tt.s.Dogs = uint64(7700+i), true
+		tt.s.Seed, tt.s.Watchdogs = uint64(7700+i), true
 		t.Run(tt.name, func(t *testing.T) {
 			if race.Enabled && i%5 != 0 {
 				t.Skip("a sample is enough under the race detector")
@@ -196,7 +196,7 @@ func TestDogSeeds(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := chaos(seed, nil)
-			s.Dogs, s.FastDogs = true, seed%2 == 0
+			s.Watchdogs, s.FastWatchdogs = true, seed%2 == 0
 			if seed%4 == 1 || seed%4 == 0 { // Kernels hang here, and then nothing replaces a chip that never fires.
 				s.Chips = []sim.Chip{sim.FiresLate, sim.FiresOnTime}
 			}
@@ -214,7 +214,7 @@ func TestDogSeeds(t *testing.T) {
 					}
 				}
 				script(c)
-				t.Logf("%d hosts of seed %d were reset by their watchdogs", c.Count(sim.DogFired), seed)
+				t.Logf("%d hosts of seed %d were reset by their watchdogs", c.Count(sim.WatchdogFired), seed)
 			}
 			run(t, s)
 		})

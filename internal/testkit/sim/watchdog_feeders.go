@@ -10,7 +10,7 @@ import (
 )
 
 // sharedState returns this boot's memory for the agent and the helper. The lock is held.
-func (d *dog) sharedState() *feeding.State {
+func (d *watchdog) sharedState() *feeding.State {
 	if d.feeds == nil {
 		d.feeds = &feeding.State{}
 	}
@@ -18,7 +18,7 @@ func (d *dog) sharedState() *feeding.State {
 }
 
 // backup returns a helper's access to the device, as haven-helper builds it.
-func (d *dog) backup(l *life, log *slog.Logger) *feeding.Backup {
+func (d *watchdog) backup(l *processRun, log *slog.Logger) *feeding.Backup {
 	now := d.h.uptimeClock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -32,11 +32,11 @@ func (d *dog) backup(l *life, log *slog.Logger) *feeding.Backup {
 		},
 		State: func() *feeding.State { return feeds },
 		Pet: func(string) error {
-			return dogHolder{d, l}.request(func() error {
+			return watchdogHolder{d, l}.request(func() error {
 				if !d.held {
 					return keeping.ErrNotHeld
 				}
-				d.petted = time.Now()
+				d.fedAt = time.Now()
 				return nil
 			})
 		},
@@ -44,7 +44,7 @@ func (d *dog) backup(l *life, log *slog.Logger) *feeding.Backup {
 	}
 }
 
-func (d *dog) process(pid int) *life {
+func (d *watchdog) process(pid int) *processRun {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if pid < 1 || pid > len(d.lives) {
@@ -53,23 +53,23 @@ func (d *dog) process(pid int) *life {
 	return d.lives[pid-1]
 }
 
-func (d *dog) gone(pid int, _ uint64) bool {
+func (d *watchdog) gone(pid int, _ uint64) bool {
 	l := d.process(pid)
 	return l == nil || l.dead()
 }
 
-func (d *dog) starved() bool {
+func (d *watchdog) starved() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return time.Now().Before(d.starvedUntil)
 }
 
 // killer returns how a helper kills the agent, which systemd then restarts. No simulated helper hangs in a pet.
-func (d *dog) killer(by *life) func(pid int) {
+func (d *watchdog) killer(by *processRun) func(pid int) {
 	return func(pid int) {
 		h, victim := d.h, d.process(pid)
 		h.mu.Lock()
-		isAgent := h.agent != nil && h.agent.life == victim
+		isAgent := h.agent != nil && h.agent.processRun == victim
 		h.mu.Unlock()
 		if isAgent && !by.dead() && !h.frozen() && !d.starved() {
 			h.KillAgent()
@@ -79,7 +79,7 @@ func (d *dog) killer(by *life) func(pid int) {
 }
 
 // resetter returns how a process resets the machine in place of the device.
-func (d *dog) resetter(l *life) func() error {
+func (d *watchdog) resetter(l *processRun) func() error {
 	return func() error {
 		if l.gate(context.Background()) == nil && !d.starved() {
 			d.h.c.After(0, func() {
@@ -94,12 +94,12 @@ func (d *dog) resetter(l *life) func() error {
 
 // HangInNextPet makes the agent hang between its next check and the pet, until it is killed.
 func (h *Host) HangInNextPet() {
-	h.dog.mu.Lock()
-	defer h.dog.mu.Unlock()
-	h.dog.hangs = true
+	h.watchdog.mu.Lock()
+	defer h.watchdog.mu.Unlock()
+	h.watchdog.hangs = true
 }
 
-func (d *dog) hangInPet(l *life) {
+func (d *watchdog) hangInPet(l *processRun) {
 	d.mu.Lock()
 	hangs := d.hangs
 	d.hangs = false

@@ -11,46 +11,46 @@ import (
 
 func libvirtDownFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	c.tell(true, h, "its VM manager does not run")
+	c.recordFault(true, h, "its VM manager does not run")
 	h.Machine.Down(true)
-	return c.lasting(func() { c.tell(false, h, "its VM manager runs"); h.Machine.Down(false) })
+	return c.undoOnce(func() { c.recordFault(false, h, "its VM manager runs"); h.Machine.Down(false) })
 }
 
-// libvirtDown says whether the machine's VM manager does not run.
+// libvirtDown reports whether libvirt is stopped on the machine.
 func (h *Host) libvirtDown() bool {
 	_, err := h.Machine.Dormant()
 	return err == nil
 }
 
-// mistakeFault is a VM manager that has lost a VM whose process lives, or cannot tell its state.
-func mistakeFault(c *Cluster, r *rand.Rand) func() {
+// wrongVMStateFault makes libvirt list a running VM as shut off or in an unknown state.
+func wrongVMStateFault(c *Cluster, r *rand.Rand) func() {
 	n, as := c.vms.any(r), []haven.VMState{haven.VMShutOff, haven.VMUnknown}[r.IntN(2)]
 	h := c.home(n)
 	if h == nil {
 		return nil
 	}
-	c.tell(true, h, fmt.Sprintf("lists vm%d as %s", n, as))
+	c.recordFault(true, h, fmt.Sprintf("lists vm%d as %s", n, as))
 	h.Machine.Mistake(VMID(n), as)
-	return c.lasting(func() { c.tell(false, h, fmt.Sprintf("lists vm%d as it is", n)); h.Machine.Mistake(VMID(n), "") })
+	return c.undoOnce(func() { c.recordFault(false, h, fmt.Sprintf("lists vm%d as it is", n)); h.Machine.Mistake(VMID(n), "") })
 }
 
-// stuckFault has guests ignore a shutdown, and processes that were killed stay.
+// stuckFault makes a host's guests ignore shutdown requests, and their processes survive a kill.
 func stuckFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	set := func(on bool) {
-		c.tell(on, h, "its VMs do not end when they are told to")
+		c.recordFault(on, h, "its VMs do not end when they are told to")
 		h.Machine.Deaf(on)
 		h.Machine.Stuck(on)
 	}
 	set(true)
-	return c.lasting(func() { set(false) })
+	return c.undoOnce(func() { set(false) })
 }
 
 // crashLoopFault has a VM crash soon after each start, wherever that is.
 func crashLoopFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
-	c.tell(true, nil, fmt.Sprintf("vm%d crashes again and again", n))
-	return c.repeat(4*time.Second, func() { c.crash(n) }, func() { c.tell(false, nil, fmt.Sprintf("vm%d crashes no more", n)) })
+	c.recordFault(true, nil, fmt.Sprintf("vm%d crashes again and again", n))
+	return c.repeat(4*time.Second, func() { c.crash(n) }, func() { c.recordFault(false, nil, fmt.Sprintf("vm%d crashes no more", n)) })
 }
 
 func (c *Cluster) crash(n int) {
@@ -60,27 +60,27 @@ func (c *Cluster) crash(n int) {
 	}
 }
 
-// Crash makes the n-th VM end by itself.
+// Crash crashes the n-th VM.
 func (c *Cluster) Crash(n int) { c.crash(n) }
 
-// brokenMoveFault is an operator who has a VM moved, whose migrations break off.
+// brokenMoveFault asks Haven to migrate a VM, and keeps aborting that VM's migrations.
 func brokenMoveFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
-	c.tell(true, nil, fmt.Sprintf("migrations of vm%d fail", n))
+	c.recordFault(true, nil, fmt.Sprintf("migrations of vm%d fail", n))
 	_ = c.Operate(client.PathVM(string(VMID(n)))+"/migrate", client.Act{By: "sim"})
 	return c.repeat(2*time.Second, func() {
 		for _, h := range c.hosts {
 			h.Machine.BreakMigration(VMID(n))
 		}
-	}, func() { c.tell(false, nil, fmt.Sprintf("vm%d can move", n)) })
+	}, func() { c.recordFault(false, nil, fmt.Sprintf("vm%d can move", n)) })
 }
 
-// userPauseDeed is a user who pauses a VM, or the watchdog of its guest.
-func userPauseDeed(c *Cluster, r *rand.Rand) func() {
+// userPauseAction pauses a VM, as its user or its guest watchdog would.
+func userPauseAction(c *Cluster, r *rand.Rand) func() {
 	return c.pause(c.vms.any(r), []string{"user", "watchdog"}[r.IntN(2)])
 }
 
-func renameDeed(c *Cluster, r *rand.Rand) func() {
+func renameAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	return c.interrupt(n, "stops and renames", func(h *Host) bool {
 		h.Machine.UserStop(VMID(n), false)
@@ -89,12 +89,13 @@ func renameDeed(c *Cluster, r *rand.Rand) func() {
 	})
 }
 
-func saveDeed(c *Cluster, r *rand.Rand) func() {
+func saveAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	return c.interrupt(n, "saves", func(h *Host) bool { return h.Machine.UserSave(VMID(n)) })
 }
 
-// interrupt is a user who ends a VM in some way, and later starts it as it is defined then.
+// interrupt stops VM n by calling end. It returns a function that starts the VM from its current
+// definition.
 func (c *Cluster) interrupt(n int, how string, end func(*Host) bool) func() {
 	h := c.home(n)
 	if h == nil || h.frozen() || !end(h) {
@@ -115,8 +116,8 @@ func (c *Cluster) interrupt(n int, how string, end func(*Host) bool) func() {
 	}
 }
 
-// elsewhereDeed is a user who stops a VM, and later starts it on another host.
-func elsewhereDeed(c *Cluster, r *rand.Rand) func() {
+// elsewhereAction stops a VM, and later starts it manually on another host.
+func elsewhereAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
 	if h == nil || h.frozen() {
@@ -126,16 +127,16 @@ func elsewhereDeed(c *Cluster, r *rand.Rand) func() {
 	c.endsOn(h, n)
 	c.stopVM(h, n)
 	boot, to := h.Boot(), c.otherHypervisor(r, h)
-	return c.lasting(func() {
+	return c.undoOnce(func() {
 		if c.mayStartAgain(h, boot, n) && !to.frozen() && !to.libvirtDown() {
-			c.tell(true, to, fmt.Sprintf("is given vm%d by hand, away from %s", n, h.ID))
+			c.recordFault(true, to, fmt.Sprintf("is given vm%d by hand, away from %s", n, h.ID))
 			c.UserStart(to, n)
 		}
 	})
 }
 
-// bareMigrationDeed is a user who migrates a VM by hand, without its definition.
-func bareMigrationDeed(c *Cluster, r *rand.Rand) func() {
+// bareMigrationAction migrates a VM manually without defining it on the target.
+func bareMigrationAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	from := c.home(n)
 	if from == nil {
@@ -149,7 +150,7 @@ func bareMigrationDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// strandFault is an operator who has a VM moved from a host whose VM manager restarts at each switch-over.
+// strandFault asks Haven to migrate a VM from a host whose libvirt restarts at each switch-over.
 func strandFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
@@ -157,10 +158,10 @@ func strandFault(c *Cluster, r *rand.Rand) func() {
 		return nil
 	}
 	set := func(on bool) {
-		c.tell(on, h, "its migrations break off at the switch-over")
+		c.recordFault(on, h, "its migrations break off at the switch-over")
 		h.Machine.Strand(on)
 	}
 	set(true)
 	_ = c.Operate(client.PathVM(string(VMID(n)))+"/migrate", client.Act{By: "sim"})
-	return c.lasting(func() { set(false) })
+	return c.undoOnce(func() { set(false) })
 }

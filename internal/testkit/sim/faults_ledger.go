@@ -14,14 +14,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// restoreDeed is an operator who takes a backup of the ledger, and restores it later.
-func restoreDeed(c *Cluster, _ *rand.Rand) func() { return c.backUp(false) }
+// restoreAction is an operator who takes a backup of the ledger, and restores it later.
+func restoreAction(c *Cluster, _ *rand.Rand) func() { return c.backUp(false) }
 
-// forcedRestoreDeed restores a backup whatever is under way, soon after a VM was to move or has ended.
-func forcedRestoreDeed(c *Cluster, r *rand.Rand) func() {
+// forcedRestoreAction restores a backup whatever is under way, soon after a VM was to move or has ended.
+func forcedRestoreAction(c *Cluster, r *rand.Rand) func() {
 	restore := c.backUp(true)
 	if r.IntN(2) == 0 {
-		moveDeed(c, r)
+		moveAction(c, r)
 	} else {
 		c.crash(c.vms.any(r))
 	}
@@ -33,15 +33,15 @@ func (c *Cluster) backUp(force bool) (restore func()) {
 	if m := c.Master(); m == nil || c.Ask(m, client.PathBackup, &b) != nil {
 		return nil
 	}
-	return c.lasting(func() {
-		c.tell(true, nil, "an operator restores the ledger")
+	return c.undoOnce(func() {
+		c.recordFault(true, nil, "an operator restores the ledger")
 		_ = c.Operate(client.PathRestore, client.Act{By: "sim", Reason: "as it was", File: b.File, Force: force})
 	})
 }
 
-// recoverDeed has all voters but the master lose their logs, and an operator go on from that one.
+// recoverAction has all voters but the master lose their logs, and an operator go on from that one.
 // The other agents start later.
-func recoverDeed(c *Cluster, _ *rand.Rand) func() {
+func recoverAction(c *Cluster, _ *rand.Rand) func() {
 	m := c.Master()
 	if m == nil {
 		return nil
@@ -59,9 +59,9 @@ func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 		return nil
 	}
 	c.recoverOn(m, old)
-	c.tell(true, old, "returns with its old log")
+	c.recordFault(true, old, "returns with its old log")
 	c.startAgents()
-	return c.lasting(func() {})
+	return c.undoOnce(func() {})
 }
 
 // recoverOn ends all agents and goes on from the log of one. Of the others only spared keeps its own.
@@ -76,11 +76,11 @@ func (c *Cluster) recoverOn(m, spared *Host) {
 
 // RecoverQuorum ends a host's agent, makes the host the only voter, and starts its agent.
 func (c *Cluster) RecoverQuorum(m *Host) {
-	c.tell(true, m, "is the one on which an operator recovers the quorum")
+	c.recordFault(true, m, "is the one on which an operator recovers the quorum")
 	c.lostAt = c.Now()
 	m.KillAgent()
 	err := system.QuorumRecovery{
-		Config: c.config, Host: m.ID, Raft: m.raft, Journal: journal{&life{h: m}}, By: "sim",
+		Config: c.config, Host: m.ID, Raft: m.raft, Journal: journal{&processRun{h: m}}, By: "sim",
 		Hello: func(context.Context, haven.HostID, peer.None) (peer.Hello, error) { return peer.Hello{}, errGone },
 		In:    strings.NewReader(clusterName + "\n"), Out: io.Discard, Log: slog.New(slog.DiscardHandler),
 		Applied: func(at ledger.Position, entry []byte, words []error) { c.applied(m, at, entry, words) },

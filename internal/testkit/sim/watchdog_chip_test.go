@@ -29,7 +29,7 @@ func cutAllCables(c *sim.Cluster, h *sim.Host, vm int) {
 
 func withChip(t *testing.T, chip sim.Chip, script func(c *sim.Cluster, h *sim.Host)) {
 	t.Helper()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, Dogs: true, FastDogs: true, Chips: []sim.Chip{chip}, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Slave()) }})
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Watchdogs: true, FastWatchdogs: true, Chips: []sim.Chip{chip}, PlainHelpers: true, Script: func(c *sim.Cluster) { script(c, c.Follower()) }})
 }
 
 func TestLateChipKeepsTheDeadline(t *testing.T) {
@@ -58,15 +58,15 @@ func TestBootPastItsDeadlineIsReset(t *testing.T) {
 		c.KillHelper(h)
 		c.Sleep(40 * time.Second)
 		h.StartAgent()
-		c.Until("the reset", time.Second, func() bool { return c.Count(sim.DogFired) > 0 })
+		c.Until("the reset", time.Second, func() bool { return c.Count(sim.WatchdogFired) > 0 })
 	})
 }
 
 func TestDeadAgentResetsNothing(t *testing.T) {
 	for _, keepOpen := range []bool{true, false} {
 		t.Run(fmt.Sprint("keep_open ", keepOpen), func(t *testing.T) {
-			run(t, sim.Scenario{Seed: 1, VMs: 3, Dogs: true, FastDogs: keepOpen, PlainHelpers: true, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+			run(t, sim.Scenario{Seed: 1, VMs: 3, Watchdogs: true, FastWatchdogs: keepOpen, PlainHelpers: true, Script: func(c *sim.Cluster) {
+				h := c.Follower()
 				h.HangInNextPet()
 				noReset(c)
 				h.KillAgent()
@@ -95,7 +95,7 @@ func TestStuckTimerDeclaresNoDeadline(t *testing.T) {
 
 func TestMasterThatSucceedsItselfKeepsItsCount(t *testing.T) {
 	whenReady(t, installed(2, setup.Plan{Watchdog: true, PatientWatchdog: true}), func(d *desk) {
-		h := d.Slave()
+		h := d.Follower()
 		h.PowerOff(true)
 		d.Sleep(7 * time.Minute)
 		d.AllStores(sim.StoreHangs)
@@ -111,7 +111,7 @@ func TestMasterThatSucceedsItselfKeepsItsCount(t *testing.T) {
 // Only the master in between knows whether it answered the host.
 func TestMasterCountsAgainAfterAnotherMaster(t *testing.T) {
 	whenReady(t, installed(5, setup.Plan{Watchdog: true, PatientWatchdog: true}), func(d *desk) {
-		first, h := d.Master(), d.Slave()
+		first, h := d.Master(), d.Follower()
 		h.PowerOff(true)
 		d.Sleep(time.Minute)
 		for led := false; !led; led = d.Master() == first {

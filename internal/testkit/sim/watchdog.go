@@ -14,33 +14,32 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Terms of the simulated watchdogs.
+// Timings of the simulated watchdogs.
 const (
-	dogTimeout  = 4 * time.Second
-	dogSilence  = 12 * time.Second
-	fastTimeout = 8 * time.Second
-	fastSilence = 3 * time.Second
-	dogDefault  = 60 * time.Second // of a device that nobody set
+	watchdogTimeout      = 4 * time.Second
+	watchdogSilence      = 12 * time.Second
+	fastTimeout          = 8 * time.Second
+	fastSilence          = 3 * time.Second
+	deviceDefaultTimeout = 60 * time.Second // applies until a timeout is set
 )
 
-// dog is a machine's watchdog device. When it is not petted in time it resets the
-// machine, which boots anew. It goes on while the machine is frozen, and when the
-// process that opened it is killed.
-type dog struct {
+// watchdog simulates a hardware watchdog, which reboots the machine unless it is fed in time. It keeps
+// counting while the machine is frozen, and after the process that opened it is killed.
+type watchdog struct {
 	h        *Host
 	replaced atomic.Pointer[Chip]
 
 	mu         sync.Mutex
 	armed      bool
 	timeout    time.Duration
-	petted     time.Time
-	by         *life // that has it open
-	held       bool  // the holder has it open too, so that an agent's close is not the last
+	fedAt      time.Time
+	by         *processRun // the process that has the device open
+	held       bool        // the holder has it open too, so that an agent's close is not the last
 	holderDown bool
 	worst      bool // see Host.WorstLastPet
-	gen        int  // counts armings
+	gen        int  // incremented to end an earlier watch goroutine
 	record     keeping.Record
-	lives      []*life // of agents and helpers, by process number, from 1
+	lives      []*processRun // of agents and helpers, by process number, from 1
 	feeds      *feeding.State
 	// starvedUntil is when Haven's processes can again kill each other or reset the machine; see Host.WorstLastPet.
 	starvedUntil time.Time
@@ -48,12 +47,12 @@ type dog struct {
 }
 
 var (
-	errDogBusy   = errors.New("device or resource busy")
-	errDogClosed = errors.New("file already closed")
+	errWatchdogBusy   = errors.New("device or resource busy")
+	errWatchdogClosed = errors.New("file already closed")
 )
 
-// deps is the device as one process reaches it.
-func (d *dog) deps(l *life) *selffence.Watchdog {
+// deps returns the watchdog dependencies of one agent process.
+func (d *watchdog) deps(l *processRun) *selffence.Watchdog {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lives = append(d.lives, l)
@@ -62,15 +61,15 @@ func (d *dog) deps(l *life) *selffence.Watchdog {
 		left = keeping.Record{}
 	}
 	pid := len(d.lives)
-	terms := keeping.Terms{Device: "dog", Timeout: dogTimeout, Silence: dogSilence}
-	if d.h.c.s.FastDogs {
+	terms := keeping.Terms{Device: "dog", Timeout: watchdogTimeout, Silence: watchdogSilence}
+	if d.h.c.s.FastWatchdogs {
 		terms = keeping.Terms{Device: "dog", Timeout: fastTimeout, Silence: fastSilence, KeepOpen: true}
 	}
 	terms.Shared = true
 	feeds := d.sharedState()
 	return &selffence.Watchdog{
 		Share: func() *feeding.State { return feeds }, Gone: d.gone, Kill: d.killer(l), Reset: d.resetter(l),
-		Terms: &terms, TermsOf: dogTerms, Holder: dogHolder{d, l},
+		Terms: &terms, TermsOf: watchdogTerms, Holder: watchdogHolder{d, l},
 		Open: func(string, bool) (selffence.WatchdogDevice, error) { return d.open(l) },
 		Left: left,
 		Save: func(r keeping.Record) error {
@@ -80,17 +79,16 @@ func (d *dog) deps(l *life) *selffence.Watchdog {
 	}
 }
 
-// dogTerms returns the terms of a watchdog that the settings name.
-func dogTerms(w config.Watchdog, _ keeping.Record) *keeping.Terms {
+// watchdogTerms converts the watchdog settings to Terms. It returns nil if no device is configured.
+func watchdogTerms(w config.Watchdog, _ keeping.Record) *keeping.Terms {
 	if w.Device == "" {
 		return nil
 	}
 	return &keeping.Terms{Device: "dog", Timeout: w.Timeout, Silence: w.Silence, KeepOpen: w.KeepOpen, Shared: true}
 }
 
-// do does something that a live process asks for; with open one that has the
-// device.
-func (d *dog) do(l *life, open bool, f func()) error {
+// do calls f under the lock, unless process l is dead. If open is set, l must have the device open.
+func (d *watchdog) do(l *processRun, open bool, f func()) error {
 	if err := l.gate(context.Background()); err != nil {
 		return err
 	}
@@ -100,23 +98,23 @@ func (d *dog) do(l *life, open bool, f func()) error {
 	case l.dead():
 		return errGone
 	case open && d.by != l:
-		return errDogClosed
+		return errWatchdogClosed
 	}
 	f()
 	return nil
 }
 
-func (d *dog) open(l *life) (selffence.WatchdogDevice, error) {
+func (d *watchdog) open(l *processRun) (selffence.WatchdogDevice, error) {
 	busy := false
 	err := d.do(l, false, func() {
 		if busy = d.held || d.by != nil && !d.by.dead(); busy {
 			return
 		}
-		d.by, d.petted = l, time.Now()
+		d.by, d.fedAt = l, time.Now()
 		if !d.armed {
 			d.armed = true
 			if d.timeout == 0 {
-				d.timeout = dogDefault
+				d.timeout = deviceDefaultTimeout
 			}
 			d.gen++
 			gen := d.gen
@@ -124,16 +122,16 @@ func (d *dog) open(l *life) (selffence.WatchdogDevice, error) {
 		}
 	})
 	if busy {
-		err = errDogBusy
+		err = errWatchdogBusy
 	}
 	if err != nil {
 		return nil, err
 	}
-	return openDog{d, l}, nil
+	return openWatchdog{d, l}, nil
 }
 
-// watch waits until nobody petted for too long.
-func (d *dog) watch(gen int) {
+// watch resets the machine when the timeout expires. It returns early if the device is disarmed.
+func (d *watchdog) watch(gen int) {
 	for {
 		d.mu.Lock()
 		over := !d.armed || d.gen != gen
@@ -161,17 +159,17 @@ func (d *dog) watch(gen int) {
 }
 
 // fire resets the machine.
-func (d *dog) fire() { d.reset("its watchdog resets it") }
+func (d *watchdog) fire() { d.reset("its watchdog resets it") }
 
-func (d *dog) reset(text string) {
+func (d *watchdog) reset(text string) {
 	h := d.h
 	if h.Boot() == "" {
 		return
 	}
-	h.c.emit(Event{What: DogFired, Host: h.ID, Text: text})
+	h.c.emit(Event{What: WatchdogFired, Host: h.ID, Text: text})
 	h.powerLost("reset by its watchdog")
 	if h.broken.Load() {
-		h.BMC.noted(true) // It has power, and hangs in its firmware.
+		h.BMC.recordPower(true) // It has power, and hangs in its firmware.
 	}
 	h.mu.Lock()
 	off := h.keptOff
@@ -181,8 +179,8 @@ func (d *dog) reset(text string) {
 	}
 }
 
-// powerLost ends the count: the device starts anew with the machine.
-func (d *dog) powerLost() {
+// powerLost disarms the device and clears its state.
+func (d *watchdog) powerLost() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.armed, d.held, d.timeout, d.by, d.record = false, false, 0, nil, keeping.Record{}
@@ -190,9 +188,8 @@ func (d *dog) powerLost() {
 	d.gen++
 }
 
-// left is what the kernel does with the device of a process that is no more: the
-// close that nobody asked for is a pet.
-func (d *dog) left(l *life) {
+// left closes the device on behalf of a dead process, as the kernel does. The close may feed the watchdog.
+func (d *watchdog) left(l *processRun) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.by == l {
@@ -200,35 +197,35 @@ func (d *dog) left(l *life) {
 	}
 }
 
-// closed ends the agent's use of the device. Only the last close pets. The lock is held.
-func (d *dog) closed() {
+// closed ends the agent's use of the device. Only the last close feeds it. The caller holds the lock.
+func (d *watchdog) closed() {
 	if d.by = nil; !d.held {
-		d.petted = time.Now()
+		d.fedAt = time.Now()
 	}
 }
 
-// openDog is a device that one process has open.
-type openDog struct {
-	d *dog
-	l *life
+// openWatchdog is a device that one process has open.
+type openWatchdog struct {
+	d *watchdog
+	l *processRun
 }
 
-func (o openDog) SetTimeout(t time.Duration) (time.Duration, error) {
-	return t, o.d.do(o.l, true, func() { o.d.timeout, o.d.petted = t, time.Now() })
+func (o openWatchdog) SetTimeout(t time.Duration) (time.Duration, error) {
+	return t, o.d.do(o.l, true, func() { o.d.timeout, o.d.fedAt = t, time.Now() })
 }
 
-func (o openDog) Timeout() (t time.Duration, err error) {
+func (o openWatchdog) Timeout() (t time.Duration, err error) {
 	err = o.d.do(o.l, true, func() { t = o.d.timeout })
 	return t, err
 }
 
-func (o openDog) Pet() error {
+func (o openWatchdog) Pet() error {
 	o.d.delayPet(o.l)
 	o.d.hangInPet(o.l)
-	return o.d.do(o.l, true, func() { o.d.petted = time.Now() })
+	return o.d.do(o.l, true, func() { o.d.fedAt = time.Now() })
 }
 
-func (o openDog) MagicClose() error {
+func (o openWatchdog) MagicClose() error {
 	return o.d.do(o.l, true, func() {
 		if o.d.by = nil; !o.d.held { // Only the last close stops it.
 			o.d.armed = false
@@ -237,13 +234,13 @@ func (o openDog) MagicClose() error {
 	})
 }
 
-func (o openDog) Close() error {
+func (o openWatchdog) Close() error {
 	return o.d.do(o.l, true, o.d.closed)
 }
 
-// declared says whether the ledger holds the armed watchdogs of all machines.
+// declared reports whether the ledger records an armed watchdog for every host that should have one.
 func (c *Cluster) declared() bool {
-	if !c.s.Dogs || c.s.NoBeats || len(c.memberHypervisors()) < 2 { // Without a store or a second host, no watchdog is armed.
+	if !c.s.Watchdogs || c.s.NoBeats || len(c.memberHypervisors()) < 2 { // Without a store or a second host, no watchdog is armed.
 		return true
 	}
 	n := 0
@@ -257,7 +254,7 @@ func (c *Cluster) declared() bool {
 	return n == len(c.memberHypervisors())
 }
 
-// Silence cuts all paths of a machine but its board, and lets it run on.
+// Silence cuts a running machine off from the network and the stores. Its BMC stays reachable.
 func (c *Cluster) Silence(h *Host, on bool) {
 	c.Isolate(h, on)
 	fault := StoreFault("")
@@ -269,7 +266,7 @@ func (c *Cluster) Silence(h *Host, on bool) {
 
 // WatchdogRuns reports whether the machine's watchdog device is counting.
 func (h *Host) WatchdogRuns() bool {
-	h.dog.mu.Lock()
-	defer h.dog.mu.Unlock()
-	return h.dog.armed
+	h.watchdog.mu.Lock()
+	defer h.watchdog.mu.Unlock()
+	return h.watchdog.armed
 }

@@ -10,13 +10,13 @@ import (
 
 var errHolderDown = errors.New("connection refused")
 
-// dogHolder is haven-watchdog.service as one agent process reaches it.
-type dogHolder struct {
-	d *dog
-	l *life
+// watchdogHolder is haven-watchdog.service as one agent process reaches it.
+type watchdogHolder struct {
+	d *watchdog
+	l *processRun
 }
 
-func (o dogHolder) request(f func() error) (err error) {
+func (o watchdogHolder) request(f func() error) (err error) {
 	gone := o.d.do(o.l, false, func() {
 		if err = errHolderDown; !o.d.holderDown {
 			err = f()
@@ -25,12 +25,12 @@ func (o dogHolder) request(f func() error) (err error) {
 	return errors.Join(gone, err)
 }
 
-func (o dogHolder) Hold(selffence.WatchdogDevice) error {
+func (o watchdogHolder) Hold(selffence.WatchdogDevice) error {
 	return o.request(func() error { o.d.held = true; return nil })
 }
 
-func (o dogHolder) Take(string) (selffence.WatchdogDevice, error) {
-	return openDog(o), o.request(func() error {
+func (o watchdogHolder) Take(string) (selffence.WatchdogDevice, error) {
+	return openWatchdog(o), o.request(func() error {
 		if !o.d.held {
 			return keeping.ErrNotHeld
 		}
@@ -39,7 +39,7 @@ func (o dogHolder) Take(string) (selffence.WatchdogDevice, error) {
 	})
 }
 
-func (o dogHolder) Release() error {
+func (o watchdogHolder) Release() error {
 	o.d.mu.Lock()
 	held := o.d.held
 	o.d.mu.Unlock()
@@ -51,22 +51,22 @@ func (o dogHolder) Release() error {
 
 // HolderDown makes the watchdog's holder refuse requests, or answer again. What it holds stays open.
 func (h *Host) HolderDown(down bool) {
-	h.dog.mu.Lock()
-	defer h.dog.mu.Unlock()
-	h.dog.holderDown = down
+	h.watchdog.mu.Lock()
+	defer h.watchdog.mu.Unlock()
+	h.watchdog.holderDown = down
 }
 
 // WorstLastPet makes the reset as late as it can be when the host next loses every path: the last pet
 // stalls until the device almost fires, and the agent is killed just before it would fire again.
 // Haven cannot reset the machine meanwhile, so only the device keeps the deadline.
 func (h *Host) WorstLastPet() {
-	h.dog.mu.Lock()
-	defer h.dog.mu.Unlock()
-	h.dog.worst = true
+	h.watchdog.mu.Lock()
+	defer h.watchdog.mu.Unlock()
+	h.watchdog.worst = true
 }
 
 // delayPet carries out WorstLastPet, between the agent's check and its pet.
-func (d *dog) delayPet(l *life) {
+func (d *watchdog) delayPet(l *processRun) {
 	const brink = 20 * time.Millisecond
 	d.mu.Lock()
 	r, timeout, left := d.record, d.countdown(), d.untilReset()

@@ -11,20 +11,21 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// chores are the small faults and deeds of every day, which matter when a large one comes on top.
-func chores() []misfortune {
+// routineFaults returns minor everyday faults and actions, which matter when they coincide with a major
+// fault.
+func routineFaults() []faultKind {
 	const s, m = time.Second, time.Minute
-	return []misfortune{
+	return []faultKind{
 		{"helper", 2, helperFault, s, 2 * m},
-		{"agent stopped", 2, stopAgentDeed, 5 * s, 2 * m},
+		{"agent stopped", 2, stopAgentAction, 5 * s, 2 * m},
 		{"data directory full", 2, fullFault, 5 * s, 2 * m},
-		{"disk missing", 2, lackFault, 10 * s, 2 * m},
-		{"disarmed", 1, disarmDeed, 5 * s, 1 * m},
-		{"confirmed dead", 2, confirmDeed, s, s},
-		{"priority set", 1, priorityDeed, s, s},
-		{"move called off", 2, cancelDeed, 100 * time.Millisecond, 4 * s},
-		{"VM redefined", 2, redefineDeed, s, s},
-		{"unprotected VM", 2, unprotectedDeed, 2 * s, 30 * s},
+		{"disk missing", 2, missingDiskFault, 10 * s, 2 * m},
+		{"disarmed", 1, disarmAction, 5 * s, 1 * m},
+		{"confirmed dead", 2, confirmAction, s, s},
+		{"priority set", 1, priorityAction, s, s},
+		{"move called off", 2, cancelAction, 100 * time.Millisecond, 4 * s},
+		{"VM redefined", 2, redefineAction, s, s},
+		{"unprotected VM", 2, unprotectedAction, 2 * s, 30 * s},
 	}
 }
 
@@ -39,13 +40,13 @@ func (c *Cluster) KillHelper(h *Host) func() {
 	if p == nil {
 		return nil
 	}
-	c.tell(true, h, "its helper is killed")
+	c.recordFault(true, h, "its helper is killed")
 	p.kill()
-	return func() { c.tell(false, h, "its helper is started"); h.startHelper(p.life.boot) }
+	return func() { c.recordFault(false, h, "its helper is started"); h.startHelper(p.processRun.boot) }
 }
 
-// stopAgentDeed is an operator who stops an agent in good order.
-func stopAgentDeed(c *Cluster, r *rand.Rand) func() {
+// stopAgentAction stops an agent cleanly, and starts it again later.
+func stopAgentAction(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHost(r)
 	if !h.StopAgent() {
 		return nil
@@ -53,40 +54,40 @@ func stopAgentDeed(c *Cluster, r *rand.Rand) func() {
 	return h.StartAgent
 }
 
-// StopAgent stops the agent in good order, and reports whether it was running.
+// StopAgent stops the agent cleanly. It returns false if the agent is down or the host is frozen.
 func (h *Host) StopAgent() bool {
 	a := h.Agent()
 	if a == nil || h.frozen() {
 		return false
 	}
-	h.c.tell(true, h, "its agent is stopped by an operator")
+	h.c.recordFault(true, h, "its agent is stopped by an operator")
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_ = a.Leave(ctx, haven.LeaveStopped) // It ends, whoever has heard of it.
+	_ = a.Leave(ctx, haven.LeaveStopped) // The agent stops even if no peer gets the announcement.
 	h.KillAgent()
 	return true
 }
 
 func fullFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	c.tell(true, h, "has no room to write orders down")
+	c.recordFault(true, h, "has no room to write orders down")
 	h.full.Store(true)
-	return func() { c.tell(false, h, "has room again"); h.full.Store(false) }
+	return func() { c.recordFault(false, h, "has room again"); h.full.Store(false) }
 }
 
-func lackFault(c *Cluster, r *rand.Rand) func() {
+func missingDiskFault(c *Cluster, r *rand.Rand) func() {
 	h, n := c.anyHypervisor(r), c.vms.any(r)
-	c.tell(true, h, fmt.Sprintf("cannot open the disk of vm%d", n))
+	c.recordFault(true, h, fmt.Sprintf("cannot open the disk of vm%d", n))
 	h.Machine.Lack(fmt.Sprintf("%s/vm%d.img", DatastoreDir(c.DatastoreOf(n)), n))
-	return func() { c.tell(false, h, "has all disks again"); h.Machine.Lack() }
+	return func() { c.recordFault(false, h, "has all disks again"); h.Machine.Lack() }
 }
 
-func disarmDeed(c *Cluster, r *rand.Rand) func() {
+func disarmAction(c *Cluster, r *rand.Rand) func() {
 	_ = c.Operate("/v1/disarm", client.Act{By: "sim", Reason: "work on the switches", Now: r.IntN(2) == 0})
 	return c.arm
 }
 
-// arm is an operator who arms the cluster if it is not.
+// arm arms the cluster if it is disarmed.
 func (c *Cluster) arm() {
 	disarmed := false
 	c.Ledger(func(s *ledger.State) { disarmed = s.Disarm != nil })
@@ -95,8 +96,8 @@ func (c *Cluster) arm() {
 	}
 }
 
-// confirmDeed is an operator who says of a host without power that it is dead.
-func confirmDeed(c *Cluster, r *rand.Rand) func() {
+// confirmAction confirms a random powered-off host as dead.
+func confirmAction(c *Cluster, r *rand.Rand) func() {
 	for _, i := range r.Perm(c.s.Hosts) {
 		if h := c.hosts[i]; h.Boot() == "" {
 			c.ConfirmDead(h)
@@ -106,20 +107,20 @@ func confirmDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-func priorityDeed(c *Cluster, r *rand.Rand) func() {
+func priorityAction(c *Cluster, r *rand.Rand) func() {
 	set := haven.Policy{Priority: haven.Priorities()[r.IntN(5)]} // not off
 	_ = c.Operate(fmt.Sprintf("/v1/vms/%s/policy", VMID(c.vms.any(r))), client.VMAct{Act: client.Act{By: "sim"}, Set: set})
 	return nil
 }
 
-// cancelDeed is an operator who has a VM moved, and thinks better of it.
-func cancelDeed(c *Cluster, r *rand.Rand) func() {
+// cancelAction requests a migration and then cancels it.
+func cancelAction(c *Cluster, r *rand.Rand) func() {
 	path := fmt.Sprintf("/v1/vms/%s/migrate", VMID(c.vms.any(r)))
 	_ = c.Operate(path, client.Act{By: "sim", WhenPossible: true})
 	return func() { _ = c.Operate(path, client.Act{By: "sim", Cancel: true}) }
 }
 
-func redefineDeed(c *Cluster, r *rand.Rand) func() {
+func redefineAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	if h := c.home(n); h != nil && !h.frozen() {
 		c.emit(Event{What: User, Host: h.ID, VM: VMID(n), Text: fmt.Sprintf("changes the definition of vm%d", n)})
@@ -128,10 +129,9 @@ func redefineDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// unprotectedDeed is a user who makes a VM that starts with its host and is not to be protected,
-// and an operator who has it moved. Nobody else touches it, so that it is Haven's doing should
-// it run twice.
-func unprotectedDeed(c *Cluster, r *rand.Rand) func() {
+// unprotectedAction creates an unprotected VM with autostart, and later asks Haven to migrate it. No other
+// action touches this VM, so Haven is at fault if it runs twice.
+func unprotectedAction(c *Cluster, r *rand.Rand) func() {
 	h, n := c.anyHypervisor(r), c.s.VMs+newVMs+1
 	if h.Boot() != "" && !h.frozen() && c.vms.started(n, 0) == 0 {
 		c.UserStart(h, n)

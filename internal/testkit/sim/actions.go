@@ -14,44 +14,44 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/world"
 )
 
-// What users and operators do to VMs and hosts, and what is known for certain of it.
+// This file simulates the actions of users and operators on VMs and hosts.
 
-// newVMs is how many VMs users make on top of those that were there.
+// newVMs is the most VMs that users create during a scenario.
 const newVMs = 3
 
-// vmDeeds is what users did to their VMs.
-type vmDeeds struct {
+// userVMs tracks which VMs users have created, started and stopped.
+type userVMs struct {
 	mu    sync.Mutex
-	count int // VMs are numbered from 1 to it
-	first int // those that were there at the beginning
-	// ended are the VMs that a user stopped once. Whether they should run is not
-	// always known: the host may have died before anybody heard of it.
+	count int // VMs are numbered from 1 to count
+	first int // the number of VMs at the start of the scenario
+	// ended holds the VMs that a user has ever stopped. Their desired state is uncertain, because the host may
+	// have died before it reported the stop.
 	ended map[int]bool
 	// starts is how often a user started each VM.
 	starts map[int]int
 }
 
-func newVMDeeds(n int) vmDeeds {
-	return vmDeeds{count: n, first: n, ended: map[int]bool{}, starts: map[int]int{}}
+func newUserVMs(n int) userVMs {
+	return userVMs{count: n, first: n, ended: map[int]bool{}, starts: map[int]int{}}
 }
 
-// started counts a start by a user and returns how many there were, as it does of none.
-func (d *vmDeeds) started(n, more int) int {
+// started adds more, which may be 0, to the count of manual starts of VM n, and returns the total.
+func (d *userVMs) started(n, more int) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.starts[n] += more
 	return d.starts[n]
 }
 
-// any draws a VM.
-func (d *vmDeeds) any(r *rand.Rand) int {
+// any returns the number of a random VM.
+func (d *userVMs) any(r *rand.Rand) int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return 1 + r.IntN(max(1, d.count))
 }
 
-// mustRun lists the VMs that no user ever stopped.
-func (d *vmDeeds) mustRun() (all []int) {
+// mustRun lists the initial VMs that no user ever stopped.
+func (d *userVMs) mustRun() (all []int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for n := 1; n <= d.first; n++ {
@@ -62,18 +62,18 @@ func (d *vmDeeds) mustRun() (all []int) {
 	return all
 }
 
-// leaves takes note of a VM that its user takes out of the cluster, or tries to.
-func (d *vmDeeds) leaves(n int) {
+// leaves removes VM n from those that must run at the end, for example because it may leave the cluster.
+func (d *userVMs) leaves(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ended[n] = true
 }
 
-// outside is a machine that runs VMs and is not of the cluster.
+// outside names a hypervisor that is not a member of the cluster.
 const outside haven.HostID = "outside"
 
-// TakeOutside is a user who migrates a VM from a host to a machine that is not of the
-// cluster. It returns when the VM runs there, or when that has failed as it should.
+// TakeOutside migrates VM n from h to a machine outside the cluster, and waits for the result. If fails is
+// set, the target loses power midway and the migration must fail.
 func (c *Cluster) TakeOutside(h *Host, n int, fails bool) {
 	c.outside.PowerOn()
 	if fails {
@@ -85,7 +85,8 @@ func (c *Cluster) TakeOutside(h *Host, n int, fails bool) {
 	}
 }
 
-// home is the only host on which a VM is, if it is of the cluster.
+// home returns the host that runs VM n. It returns nil unless the VM is on exactly one machine, and that
+// machine is in the cluster.
 func (c *Cluster) home(n int) *Host {
 	at := c.World.RunsOn(VMID(n))
 	if len(at) != 1 {
@@ -94,8 +95,8 @@ func (c *Cluster) home(n int) *Host {
 	return c.Host(at[0])
 }
 
-// whereabouts says where each VM is, before somebody looks at the ledger.
-func (c *Cluster) whereabouts() map[haven.VMID][]haven.HostID {
+// vmLocations returns the hosts on which each VM runs. Call it before viewing the ledger.
+func (c *Cluster) vmLocations() map[haven.VMID][]haven.HostID {
 	c.vms.mu.Lock()
 	count := c.vms.count
 	c.vms.mu.Unlock()
@@ -106,38 +107,38 @@ func (c *Cluster) whereabouts() map[haven.VMID][]haven.HostID {
 	return all
 }
 
-// heardAfter is how long it takes at most until a well cluster has taken in what a
-// user did to a VM.
-const heardAfter = 15 * time.Second
+// recordedWithin is the longest time that a healthy cluster may take to record a user's action on a VM.
+const recordedWithin = 15 * time.Second
 
-// stopVM is a user who shuts a VM down. It must stay so, as soon as anybody heard.
+// stopVM shuts a VM down as its user would. If the cluster stays healthy, it later checks that the ledger
+// no longer wants the VM running.
 func (c *Cluster) stopVM(h *Host, n int) {
 	c.vms.mu.Lock()
 	c.vms.ended[n] = true
 	c.vms.mu.Unlock()
 	boot, starts := h.Boot(), c.vms.started(n, 0)
 	h.Machine.UserStop(VMID(n), false)
-	c.After(heardAfter, func() {
-		if !c.wellFor(heardAfter) || !c.calmFor(heardAfter) || !h.bootIs(boot) || c.vms.started(n, 0) > starts || len(c.World.RunsOn(VMID(n))) > 0 {
+	c.After(recordedWithin, func() {
+		if !c.healthyFor(recordedWithin) || !c.calmFor(recordedWithin) || !h.bootIs(boot) || c.vms.started(n, 0) > starts || len(c.World.RunsOn(VMID(n))) > 0 {
 			return
 		}
 		c.Ledger(func(s *ledger.State) {
 			if vm := s.VMs[VMID(n)]; vm != nil && vm.Desired == ledger.DesiredRunning {
-				c.check.violate("RULE", "vm%d was stopped by its user %s ago, and is wanted running", n, heardAfter)
+				c.check.violate("RULE", "vm%d was stopped by its user %s ago, and is wanted running", n, recordedWithin)
 			}
 		})
 	})
 }
 
-// calmFor says whether no fault, and no deed of a user, began or ended lately.
+// calmFor reports whether no Fault or Heal event occurred during the last d.
 func (c *Cluster) calmFor(d time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.Now()-c.stirred >= d
+	return c.Now()-c.lastFaultChange >= d
 }
 
-// newVMDeed is a user who makes a VM.
-func newVMDeed(c *Cluster, r *rand.Rand) func() {
+// newVMAction creates and starts a VM.
+func newVMAction(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	if h.Boot() == "" || h.frozen() {
 		return nil
@@ -155,8 +156,8 @@ func newVMDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// undefineDeed is a user who ends a VM for good.
-func undefineDeed(c *Cluster, r *rand.Rand) func() {
+// undefineAction stops a VM and undefines it.
+func undefineAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
 	if h == nil || h.frozen() {
@@ -169,8 +170,8 @@ func undefineDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// maintenanceDeed is an operator who works on a host.
-func maintenanceDeed(c *Cluster, r *rand.Rand) func() {
+// maintenanceAction puts a host into maintenance for a while.
+func maintenanceAction(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	act := client.Act{By: "sim", Reason: "new fans", WhenPossible: true, VMs: []string{"", "migrate", "migrate", "shutdown"}[r.IntN(4)]}
 	if c.Operate("/v1/hosts/"+string(h.ID)+"/maintenance", act) != nil {
@@ -179,8 +180,8 @@ func maintenanceDeed(c *Cluster, r *rand.Rand) func() {
 	return func() { _ = c.Operate("/v1/hosts/"+string(h.ID)+"/maintenance/end", client.Act{By: "sim"}) }
 }
 
-// moveDeed is an operator who has a VM moved.
-func moveDeed(c *Cluster, r *rand.Rand) func() {
+// moveAction asks Haven to migrate a VM.
+func moveAction(c *Cluster, r *rand.Rand) func() {
 	act := client.Act{By: "sim", Reason: "a quieter host", WhenPossible: true}
 	if r.IntN(2) == 0 {
 		act.To = c.anyHypervisor(r).ID
@@ -189,8 +190,7 @@ func moveDeed(c *Cluster, r *rand.Rand) func() {
 	return nil
 }
 
-// moveFault takes the power from one end, or from somebody else, while the next VM
-// moves.
+// moveFault cuts the power of the source, or of a random hypervisor, during the next migration.
 func moveFault(c *Cluster, r *rand.Rand) func() {
 	other, after := c.anyHypervisor(r), time.Duration(r.IntN(2000))*time.Millisecond
 	source := r.IntN(2) == 0
@@ -217,13 +217,13 @@ func moveFault(c *Cluster, r *rand.Rand) func() {
 // memoryFault leaves a host next to no memory for VMs.
 func memoryFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
-	c.tell(true, h, "is short of memory")
+	c.recordFault(true, h, "is short of memory")
 	h.Machine.Memory(uint64(256 + r.IntN(2048)))
-	return func() { c.tell(false, h, "has memory again"); h.Machine.Memory(hostMiB) }
+	return func() { c.recordFault(false, h, "has memory again"); h.Machine.Memory(hostMiB) }
 }
 
-// hungStartFault makes the VM manager hang that is asked for a start next. The start
-// happens when it goes on, whatever was decided meanwhile.
+// hungStartFault makes libvirt hang on the next host that starts a VM. The start completes when libvirt
+// recovers, whatever the master has decided meanwhile.
 func hungStartFault(c *Cluster, _ *rand.Rand) func() {
 	var hung atomic.Pointer[Host]
 	off := c.On(func(e Event) {
@@ -235,7 +235,7 @@ func hungStartFault(c *Cluster, _ *rand.Rand) func() {
 	return func() {
 		off()
 		if h := hung.Load(); h != nil {
-			c.tell(false, h, "its VM manager, which hung at a start, goes on")
+			c.recordFault(false, h, "its VM manager, which hung at a start, goes on")
 			h.HangLibvirt(false)
 		}
 	}
@@ -243,7 +243,7 @@ func hungStartFault(c *Cluster, _ *rand.Rand) func() {
 
 // blackoutFault takes the power from all machines. They come back one by one.
 func blackoutFault(c *Cluster, r *rand.Rand) func() {
-	c.tell(true, nil, "the power of the whole site fails")
+	c.recordFault(true, nil, "the power of the whole site fails")
 	for _, h := range c.hosts {
 		h.keepOff(true)
 		h.PowerOff(true)
@@ -256,20 +256,19 @@ func blackoutFault(c *Cluster, r *rand.Rand) func() {
 	}
 }
 
-// shutdownDeed is an operator who shuts a machine down in good order, as far as that
-// goes, and switches it on again later.
-func shutdownDeed(c *Cluster, r *rand.Rand) func() {
+// shutdownAction shuts a host down as cleanly as other faults allow, and powers it on later.
+func shutdownAction(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	boot := h.Boot()
 	if boot == "" || h.frozen() {
 		return nil
 	}
-	c.tell(true, h, "is shut down by an operator")
+	c.recordFault(true, h, "is shut down by an operator")
 	h.keepOff(true)
-	c.goodbyes.Add(1)
+	c.cleanShutdowns.Add(1)
 	c.wg.Go(func() {
-		defer c.goodbyes.Done()
-		if err := h.sayGoodbye(); err != nil {
+		defer c.cleanShutdowns.Done()
+		if err := h.prepareShutdown(); err != nil {
 			c.trace.add(Event{At: c.Now(), What: User, Host: h.ID, Text: "goodbye: " + err.Error()})
 		}
 		if h.bootIs(boot) {
@@ -279,9 +278,9 @@ func shutdownDeed(c *Cluster, r *rand.Rand) func() {
 	return func() { h.keepOff(false); h.PowerOn() }
 }
 
-// autostartDeed is a user who wants a VM to start with its host. Only what runs and is
-// known to the ledger is taken over at once.
-func autostartDeed(c *Cluster, r *rand.Rand) func() {
+// autostartAction sets libvirt's autostart flag on a VM. Haven takes the flag over immediately only if the
+// VM runs and is in the ledger.
+func autostartAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
 	if h == nil || h.frozen() {
@@ -294,21 +293,20 @@ func autostartDeed(c *Cluster, r *rand.Rand) func() {
 
 func pauseFault(c *Cluster, r *rand.Rand) func() { return c.pause(c.vms.any(r), "io-error") }
 
-// pause pauses a VM. Its user lets it go on later, if it is still where it was and nobody
-// did that before.
+// pause pauses VM n. It returns a function that tries to resume the VM, unless its host's boot has ended.
 func (c *Cluster) pause(n int, reason string) func() {
 	h := c.home(n)
 	if h == nil {
 		return nil
 	}
 	boot := h.Boot()
-	c.tell(true, h, fmt.Sprintf("vm%d is paused: %s", n, reason))
+	c.recordFault(true, h, fmt.Sprintf("vm%d is paused: %s", n, reason))
 	h.Machine.Pause(VMID(n), reason)
 	return func() {
 		if !h.bootIs(boot) {
 			return
 		}
-		c.tell(false, h, fmt.Sprintf("the user of vm%d lets it go on", n))
+		c.recordFault(false, h, fmt.Sprintf("the user of vm%d lets it go on", n))
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		if err := h.Machine.Hypervisor().Resume(ctx, VMID(n)); err != nil {
@@ -317,10 +315,10 @@ func (c *Cluster) pause(n int, reason string) func() {
 	}
 }
 
-// guestFault makes the system in one VM hang, wherever it runs.
+// guestFault makes the operating system of a VM hang, on whichever host it runs.
 func guestFault(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
-	c.tell(true, nil, fmt.Sprintf("the guest of vm%d hangs", n))
+	c.recordFault(true, nil, fmt.Sprintf("the guest of vm%d hangs", n))
 	c.World.Silence(VMID(n))
-	return func() { c.tell(false, nil, "no guest hangs"); c.World.Silence() }
+	return func() { c.recordFault(false, nil, "no guest hangs"); c.World.Silence() }
 }

@@ -14,9 +14,9 @@ const (
 )
 
 // ReplaceChip gives the host another watchdog device.
-func (h *Host) ReplaceChip(c Chip) { h.dog.replaced.Store(&c) }
+func (h *Host) ReplaceChip(c Chip) { h.watchdog.replaced.Store(&c) }
 
-func (d *dog) chip() Chip {
+func (d *watchdog) chip() Chip {
 	if c := d.replaced.Load(); c != nil {
 		return *c
 	}
@@ -27,7 +27,7 @@ func (d *dog) chip() Chip {
 }
 
 // countdown returns the time from a pet to the reset. The lock is held.
-func (d *dog) countdown() time.Duration {
+func (d *watchdog) countdown() time.Duration {
 	switch d.chip() {
 	case FiresOnTime:
 		return d.timeout
@@ -39,18 +39,18 @@ func (d *dog) countdown() time.Duration {
 }
 
 // untilReset returns the time until a running device resets the machine. The lock is held.
-func (d *dog) untilReset() time.Duration { return d.countdown() - time.Since(d.petted) }
+func (d *watchdog) untilReset() time.Duration { return d.countdown() - time.Since(d.fedAt) }
 
-func (o openDog) CountsTwice() bool { return o.d.chip() != FiresOnTime }
+func (o openWatchdog) CountsTwice() bool { return o.d.chip() != FiresOnTime }
 
-func (o openDog) Left() (left time.Duration, err error) {
+func (o openWatchdog) Left() (left time.Duration, err error) {
 	err = o.d.do(o.l, true, func() {
 		switch o.d.chip() {
 		case FiresOnTime:
 		case NeverCounts:
 			left = o.d.timeout
 		default:
-			left = max(0, o.d.timeout-time.Since(o.d.petted)).Truncate(time.Second)
+			left = max(0, o.d.timeout-time.Since(o.d.fedAt)).Truncate(time.Second)
 		}
 	})
 	return left, err

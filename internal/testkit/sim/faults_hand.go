@@ -10,8 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// strandByHandDeed is a user whose migration leaves its source paused, and who sees to that later.
-func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
+// strandByHandAction simulates a manual migration that leaves the VM paused at the source. The user cleans
+// up later.
+func strandByHandAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	from := c.home(n)
 	if from == nil {
@@ -30,19 +31,19 @@ func strandByHandDeed(c *Cluster, r *rand.Rand) func() {
 		case <-c.quit:
 			return
 		}
-		c.tell(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
+		c.recordFault(false, from, fmt.Sprintf("the user of vm%d sees to what was left paused", n))
 		c.until(time.Second, func() bool {
-			if arrives && !c.saysRest(n) {
+			if arrives && !c.hasLeftoverHold(n) {
 				c.vms.leaves(n) // No master may know that it arrived: see docs/reference/limits.md.
 			}
 			return from.Machine.UserClearUp(VMID(n), arrives)
 		})
 	})
-	return c.lasting(func() { close(noticed) })
+	return c.undoOnce(func() { close(noticed) })
 }
 
-// saysRest says whether a hold tells that what is left of a VM at its owner is to be ended.
-func (c *Cluster) saysRest(n int) (says bool) {
+// hasLeftoverHold reports whether VM n has a hold that asks for its leftover copy to be destroyed.
+func (c *Cluster) hasLeftoverHold(n int) (says bool) {
 	c.Ledger(func(s *ledger.State) {
 		vm := s.VMs[VMID(n)]
 		says = vm != nil && vm.Hold.Reason == haven.HoldRest
@@ -50,7 +51,7 @@ func (c *Cluster) saysRest(n int) (says bool) {
 	return says
 }
 
-// until waits for something without a limit but the end of the simulation.
+// until polls until done returns true or the simulation ends.
 func (c *Cluster) until(every time.Duration, done func() bool) {
 	for !done() {
 		select {
@@ -61,9 +62,9 @@ func (c *Cluster) until(every time.Duration, done func() bool) {
 	}
 }
 
-// forestallDeed is a user who starts a VM by hand that Haven is about to start. It draws the cases
-// that are safe without the start guard; handStarter draws the others.
-func forestallDeed(c *Cluster, r *rand.Rand) func() {
+// preemptStartAction manually starts a VM that Haven is about to start. It draws the cases that are safe
+// without the start guard; handStarter draws the others.
+func preemptStartAction(c *Cluster, r *rand.Rand) func() {
 	n := c.vms.any(r)
 	h := c.home(n)
 	if h == nil || h.frozen() {
@@ -72,7 +73,7 @@ func forestallDeed(c *Cluster, r *rand.Rand) func() {
 	return []func(*Cluster, *rand.Rand, *Host, int) func(){startBeforeProof, startAtTarget, startBesideTarget}[r.IntN(3)](c, r, h, n)
 }
 
-// startByHand starts a VM that is nowhere on a host that is in order, and says whether it did.
+// startByHand starts VM n on h if the VM runs nowhere and h is healthy. It reports whether it tried.
 func (c *Cluster) startByHand(h *Host, n int, when string) bool {
 	h.mu.Lock()
 	hung := h.libHung
@@ -85,7 +86,7 @@ func (c *Cluster) startByHand(h *Host, n int, when string) bool {
 	return true
 }
 
-// startBeforeProof has a host lose its power, and one of its VMs started elsewhere at once.
+// startBeforeProof cuts the power of h and immediately starts its VM n on another host.
 func startBeforeProof(c *Cluster, r *rand.Rand, h *Host, n int) func() {
 	h.keepOff(true)
 	h.PowerOff(r.IntN(2) == 0)
@@ -112,13 +113,13 @@ func (c *Cluster) atOrder(n int, f func(haven.Order)) (off func()) {
 			f(cmd.Order)
 		}
 	})
-	c.tell(true, nil, fmt.Sprintf("vm%d crashes, and its user does not wait", n))
+	c.recordFault(true, nil, fmt.Sprintf("vm%d crashes, and its user does not wait", n))
 	c.crash(n)
 	return off
 }
 
-// isOut says whether the ledger waits for the end of an order.
-func (c *Cluster) isOut(o haven.Order) (out bool) {
+// isOrderPending reports whether the ledger still awaits the outcome of an order.
+func (c *Cluster) isOrderPending(o haven.Order) (out bool) {
 	c.Ledger(func(s *ledger.State) {
 		vm := s.VMs[o.VM]
 		out = vm != nil && vm.Phase == ledger.PhaseOrdered && vm.Order.ID == o.ID
@@ -131,17 +132,17 @@ func startAtTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
 	after := time.Duration(1+r.IntN(20000)) * time.Microsecond // about as long as an order takes
 	return c.atOrder(n, func(o haven.Order) {
 		c.After(after, func() {
-			if h := c.Host(o.Target); c.isOut(o) && h.bootIs(o.TargetBoot) {
+			if h := c.Host(o.Target); c.isOrderPending(o) && h.bootIs(o.TargetBoot) {
 				c.startByHand(h, n, "while it has the order")
 			}
 		})
 	})
 }
 
-// startBesideTarget starts a VM on another host while the target of its order is slow, so that the
-// master hears of it in time. With any other fault that is not certain: then the user ends it again.
+// startBesideTarget starts a VM on another host while the order's target is slow, so that the master
+// learns of the start in time. Another fault could prevent that, in which case the user stops the VM.
 func startBesideTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
-	if !c.wellFor(0) || !c.calmFor(time.Second) {
+	if !c.healthyFor(0) || !c.calmFor(time.Second) {
 		return nil
 	}
 	two := r.Perm(c.s.Hosts)
@@ -153,10 +154,10 @@ func startBesideTarget(c *Cluster, r *rand.Rand, _ *Host, n int) func() {
 		target.HangLibvirt(true)
 		c.After(3*time.Second, func() { target.HangLibvirt(false) })
 		c.After(time.Millisecond, func() {
-			if !c.whole() || !c.isOut(o) || !c.startByHand(h, n, "while another host has the order") || c.s.Guard {
+			if !c.whole() || !c.isOrderPending(o) || !c.startByHand(h, n, "while another host has the order") || c.s.Guard {
 				return
 			}
-			c.crashAtNextFault(n, func() bool { return !c.isOut(o) })
+			c.crashAtNextFault(n, func() bool { return !c.isOrderPending(o) })
 		})
 	})
 }
@@ -178,7 +179,7 @@ func (c *Cluster) crashAtNextFault(n int, safe func() bool) {
 	c.until(100*time.Millisecond, func() bool { return ended.Load() || safe() })
 }
 
-// whole says whether the network is, and there is a master.
+// whole reports whether there is a master and no network fault.
 func (c *Cluster) whole() bool {
 	c.mu.Lock()
 	cuts := len(c.cuts)

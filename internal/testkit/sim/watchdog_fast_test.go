@@ -17,7 +17,7 @@ func declaredBound(c *sim.Cluster, h *sim.Host, want time.Duration) {
 
 func noReset(c *sim.Cluster) {
 	c.Sleep(30 * time.Second)
-	if n := c.Count(sim.DogFired); n > 0 {
+	if n := c.Count(sim.WatchdogFired); n > 0 {
 		c.Broken("%d resets of a healthy host", n)
 	}
 }
@@ -30,7 +30,7 @@ func lateReset(c *sim.Cluster, h *sim.Host, bound time.Duration) {
 	h.WorstLastPet()
 	c.Silence(h, true)
 	cut := c.Now()
-	c.Until("the reset", time.Minute, func() bool { return c.Count(sim.DogFired) > 0 })
+	c.Until("the reset", time.Minute, func() bool { return c.Count(sim.WatchdogFired) > 0 })
 	if took := c.Now() - cut; took < bound-3*time.Second || took > bound+500*time.Millisecond {
 		c.Broken("reset after %s with a deadline of %s", took, bound)
 	}
@@ -107,8 +107,8 @@ func TestFastWatchdog(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 7750, VMs: 3, Dogs: true, FastDogs: true, Script: func(c *sim.Cluster) {
-				h := c.Slave()
+			run(t, sim.Scenario{Seed: 7750, VMs: 3, Watchdogs: true, FastWatchdogs: true, Script: func(c *sim.Cluster) {
+				h := c.Follower()
 				declaredBound(c, h, held)
 				script(c, h)
 			}})

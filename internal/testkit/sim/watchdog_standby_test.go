@@ -32,7 +32,7 @@ func (d *desk) untilOnlyArmed(armed ...*sim.Host) {
 func (d *desk) cutEveryPath(cut bool) {
 	for _, h := range d.Hosts() {
 		d.Silence(h, cut)
-		d.Boards(h, cut)
+		d.CutFromBMCs(h, cut)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestDisarmStopsWatchdogs(t *testing.T) {
 		once(d.Cluster, 1, 1, 2, 3)
 		d.expect("haven hosts {host}", 0, "on standby, because recovery is disarmed")
 		d.expect("haven arm", 0)
-		d.recoversPulledPlug(d.Slave(), 30*time.Second)
+		d.recoversPulledPlug(d.Follower(), 30*time.Second)
 	})
 }
 

@@ -14,68 +14,68 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// mishaps are the rarer kinds of faults.
-func mishaps() []misfortune {
+// rareFaults returns the less frequent kinds of fault.
+func rareFaults() []faultKind {
 	const s, m = time.Second, time.Minute
-	return []misfortune{
+	return []faultKind{
 		{"board lies off", 2, lieFault, 10 * s, 2 * m},
-		{"board refuses", 1, refusingBoardFault, 10 * s, 2 * m},
-		{"another board", 1, otherBoardFault, 10 * s, 2 * m},
+		{"board refuses", 1, refusingBMCFault, 10 * s, 2 * m},
+		{"another board", 1, otherBMCFault, 10 * s, 2 * m},
 		{"link flaps", 1, flapFault, 15 * s, 1 * m},
 		{"switch", 1, switchFault, s, 1 * m},
 		{"one store", 2, oneStoreFault, 5 * s, 2 * m},
 		{"shutdown stalls", 1, stalledShutdownFault, s, 1 * m},
 		{"libvirt down", 2, libvirtDownFault, 2 * s, 2 * m},
-		{"VM mistaken", 1, mistakeFault, 2 * s, 1 * m},
+		{"VM mistaken", 1, wrongVMStateFault, 2 * s, 1 * m},
 		{"VMs do not end", 1, stuckFault, 10 * s, 2 * m},
 		{"crash loop", 1, crashLoopFault, 5 * s, 20 * s},
 		{"migrations fail", 1, brokenMoveFault, 5 * s, 1 * m},
-		{"VM paused", 1, userPauseDeed, 5 * s, 1 * m},
-		{"VM renamed", 1, renameDeed, s, 10 * s},
-		{"VM saved", 1, saveDeed, s, 50 * s},
-		{"ledger restored", 2, restoreDeed, s, 50 * s},
-		{"quorum recovered", 1, recoverDeed, s, 20 * s},
+		{"VM paused", 1, userPauseAction, 5 * s, 1 * m},
+		{"VM renamed", 1, renameAction, s, 10 * s},
+		{"VM saved", 1, saveAction, s, 50 * s},
+		{"ledger restored", 2, restoreAction, s, 50 * s},
+		{"quorum recovered", 1, recoverAction, s, 20 * s},
 		{"old voter returns", 1, oldVoterFault, 5 * s, 50 * s},
-		{"restore forced", 1, forcedRestoreDeed, 100 * time.Millisecond, 10 * s},
-		{"power command", 1, powerDeed, 5 * s, 50 * s},
+		{"restore forced", 1, forcedRestoreAction, 100 * time.Millisecond, 10 * s},
+		{"power command", 1, powerAction, 5 * s, 50 * s},
 		{"another store", 1, otherStoreFault, 5 * s, 2 * m},
-		{"started elsewhere", 1, elsewhereDeed, 2 * s, 50 * s},
-		{"bare migration", 1, bareMigrationDeed, s, s},
+		{"started elsewhere", 1, elsewhereAction, 2 * s, 50 * s},
+		{"bare migration", 1, bareMigrationAction, s, s},
 		{"source left paused", 1, strandFault, 5 * s, 30 * s},
-		{"left paused by hand", 1, strandByHandDeed, 10 * s, 1 * m},
-		{"started before Haven", 2, forestallDeed, 10 * s, 1 * m},
-		{"power-off asked for", 1, askOffDeed, 5 * s, 50 * s},
+		{"left paused by hand", 1, strandByHandAction, 10 * s, 1 * m},
+		{"started before Haven", 2, preemptStartAction, 10 * s, 1 * m},
+		{"power-off asked for", 1, askOffAction, 5 * s, 50 * s},
 		{"second store", 1, secondStoreFault, 5 * s, 2 * m},
 		{Outlet, 1, outletFault, 5 * s, 2 * m},
 	}
 }
 
-// lasting has a fault mended once: at its own end, or when all is healed.
-func (c *Cluster) lasting(mend func()) func() {
-	var done atomic.Bool // Who waits for a sync.Once stops the virtual clock.
+// undoOnce wraps undo so that it runs only once: when the fault ends or in HealAll, whichever is first.
+func (c *Cluster) undoOnce(undo func()) func() {
+	var done atomic.Bool // Blocking on a sync.Once would stop the virtual clock.
 	once := func() {
 		if !done.Swap(true) {
-			mend()
+			undo()
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mends = append(c.mends, once)
+	c.pendingUndos = append(c.pendingUndos, once)
 	return once
 }
 
-func (c *Cluster) mendLasting() {
+func (c *Cluster) undoPending() {
 	c.mu.Lock()
-	mends := c.mends
-	c.mends = nil
+	pendingUndos := c.pendingUndos
+	c.pendingUndos = nil
 	c.mu.Unlock()
-	for _, mend := range mends {
-		mend()
+	for _, undo := range pendingUndos {
+		undo()
 	}
 }
 
-// repeat calls f now and then again and again, and at last end, once it is mended.
-func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
+// repeat calls f now and at every interval. When the fault is undone, it stops and calls end.
+func (c *Cluster) repeat(every time.Duration, f, end func()) (undo func()) {
 	over := make(chan struct{})
 	c.wg.Go(func() {
 		for {
@@ -90,12 +90,12 @@ func (c *Cluster) repeat(every time.Duration, f, end func()) (mend func()) {
 			}
 		}
 	})
-	return c.lasting(func() { close(over) })
+	return c.undoOnce(func() { close(over) })
 }
 
-// lieFault has a BMC say off, whenever its host has shown life for a while. Once Haven has noticed,
-// the BMC goes on when the host falls silent. A first lie about a host that is silent on every path
-// cannot be told from a power failure: see docs/reference/limits.md.
+// lieFault makes a BMC report "off" whenever its host has been visibly alive for two seconds. Once Haven
+// distrusts the BMC, the false readings continue even if the host falls silent. A first false reading for
+// a completely silent host is indistinguishable from a power failure: see docs/reference/limits.md.
 func lieFault(c *Cluster, r *rand.Rand) func() {
 	h, silent := c.anyHypervisor(r), c.Now()
 	var says haven.PowerState
@@ -121,7 +121,7 @@ func (c *Cluster) distrusts(h *Host) (yes bool) {
 	return yes
 }
 
-// showsLife says whether a program of a host runs, and the network or a store is whole for all.
+// showsLife reports whether h runs its agent or helper, and the network or a store works for all hosts.
 func (c *Cluster) showsLife(h *Host) bool {
 	c.mu.Lock()
 	way := len(c.cuts) == 0
@@ -136,27 +136,27 @@ func (c *Cluster) showsLife(h *Host) bool {
 	return way && !h.frozen() && (h.Up() || h.helperUp())
 }
 
-func refusingBoardFault(c *Cluster, r *rand.Rand) func() {
+func refusingBMCFault(c *Cluster, r *rand.Rand) func() {
 	h, why := c.anyHypervisor(r), []error{fencing.ErrAuth, fencing.ErrBusy, fencing.ErrNoState}[r.IntN(3)]
-	c.tell(true, h, "its BMC: "+why.Error())
+	c.recordFault(true, h, "its BMC: "+why.Error())
 	h.BMC.change(func(b *BMC) { b.refuses = why })
-	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
+	return func() { c.recordFault(false, h, "its BMC works"); h.BMC.repair() }
 }
 
-// otherBoardFault has another host's BMC answer, and obey, at the address of a host's own.
-// Half of the time the host hangs, and the address changes hands while it is being fenced.
-func otherBoardFault(c *Cluster, r *rand.Rand) func() {
+// otherBMCFault gives the address of a host's BMC to the BMC of another host. Half of the time the host
+// hangs, and the address changes while it is being fenced.
+func otherBMCFault(c *Cluster, r *rand.Rand) func() {
 	two := r.Perm(c.s.Hosts)
 	h, other := c.hosts[two[0]], c.hosts[two[1]]
 	if r.IntN(2) == 0 && !h.frozen() {
 		c.SwapAtCommand(h, other)
-		c.tell(true, h, "is frozen")
+		c.recordFault(true, h, "is frozen")
 		h.Freeze(true)
-		return func() { c.tell(false, h, "thaws, and its BMC works"); h.BMC.mend(); h.Freeze(false) }
+		return func() { c.recordFault(false, h, "thaws, and its BMC works"); h.BMC.repair(); h.Freeze(false) }
 	}
-	c.tell(true, h, "at the address of its BMC is that of "+string(other.ID))
+	c.recordFault(true, h, "at the address of its BMC is that of "+string(other.ID))
 	h.BMC.change(func(b *BMC) { b.instead = other.BMC })
-	return func() { c.tell(false, h, "its BMC works"); h.BMC.mend() }
+	return func() { c.recordFault(false, h, "its BMC works"); h.BMC.repair() }
 }
 
 func flapFault(c *Cluster, r *rand.Rand) func() {
@@ -183,14 +183,14 @@ func otherStoreFault(c *Cluster, r *rand.Rand) func() { return c.breakStore(r, S
 
 func secondStoreFault(c *Cluster, r *rand.Rand) func() { return c.breakStore(r, StoreSecond) }
 
-func (c *Cluster) breakStore(r *rand.Rand, how StoreFault) (mend func()) {
+func (c *Cluster) breakStore(r *rand.Rand, how StoreFault) (undo func()) {
 	s, hosts := c.stores[r.IntN(len(c.stores))], c.hosts
 	if r.IntN(2) == 0 {
 		hosts = []*Host{c.anyHypervisor(r)}
 	}
 	set := func(f StoreFault) {
 		for _, h := range hosts {
-			c.tell(f != "", h, fmt.Sprintf("its %s %s", s.name, f))
+			c.recordFault(f != "", h, fmt.Sprintf("its %s %s", s.name, f))
 			s.set(h.ID, f)
 		}
 	}
@@ -198,7 +198,7 @@ func (c *Cluster) breakStore(r *rand.Rand, how StoreFault) (mend func()) {
 	return func() { set("") }
 }
 
-// stalledShutdownFault is a shutdown that is announced, gets no further, and is called off.
+// stalledShutdownFault announces a shutdown that never proceeds, and later cancels it.
 func stalledShutdownFault(c *Cluster, r *rand.Rand) func() {
 	h := c.anyHypervisor(r)
 	a := h.Agent()
@@ -206,28 +206,28 @@ func stalledShutdownFault(c *Cluster, r *rand.Rand) func() {
 		if a == nil || h.Agent() != a {
 			return
 		}
-		c.tell(reason != haven.LeaveNone, h, "announces a shutdown")
+		c.recordFault(reason != haven.LeaveNone, h, "announces a shutdown")
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		_ = a.Announce(ctx, reason) // It is so, whoever has heard of it.
+		_ = a.Announce(ctx, reason) // The fault applies even if no peer gets the announcement.
 	}
 	announce(haven.LeaveShutdown)
-	return c.lasting(func() { announce(haven.LeaveNone) })
+	return c.undoOnce(func() { announce(haven.LeaveNone) })
 }
 
-// powerDeed is an operator who has a host powered off by force, and on again.
-func powerDeed(c *Cluster, r *rand.Rand) func() {
+// powerAction asks Haven to power a host off by force, and later to power it on.
+func powerAction(c *Cluster, r *rand.Rand) func() {
 	h := c.otherHypervisor(r, c.Master())
-	c.tell(true, h, "is to be powered off for an operator")
+	c.recordFault(true, h, "is to be powered off for an operator")
 	_ = c.Operate(client.FencePath(h.ID, haven.ActionOff), client.Act{By: "sim", Reason: "it smokes", Force: true})
-	return c.lasting(func() {
+	return c.undoOnce(func() {
 		_ = c.Operate(client.FencePath(h.ID, haven.ActionOn), client.Act{By: "sim", Reason: "it was dust"})
 	})
 }
 
-// askOffDeed is an operator who asks again and again, without force, for the power-off of a host that
-// is not well; of any, when all are. It must be refused while the host shows life (P4).
-func askOffDeed(c *Cluster, r *rand.Rand) func() {
+// askOffAction repeatedly requests the unforced power-off of an unhealthy host, or of a random host if
+// there is none. Haven must refuse while the host is visibly alive (P4).
+func askOffAction(c *Cluster, r *rand.Rand) func() {
 	first := c.anyHypervisor(r).ID
 	return c.repeat(3*time.Second, func() {
 		var hosts []client.Host
@@ -261,17 +261,17 @@ func outletFault(c *Cluster, r *rand.Rand) func() {
 		return slowReaderFault(c, h, r)
 	case 0:
 		b.Switch(false)
-		return c.lasting(func() { b.Switch(true) })
+		return c.undoOnce(func() { b.Switch(true) })
 	case 1:
 		Kill(b)
 	case 2:
-		c.tell(true, h, "an outlet of it takes commands and stays on")
+		c.recordFault(true, h, "an outlet of it takes commands and stays on")
 		b.change(func(b *BMC) { b.ignores = math.MaxInt })
 	case 3:
 		Slow(b, time.Duration(r.IntN(3000))*time.Millisecond, time.Duration(r.IntN(10))*time.Second, time.Duration(r.IntN(5000))*time.Millisecond)
 	default:
-		c.tell(true, h, "an outlet of it: "+fencing.ErrAuth.Error())
+		c.recordFault(true, h, "an outlet of it: "+fencing.ErrAuth.Error())
 		b.change(func(b *BMC) { b.refuses = fencing.ErrAuth })
 	}
-	return func() { c.tell(false, h, "its outlet is well"); b.mend() }
+	return func() { c.recordFault(false, h, "its outlet is well"); b.repair() }
 }
