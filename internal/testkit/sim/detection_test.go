@@ -14,8 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/simnet"
 )
 
-// noise is what goes on in a cluster in which nothing is broken: a share of all
-// packets is lost, or one host after the other stands still for a while.
+// noise is a disturbance of a healthy cluster: packet loss, or brief stalls of one host after another.
 type noise struct {
 	loss  float64
 	stall time.Duration
@@ -28,17 +27,17 @@ func (n noise) String() string {
 	return fmt.Sprintf("loss %.0f %%", n.loss*100)
 }
 
-// Times of one life: noise alone, then a power cut in the midst of it.
+// The phases of one simulation: noise alone, and then a power cut during the noise.
 const (
 	watchFor   = 2 * time.Minute
 	stallEvery = 10 * time.Second
 	lookEvery  = 50 * time.Millisecond
 )
 
-// tally is what a master concluded in one life, or in several.
+// tally counts the master's verdicts over one or more simulations.
 type tally struct {
 	lives     int
-	watched   time.Duration // of hosts: two of them for a minute are two minutes
+	watched   time.Duration // observation time, summed over all hosts
 	suspected int           // times that a live host became suspect
 	wrong     map[haven.Verdict]int
 	fences    int // power commands to live hosts
@@ -58,8 +57,8 @@ func (a *tally) add(b *tally) {
 	a.missed += b.missed
 }
 
-// watch looks at the master's verdicts of live hosts. Unknown is no conclusion,
-// and suspect only makes it look closer; everything else but healthy is wrong.
+// watch counts the master's verdicts on running hosts. Any verdict other than healthy, unknown or suspect
+// is wrong.
 func (a *tally) watch(c *sim.Cluster, last map[haven.HostID]haven.Verdict) {
 	m := c.Master()
 	if m == nil {
@@ -84,7 +83,7 @@ func (a *tally) watch(c *sim.Cluster, last map[haven.HostID]haven.Verdict) {
 	}
 }
 
-// live plays one life of a cluster.
+// live runs one simulation and returns its tally.
 func live(t *testing.T, hosts int, n noise, seed uint64) *tally {
 	a := &tally{lives: 1, wrong: map[haven.Verdict]int{}}
 	var fences atomic.Int64

@@ -14,10 +14,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// restoreAction is an operator who takes a backup of the ledger, and restores it later.
+// restoreAction backs up the ledger, and restores it later.
 func restoreAction(c *Cluster, _ *rand.Rand) func() { return c.backUp(false) }
 
-// forcedRestoreAction restores a backup whatever is under way, soon after a VM was to move or has ended.
+// forcedRestoreAction restores a backup by force, soon after a VM was asked to migrate or has stopped.
 func forcedRestoreAction(c *Cluster, r *rand.Rand) func() {
 	restore := c.backUp(true)
 	if r.IntN(2) == 0 {
@@ -39,8 +39,8 @@ func (c *Cluster) backUp(force bool) (restore func()) {
 	})
 }
 
-// recoverAction has all voters but the master lose their logs, and an operator go on from that one.
-// The other agents start later.
+// recoverAction wipes the Raft logs of all hosts but the master, and recovers the quorum there. The other
+// agents start later.
 func recoverAction(c *Cluster, _ *rand.Rand) func() {
 	m := c.Master()
 	if m == nil {
@@ -64,7 +64,8 @@ func oldVoterFault(c *Cluster, r *rand.Rand) func() {
 	return c.undoOnce(func() {})
 }
 
-// recoverOn ends all agents and goes on from the log of one. Of the others only spared keeps its own.
+// recoverOn kills all agents and recovers the quorum from m's log. Of the other hosts, only spared keeps
+// its log.
 func (c *Cluster) recoverOn(m, spared *Host) {
 	for _, h := range c.hosts {
 		if h.KillAgent(); h != m && h != spared {

@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// TestVariantsHappen shows that each way of the kinds that have several is drawn, and comes to what
-// it is there for. One of each kind is in TestKindsHappen.
+// TestVariantsHappen checks that every variant of a fault kind is drawn and has its intended effect.
+// TestKindsHappen covers one variant of each kind.
 func TestVariantsHappen(t *testing.T) {
 	race.Skip(t)
 	for _, tt := range []struct {
@@ -39,8 +39,8 @@ func TestVariantsHappen(t *testing.T) {
 	}
 }
 
-// TestFenceWithoutStore guards P5 and P7: a host that hangs, with no store and no word of its disks, is
-// fenced where the configuration says so, and only there.
+// TestFenceWithoutStore guards P5 and P7: without a store or information about disk activity, a hung host
+// is fenced only if the configuration allows it.
 func TestFenceWithoutStore(t *testing.T) {
 	race.Skip(t)
 	for name, config := range map[string]func(string) string{"set": fenceWithoutStore, "not set": nil} {
@@ -62,8 +62,8 @@ func TestFenceWithoutStore(t *testing.T) {
 	}
 }
 
-// TestSecondStoreIsNoLife guards P1 and P2: beats that land on another store of the cluster do not
-// feed a watchdog whose promise names the first one. The host is reset before it is proved dead.
+// TestSecondStoreIsNoLife guards P1 and P2: heartbeats written to a different store do not feed a watchdog
+// that was declared for the original store. The host is reset before it is proved dead.
 func TestSecondStoreIsNoLife(t *testing.T) {
 	race.Skip(t)
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// verdictsFor lets time pass, and returns the verdicts on a host as they followed each other.
+// verdictsFor waits for d, and returns the sequence of verdicts on a host during that time.
 func verdictsFor(c *sim.Cluster, h *sim.Host, d time.Duration) (all []haven.Verdict) {
 	for end := c.Now() + d; c.Now() < end; {
 		c.Sleep(500 * time.Millisecond)
@@ -29,8 +29,8 @@ func verdictsFor(c *sim.Cluster, h *sim.Host, d time.Duration) (all []haven.Verd
 	return slices.Compact(all)
 }
 
-// TestBeatReadLate guards P5 and P9: a reader whose store comes back finds the last beat of a
-// host that died meanwhile. That holds the failure back, and is not told as a beat that moves.
+// TestBeatReadLate guards P5 and P9. When a reader's store recovers, it finds the last heartbeat of a host
+// that died meanwhile. That delays the verdict, but must not be reported as an advancing heartbeat.
 func TestBeatReadLate(t *testing.T) {
 	race.Skip(t)
 	for name, master := range map[string]bool{"by the master": true, "by a neighbour": false} {
@@ -53,8 +53,8 @@ func TestBeatReadLate(t *testing.T) {
 	}
 }
 
-// TestLastBeatIsNoContradiction guards P2 and P9: a master whose store comes back finds the last
-// beat of a host that lost its power meanwhile. That speaks neither against the proof nor the BMC.
+// TestLastBeatIsNoContradiction guards P2 and P9. When the master's store recovers, it finds the last
+// heartbeat of a host that lost power meanwhile. That must discredit neither the proof nor the BMC.
 func TestLastBeatIsNoContradiction(t *testing.T) {
 	race.Skip(t)
 	for name, tt := range map[string]struct{ before, after time.Duration }{ // blind around the power cut

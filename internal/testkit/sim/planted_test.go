@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// TestPlanted proves that the checker sees: each scenario gives the agents a lie
-// that no rule can see through, and the checker must name the broken promise.
+// TestPlanted tests the checker. Each scenario plants a defect that the agents cannot detect, and the
+// checker must report the violated promise.
 func TestPlanted(t *testing.T) {
 	for _, tt := range []struct {
 		name string
@@ -71,7 +71,7 @@ func TestPlanted(t *testing.T) {
 	}
 }
 
-// withoutPolicies makes agents read none in the definitions of VMs.
+// withoutPolicies hides the VMs' policies from the agents.
 func withoutPolicies(_ *sim.Host, d *agent.Deps) {
 	if d.Hypervisor != nil {
 		d.Hypervisor.Libvirt = illiterate{d.Hypervisor.Libvirt}
@@ -86,7 +86,8 @@ func (i illiterate) Facts(ctx context.Context, xml []byte) (haven.VMFacts, error
 	return f, err
 }
 
-// inertWatchdogs makes devices keep a timeout of a minute, whatever they are told and say. Nor does Haven reset the host.
+// inertWatchdogs makes the devices keep a one-minute timeout while they report the requested one. It also
+// keeps Haven from resetting the host itself.
 func inertWatchdogs(_ *sim.Host, d *agent.Deps) {
 	if d.Watchdog == nil {
 		return
@@ -119,8 +120,7 @@ func (d *inertWatchdog) Timeout() (time.Duration, error) {
 	return d.WatchdogDevice.Timeout()
 }
 
-// hideVM makes the VM manager of every host say, from half a minute on, that a
-// running VM crashed.
+// hideVM makes libvirt on every host report a running VM as crashed, starting after 30 seconds.
 func hideVM(n int) func(*sim.Host, *agent.Deps) {
 	return func(_ *sim.Host, d *agent.Deps) {
 		d.Hypervisor.Libvirt = blind{d.Hypervisor.Libvirt, sim.VMID(n), time.Now()}
@@ -147,7 +147,7 @@ func (b blind) Inventory(ctx context.Context) (haven.Inventory, error) {
 	return inv, err
 }
 
-// liars is a cluster whose boards tell the truth until a host hangs.
+// liars returns a scenario whose BMCs report a false power state once a host hangs.
 func liars() sim.Scenario {
 	var hang atomic.Bool
 	return sim.Scenario{

@@ -28,7 +28,7 @@ const (
 
 var flagWatch = flag.Duration("watch", 10*time.Minute, "how long a VM is watched before it counts as staying down")
 
-// promise is what one of Haven's answers says about some VMs of a host: that all of them restart, or not all.
+// promise is a prediction by Haven of whether all of the given VMs of a host will restart.
 type promise struct {
 	source   string
 	vms      []haven.VMID
@@ -108,7 +108,8 @@ func (tr trial) plan() []promise {
 	return tr.eachVM("plan", err, said)
 }
 
-// status has the checks repeated, so it is asked first. It has no answer for a host that loses power while its BMC lives.
+// status returns the predictions of the status. It refreshes the checks, so it is called first. It
+// predicts nothing for a host that loses power while its BMC stays up.
 func (tr trial) status() []promise {
 	var st client.Status
 	err := tr.ask("/v1/status?fresh=true", &st)
@@ -167,7 +168,7 @@ func (tr trial) definite(sources ...func() []promise) (all []promise) {
 	}
 }
 
-// outcome is what came of a failure.
+// outcome is the observed result of a failure.
 type outcome struct {
 	restarted map[haven.VMID]time.Duration // after how long
 	latent    string                       // the first latent fault that took effect

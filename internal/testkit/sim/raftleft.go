@@ -9,10 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/consensus"
 )
 
-// answerLeft answers whoever still waits for a verification of a Raft that was
-// shut down. Raft 1.8 leaves them waiting for ever when its main loop hung on
-// the disk before and never comes back to them. A real process exits; here the
-// bubble could not end. There is no door to this queue, hence the reflection.
+// answerLeft fails the leadership verifications that are still queued in a stopped Raft. Raft 1.8 never
+// answers them if its main loop was blocked on the disk. A real process would exit, but here the blocked
+// callers would keep the bubble from ending. The queue is unexported, hence the reflection.
 func answerLeft(a *agent.Agent, after time.Duration) {
 	pass(after)
 	node := field(reflect.ValueOf(a).Elem(), "consensus").Interface().(*consensus.Node)

@@ -23,8 +23,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// once fails the run unless each VM was started exactly so often, its user's
-// start included.
+// once fails the run unless each VM was started exactly starts times, including the start by its user.
 func once(c *sim.Cluster, starts int, vms ...int) {
 	for _, n := range vms {
 		if got := c.World.Starts(sim.VMID(n)); got != starts {
@@ -33,26 +32,26 @@ func once(c *sim.Cluster, starts int, vms ...int) {
 	}
 }
 
-// commands fails the run unless so many power commands were sent.
+// commands fails the run unless exactly want power commands were sent.
 func commands(c *sim.Cluster, want int) {
 	if got := c.Count(sim.BMCOff); got != want {
 		c.Broken("%d power commands were sent, want %d", got, want)
 	}
 }
 
-// within fails the run when the time since then is longer.
+// within fails the run if more than limit has passed since the given time.
 func within(c *sim.Cluster, what string, since, limit time.Duration) {
 	if d := c.Now() - since; d > limit {
 		c.Broken("%s took %s, want at most %s", what, d, limit)
 	}
 }
 
-// verdict waits until an incident says one of the words about a host.
+// verdict waits until the host's incident has one of the wanted verdicts.
 func verdict(c *sim.Cluster, h *sim.Host, limit time.Duration, want ...haven.Verdict) {
 	c.Until(fmt.Sprintf("a verdict %v of %s", want, h.ID), limit, func() bool { return slices.Contains(want, c.Verdict(h)) })
 }
 
-// vmHeld waits until a VM is held with these words.
+// vmHeld waits until VM n has a hold that contains the given text.
 func vmHeld(c *sim.Cluster, n int, words string) {
 	c.Until(fmt.Sprintf("vm%d to be held: %s", n, words), 3*time.Minute, func() (is bool) {
 		c.Ledger(func(s *ledger.State) {
@@ -74,7 +73,7 @@ func agentless(c *sim.Cluster) *sim.Host {
 	return h
 }
 
-// unreachable is a VM manager that tells nothing while it is down.
+// unreachable is a libvirt that returns no information while it is down.
 type unreachable struct {
 	vms.Hypervisor
 	down *atomic.Bool
@@ -87,8 +86,8 @@ func (u unreachable) Inventory(ctx context.Context) (haven.Inventory, error) {
 	return u.Hypervisor.Inventory(ctx)
 }
 
-// withoutLibvirtd has the second host come back from a power cut of all without its VM
-// manager, which is known not to run, or not. Its own VM waits for that either way (P1).
+// withoutLibvirtd has the second host return from a site-wide power cut without libvirt. dormant is
+// whether the agent knows that libvirt is stopped. The host's VM must wait in both cases (P1).
 func withoutLibvirtd(dormant bool, meanwhile func(*sim.Cluster)) sim.Scenario {
 	var down atomic.Bool
 	return sim.Scenario{VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) {
@@ -150,7 +149,7 @@ func (d *smallDisk) Notify(e notify.Event) {
 	}
 }
 
-// fullDirectory has a VM crash on a host that can write no order down.
+// fullDirectory crashes a VM on a host whose disk is too full to save an order.
 func fullDirectory() sim.Scenario {
 	var disk smallDisk
 	return sim.Scenario{VMs: 3, Wrap: func(h *sim.Host, d *agent.Deps) {
@@ -176,11 +175,11 @@ func fullDirectory() sim.Scenario {
 	}}
 }
 
-// noQuorum reports whether an agent holds its own side for one without quorum.
+// noQuorum reports whether an agent says that its partition has no quorum.
 func noQuorum(c *sim.Cluster, h *sim.Host) bool {
 	const words = "sees 2 of 4 hosts and 1 of 3 voters, and no master"
 	st, err := c.Status(h)
-	if err != nil { // It keeps no ledger, and says what it knows of itself.
+	if err != nil { // The agent has no ledger, so its own state is in the error.
 		return strings.Contains(err.Error(), words)
 	}
 	return slices.ContainsFunc(st.Holds, func(hold haven.Hold) bool {
@@ -218,7 +217,7 @@ func TestScripts(t *testing.T) {
 					off++
 				}
 			}
-			c.Sleep(time.Minute) // their boards say that they are off
+			c.Sleep(time.Minute) // Their BMCs report them off.
 			var h *sim.Host
 			for n := 1; h == nil; n++ {
 				if c.At(n) != c.Master() {
@@ -407,7 +406,7 @@ func TestScripts(t *testing.T) {
 		{"half of the hosts have no quorum", sim.Scenario{Hosts: 4, VMs: 4, Script: func(c *sim.Cluster) {
 			c.Until("three of the four vote", 3*time.Minute, func() bool { return len(c.Voters()) == 3 })
 			m, voters := c.Master(), c.Voters()
-			apart := make([]*sim.Host, 2) // one who has no vote, and one who has
+			apart := make([]*sim.Host, 2) // a non-voter and a voter
 			for _, h := range c.Hosts() {
 				switch {
 				case !slices.Contains(voters, h.ID):
@@ -655,7 +654,7 @@ func TestScripts(t *testing.T) {
 			h := c.Follower()
 			h.PowerOff(false)
 			c.Recovered(time.Minute, h.N())
-			h.PowerOn() // its VM manager is up long before its agent
+			h.PowerOn() // libvirt is up long before the agent.
 			c.Sleep(2 * time.Second)
 			if err := c.World.Migrate(sim.VMID(m.N()), m.Machine, h.Machine, 3*time.Second, 500*time.Millisecond); err != nil {
 				c.Broken("%v", err)
@@ -824,7 +823,7 @@ func TestScripts(t *testing.T) {
 			h, m := c.Follower(), c.Master()
 			h.ShutDown()
 			c.Calm(time.Minute)
-			h.PowerOff(true) // its plugs are pulled: nobody can ask its board any more
+			h.PowerOff(true) // The host is unplugged, so its BMC is down too.
 			c.Calm(10 * time.Minute)
 			if v := c.Verdict(h); v != "" {
 				c.Broken("planned work became an incident: %s", v)
@@ -930,7 +929,7 @@ func TestScripts(t *testing.T) {
 			c.ConfirmDead(h)
 			c.Recovered(time.Minute, h.N())
 			once(c, 3, h.N())
-			m := c.Master() // The word counts for the next master, too (P7).
+			m := c.Master() // The confirmation must survive a change of master (P7).
 			m.KillAgent()
 			c.Sleep(5 * time.Second)
 			m.StartAgent()

@@ -18,8 +18,8 @@ func profiled(s sim.Scenario, profile config.Profile) sim.Scenario {
 	return s
 }
 
-// standsStill freezes the master's host or another one for a while, and says whether
-// that led to a power command or a start.
+// standsStill briefly freezes the master or a follower, and reports whether that led to a power command or
+// a start.
 func standsStill(t *testing.T, profile config.Profile, master bool, length time.Duration, seed uint64) (acted bool) {
 	t.Helper()
 	run(t, profiled(sim.Scenario{Seed: seed, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
@@ -27,7 +27,7 @@ func standsStill(t *testing.T, profile config.Profile, master bool, length time.
 		if master {
 			h = c.Master()
 		}
-		c.Sleep(time.Duration(c.Rand().Int64N(int64(2 * time.Second)))) // the phases of beats and reports differ
+		c.Sleep(time.Duration(c.Rand().Int64N(int64(2 * time.Second)))) // Vary the phase relative to heartbeats and reports.
 		h.Freeze(true)
 		c.Sleep(length)
 		h.Freeze(false)
@@ -37,7 +37,7 @@ func standsStill(t *testing.T, profile config.Profile, master bool, length time.
 	return acted
 }
 
-// hangs freezes a host for good and tells when its VM runs elsewhere.
+// hangs freezes a host permanently, and returns the time until its VM runs elsewhere.
 func hangs(t *testing.T, profile config.Profile, master bool, seed uint64) (after time.Duration) {
 	t.Helper()
 	run(t, profiled(sim.Scenario{Seed: seed, VMs: 3, Unsettled: true, Script: func(c *sim.Cluster) {
@@ -54,9 +54,9 @@ func hangs(t *testing.T, profile config.Profile, master bool, seed uint64) (afte
 	return after
 }
 
-// TestStallTolerance guards P4: a host that stands still for less than the silence of its
-// profile, and lives on, is left alone. With -args -table LIVES it looks for the longest
-// such stall and prints the table of docs/reference/performance.md.
+// TestStallTolerance guards P4: Haven does not act on a stall that is shorter than the profile's silence.
+// With -args -table N it searches for the longest tolerated stall and prints the table of
+// docs/reference/performance.md.
 func TestStallTolerance(t *testing.T) {
 	if *flagTable == 0 {
 		if standsStill(t, config.ProfileNormal, false, 7*time.Second, 1) {

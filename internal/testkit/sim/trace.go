@@ -14,16 +14,16 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// What says what an event is.
+// What is the kind of an event.
 type What string
 
-// The events beside those of the world, which keep their own words.
+// The simulator's own event kinds. Events of package world keep their world.Kind.
 const (
-	Fault         What = "fault"       // something was broken
-	Heal          What = "heal"        // and mended again
-	User          What = "user"        // somebody did something to a VM
+	Fault         What = "fault"       // a fault begins
+	Heal          What = "heal"        // a fault ends
+	User          What = "user"        // a user or operator acts
 	AgentUp       What = "agent-up"    // an agent's process begins
-	AgentDown     What = "agent-down"  // and ends, however that came
+	AgentDown     What = "agent-down"  // an agent's process ends, for any reason
 	BMCOff        What = "bmc-off"     // a BMC took a power-off command
 	BMCOn         What = "bmc-on"      // a power-on command
 	BMCBlinks     What = "bmc-blinks"  // a command to blink
@@ -33,8 +33,8 @@ const (
 	OrderSaved    What = "order-saved" // an agent has an order on its disk
 	StartAsked    What = "start-asked" // an agent hands a start to libvirt
 	StartCall     What = "start-call"  // libvirt has opened the disks, and begins the start
-	Call          What = "call"        // an agent is about to ask it for another change, or has the answer
-	Commit        What = "commit"      // a command was applied by the first agent that did
+	Call          What = "call"        // before and after any other libvirt call that changes a VM
+	Commit        What = "commit"      // a ledger command is applied for the first time
 	CutSent       What = "cut-sent"    // a storage device took an off command
 	ReadmitSent   What = "on-sent"     // a storage device took an on command
 	Access        What = "access"      // a host lost or got access to a storage
@@ -46,14 +46,14 @@ const (
 type Event struct {
 	At      time.Duration
 	What    What
-	Host    haven.HostID // about whom
-	By      haven.HostID // who did it, where that is somebody else
+	Host    haven.HostID // the affected host
+	By      haven.HostID // the acting host, if it is another one
 	Boot    haven.BootID
 	VM      haven.VMID
 	Order   haven.Order
-	Index   uint64         // of a commit: of its log entry
-	Command ledger.Command // of a commit
-	Refused error          // of a commit: the ledger did not take it
+	Index   uint64         // for Commit: the log index
+	Command ledger.Command // for Commit
+	Refused error          // for Commit: why the ledger rejected the command
 	Text    string
 }
 
@@ -93,8 +93,8 @@ func (t *transcript) add(e Event) {
 	}
 }
 
-// DropTranscript forgets the events so far, for who weighs what the agents hold. The history
-// of the ledger, which would grow too, is checked up to here.
+// DropTranscript discards the events so far, for tests that measure the agents' memory. The ledger history
+// would grow too, so it ends here.
 func (c *Cluster) DropTranscript() {
 	c.endHistory()
 	c.trace.mu.Lock()
@@ -152,7 +152,7 @@ func (h logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 
 func (h logHandler) WithGroup(string) slog.Handler { return h }
 
-// describe renders a command for a line.
+// describe formats a ledger command for the transcript.
 func describe(cmd ledger.Command) string {
 	text := ledger.Kind(cmd)
 	switch c := cmd.(type) {
@@ -224,7 +224,7 @@ func describe(cmd ledger.Command) string {
 	return text
 }
 
-// shortVM names a simulated VM as people do.
+// shortVM returns a VM's short name, such as vm1.
 func shortVM(id haven.VMID) string {
 	n := strings.TrimLeft(string(id[max(0, len(id)-12):]), "0")
 	return "vm" + n

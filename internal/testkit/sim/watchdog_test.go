@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/sim"
 )
 
-// byTime checks that a host was proved dead by its watchdog's time.
+// byTime checks that a host was proved dead because its watchdog's deadline passed.
 func byTime(c *sim.Cluster, h *sim.Host) {
 	if why := proofDetail(c, h); !strings.HasPrefix(why, "watchdog: ") {
 		c.Broken("proved by %s", why)
@@ -184,9 +184,8 @@ func TestDogs(t *testing.T) {
 	}
 }
 
-// TestDogSeeds plays random faults about hosts with armed watchdogs, and checks all
-// promises: above all that no VM runs twice (P1), and that nobody is proved dead
-// who lives (P2).
+// TestDogSeeds injects random faults into hosts with armed watchdogs. It checks all promises, above all
+// that no VM runs twice (P1) and that no running host is proved dead (P2).
 func TestDogSeeds(t *testing.T) {
 	n := 4
 	if race.Enabled {
