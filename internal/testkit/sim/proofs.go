@@ -7,15 +7,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// holder is the boot that was given a VM, or had it, as long as the log has neither its end nor
-// its own word that the VM is gone.
+// holder is the boot that owns a VM or was ordered to start it. It remains the holder until the log
+// records that the boot has ended, or that it reported the VM gone.
 type holder struct {
 	host haven.HostID
 	boot haven.BootID
 }
 
-// followProofs checks that no VM is ordered while it has a holder (P2), however dead that is
-// in truth. It goes by the commands alone, and not by what the ledger makes of them.
+// followProofs checks that no VM is ordered to start while it has a holder (P2), even if that holder is in
+// fact dead. It uses only the committed commands, not the ledger's state.
 func (k *checker) followProofs(c ledger.Command) {
 	ends := func(over func(holder) bool) {
 		maps.DeleteFunc(k.holders, func(_ haven.VMID, h holder) bool { return over(h) })

@@ -26,7 +26,7 @@ const (
 	LUN  = "/lun"
 )
 
-// Times of a storage device. What times out takes effect within cutTimeout after that.
+// Latencies of a storage device. A command that times out takes effect within another cutTimeout.
 const (
 	cutTakes   = 150 * time.Millisecond
 	cutTimeout = 5 * time.Second
@@ -51,7 +51,7 @@ type cutDevices struct {
 	fault CutFault
 }
 
-// BreakCuts gives all storage devices a fault; none mends them.
+// BreakCuts sets the fault of all storage devices. An empty fault repairs them.
 func (c *Cluster) BreakCuts(f CutFault) {
 	c.recordFault(f != "", nil, "the storage devices "+string(f))
 	c.cutDevices.mu.Lock()
@@ -254,7 +254,7 @@ func (c *Cluster) checkFenced(cmd ledger.FreeFenced) {
 	}
 }
 
-// stillCut says which host has not got its storage back, in truth or in the ledger.
+// stillCut describes a host that is still cut off from its storage, in fact or in the ledger.
 func (c *Cluster) stillCut() (why string) {
 	for _, h := range c.hosts {
 		if h.Machine.IsCutOff(Pool) || h.Machine.IsCutOff(LUN) {
@@ -286,8 +286,8 @@ func (c *Cluster) cutChaos(until time.Duration) {
 	}
 }
 
-// TendForgottenCuts is an operator who looks every minute at what a restore of the ledger has
-// forgotten: who asks for the readmission of a host, and destroys the copies that Haven says to.
+// TendForgottenCuts simulates an operator who checks every minute for cuts that a ledger restore has lost.
+// The operator readmits the host, and destroys the VM copies that Haven names.
 func (c *Cluster) TendForgottenCuts() {
 	var unknown, named []*Host
 	unwanted := map[*Host]haven.VMID{}
