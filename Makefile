@@ -86,7 +86,7 @@ $(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 race clusters simrace: compiler
 adapters scenarios hostlab vmlab startraces: packages build
 libvirttest chaos database cephlab scsi openstack footprint phases outages migrations: packages
-packagehosts releasetest kernels servers: package
+packagehosts releasetest kernels nfsfencing servers: package
 packagetest installtest ansibletest: packagehosts
 
 # Other targets
