@@ -45,6 +45,8 @@ func breaksCut(was, now config.Host, device string) bool {
 		return true
 	case was.AwaitsNFSCheck(device): // It has denied nothing, and cannot readmit the host until the check is recorded.
 		return false
+	case now.AwaitsNFSCheck(device): // A denied host cannot pass the check.
+		return true
 	}
 	return targetOf(was, device) != targetOf(now, device)
 }

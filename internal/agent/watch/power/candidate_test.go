@@ -23,4 +23,10 @@ func TestCutAllowsTheFirstNFSCheckButNotItsRemoval(t *testing.T) {
 	if !breaksCut(checked, unchecked, "nfs1") || !breaksCut(unchecked, config.Host{}, "nfs1") {
 		t.Error("the check or the device can be removed during a cut")
 	}
+	device.NFS.KeyFile = "/etc/haven/own.key"
+	ownKey := unchecked
+	ownKey.Fencing.Devices = map[string]config.Device{"nfs1": device}
+	if !breaksCut(ownKey, unchecked, "nfs1") {
+		t.Error("a change to the cluster's key can disable the device during a cut")
+	}
 }
