@@ -40,8 +40,8 @@ func (d *Driver) Drain(ctx context.Context) error {
 	return nil
 }
 
-// Refresh must be called on a host after it was let back in. The kernel remembers that
-// it could not write to a file until that file changes, and NFSv3 opens files by that answer.
+// Refresh must be called on a host after its access is restored. The kernel caches a refusal
+// of write access until the file changes, and NFSv3 uses that cache when it opens the file.
 func (d *Driver) Refresh(ctx context.Context) error {
 	mounts, err := d.mounts()
 	if err != nil {

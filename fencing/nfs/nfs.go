@@ -60,7 +60,7 @@ func (d *Driver) ask(ctx context.Context, args ...string) (answer, error) {
 	if err != nil {
 		return answer{}, fmt.Errorf("run %s on the NFS server: %w", args[0], err)
 	}
-	// The last one counts: a client's name, which is printed earlier, can be any text.
+	// Use the last match, because a client's name is printed earlier and can be any text.
 	all := d.answer.FindAllStringSubmatch(text, -1)
 	if len(all) == 0 {
 		return answer{}, fmt.Errorf("run %s on the NFS server: the output %q is not that of \"haven nfs fence\"", args[0], text)
@@ -90,8 +90,8 @@ func (d *Driver) Power(ctx context.Context) (fencing.Reading, error) {
 	return r, err
 }
 
-// Set denies the host for ActionOff, and returns when no further write of it can
-// happen. ActionOn lets it back in; the host must have rebooted or passed Drain.
+// Set denies the host for ActionOff, and returns once the host can no longer write.
+// ActionOn restores access; the host must have rebooted or passed Drain.
 func (d *Driver) Set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
 	switch action {
 	case haven.ActionOff:
@@ -114,8 +114,8 @@ func (d *Driver) deny(ctx context.Context, permit fencing.Permit) error {
 	return err
 }
 
-// admit names the denial that it saw before the permit. If the request is delayed,
-// it cannot undo a later one.
+// admit restores the host's access. The request carries the denial ID that was read before
+// the permit check, so a delayed request cannot undo a later denial.
 func (d *Driver) admit(ctx context.Context, permit fencing.Permit) error {
 	a, err := d.ask(ctx, "status")
 	if err != nil || a.admitted() {

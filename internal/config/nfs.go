@@ -20,8 +20,8 @@ type NFS struct {
 	Command []string      // reaches "haven nfs fence" on the server
 	Timeout time.Duration // 0 for the default; see RunTimeout
 
-	// The rest is for the built-in SSH client. While it is unset, the device's fingerprint is the one
-	// that older agents compute.
+	// The remaining fields configure the built-in SSH client. They are omitted when unset, so that
+	// the device's fingerprint matches the one that older agents compute.
 	Address netip.Addr `json:",omitzero"`
 	Port    int        `json:",omitzero"` // 0 for the default; see Server
 	HostKey string     `json:",omitzero"`

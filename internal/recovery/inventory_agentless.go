@@ -13,8 +13,9 @@ import (
 // broken haven.yaml. If it enforced the start guard, other VMs may start on their own last hosts, as
 // they would without Haven (P12). Every other start waits for it (P1).
 
-// examineAgentless returns the last lists of a host that would be dark if its machine showed no life,
-// or nil. During the start-up grace, its agent may be about to report.
+// examineAgentless returns the last known VMs of a host that would count as dark if its machine
+// were inactive too, or nil. It returns nil during the start-up grace period, when the agent may
+// be about to report.
 func (ic *inventoryCache) examineAgentless(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
 	inGrace := slices.ContainsFunc(ic.in.Brakes, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
 	if inGrace || !agentIsInactive(h.ID, view, ic.cfg.DarkAfter) {
@@ -39,8 +40,8 @@ func agentIsInactive(host haven.HostID, view *HostView, within time.Duration) bo
 	return isInactive(host, &agent, within)
 }
 
-// passAgentless returns the answers for a VM that starts or runs on target. The agentless hosts that it need
-// not wait for there count as dark.
+// passAgentless adjusts the hosts' answers for a VM that starts or runs on target. Agentless hosts
+// that the VM need not wait for are counted as dark.
 func (ic *inventoryCache) passAgentless(s *ledger.State, vm *ledger.VM, said presence, target haven.HostID) presence {
 	if len(said.passable) == 0 || slices.ContainsFunc(said.present, func(id haven.HostID) bool { return id != target }) {
 		return said
@@ -65,7 +66,7 @@ func (rs *restarter) lastHostAccepts(s *ledger.State, vm *ledger.VM) bool {
 	return h != nil && refuses(s, h, view) == "" && (len(allowed) == 0 || slices.Contains(allowed, h.ID))
 }
 
-// keepOnLastHost allows a VM no other host if its start passes a host that is alive.
+// keepOnLastHost restricts a VM to its last host if the start does not wait for an agentless host.
 func keepOnLastHost(want *vmrestart.PlanVM, vm *ledger.VM, said presence) {
 	if i := slices.IndexFunc(said.dark, func(d ledger.DarkHost) bool { return d.Alive }); i >= 0 {
 		want.Allowed = []haven.HostID{vm.LastHost}

@@ -57,9 +57,9 @@ func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven
 	return vms
 }
 
-// OpenBoots are the boots of a host that is over for the ledger which never registered, wrote
-// heartbeats, and are not confirmed off; sorted. There are none while the ledger
-// could not record such a proof.
+// OpenBoots returns, sorted, a host's boots that wrote heartbeats, never registered and are not
+// confirmed off. It returns nil unless the host's registered boot has ended and the ledger's
+// level can record a proof for such boots.
 func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
 	for boot := range beats.OtherBoots {
 		if s.Level >= ledger.OffBootsLevel && h.Over() && h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {

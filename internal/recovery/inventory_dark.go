@@ -53,8 +53,8 @@ func IsDark(s *ledger.State, cfg Config, h *ledger.Host, view HostView) bool {
 	return d != nil
 }
 
-// examineDark returns what is known of a dark host, or nil. If only something other than a sign of
-// life keeps the host from counting as dark, why names it.
+// examineDark returns what is known about a dark host's VMs, or nil if the host is not dark. If
+// the host is inactive but fails another condition, why is the reason from examineLists.
 func examineDark(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) (d *darkHost, why string) {
 	if !isInactive(h.ID, view, cfg.DarkAfter) {
 		return nil, ""
@@ -107,7 +107,8 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 	return d, ""
 }
 
-// hidesStarts reports whether a start by hand on a host could leave no trace for a new master.
+// hidesStarts reports whether a VM could be started manually on a host without a new master
+// finding out.
 func hidesStarts(cfg *Config, h *ledger.Host) bool { return !cfg.HasStores && !h.Guarded() }
 
 func (d *darkHost) addInventory(inv haven.Inventory) {

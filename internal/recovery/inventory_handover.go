@@ -8,15 +8,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// HandOver has another host become the master. It is none that a majority did not elect:
-// that one has a vote, and as much of the log.
+// HandOver transfers the master role to another host. It does not bypass the election: the
+// target must be a voter with an up-to-date log, and needs a majority.
 type HandOver struct{ To haven.HostID }
 
-// Key of a hand-over: there is one at a time.
+// Key is constant, so only one hand-over runs at a time.
 func (a HandOver) Key() string { return "hand-over" }
 
-// handOverEvery is how long a hand-over that was refused is not tried again, with the next
-// host: not everybody has a vote.
+// handOverEvery is the interval between hand-over attempts. Each attempt picks the next host,
+// because not every host is a voter.
 const handOverEvery = 5 * time.Second
 
 // handOver passes the master role from a witness to a hypervisor. Only a master that can read a

@@ -301,8 +301,8 @@ func shutDownCleanly(view HostView, boot haven.BootID) bool {
 	return (view.Verdict == haven.VerdictShutdown || view.Overdue) && view.Beat.Farewell && view.Beat.Boot == boot
 }
 
-// startForgotten says whether a host may be about to start a VM by an order that was lost
-// with the ledger before this one: its agent, which no longer reports, had the VM in its list.
+// startForgotten reports whether a host may be about to start a VM on an order that was lost when
+// the ledger was restored: the host's agent, which no longer reports, had listed the VM.
 func startForgotten(s *ledger.State, vm *ledger.VM, b BeatList) bool {
 	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
 }

@@ -32,11 +32,11 @@ const (
 // Config says what lab to build. The zero value is a lab of three hosts in a new
 // temporary directory.
 type Config struct {
-	// Dir holds everything that is not the kernel's. It must be absolute, at most
-	// 80 octets long, not below /run, /srv, /etc/haven or /var/lib, and on a file
-	// system with O_DIRECT. Empty: a new directory below /tmp, removed by Close.
+	// Dir holds the lab's files. It must be absolute, at most 80 bytes long, not below
+	// /run, /srv, /etc/haven or /var/lib, and on a file system with O_DIRECT.
+	// The default is a new directory below /tmp, which Close removes.
 	Dir string
-	// Prefix names the lab's network namespaces and its cgroup. Empty: drawn.
+	// Prefix names the lab's network namespaces and its cgroup. The default is random.
 	Prefix string
 	// Hosts is the number of hosts, 1 to 64; 0 is 3. Host i is called "h<i>".
 	Hosts int
@@ -57,23 +57,22 @@ type Config struct {
 	RootSquash bool
 	// TwoStores gives each host a second shared storage, at [HostSecondStorePath].
 	TwoStores bool
-	// Watchdogs gives each host a watchdog device, at [HostWatchdog]. It is a
-	// machine's own: when it expires it resets the host, hung or not.
+	// Watchdogs gives each host a watchdog device at [HostWatchdog]. Like a hardware
+	// watchdog, it resets the host on expiry even if the host is hung.
 	Watchdogs bool
-	// Feeds is the number of power supplies of each host, 0 to 2, each plugged into
-	// an outlet that can be switched. Without, a host has one that nobody switches.
+	// Feeds is the number of power supplies per host, 0 to 2, each on a switched outlet.
+	// With 0, a host has one unswitched supply.
 	Feeds int
 	// Programs returns what a host runs beside libvirtd. It is called once for
 	// each host before the first power-on; ConfigDir and DataDir exist by then.
 	Programs func(HostInfo) ([]Program, error)
-	// Persist leaves the lab alone when the process that built it ends.
+	// Persist keeps the lab running after the process that built it exits.
 	Persist bool
-	// Logger hears what the lab does; nil is silence.
+	// Logger receives the lab's log; nil disables logging.
 	Logger *slog.Logger
 }
 
-// HostInfo is what there is to know about a host, for instance to write the
-// cluster's configuration.
+// HostInfo describes a host, for example to generate the cluster's configuration.
 type HostInfo struct {
 	Index int    // from 1
 	Name  string // also its hostname
@@ -82,7 +81,7 @@ type HostInfo struct {
 
 	Address        string // on the management network, 10.77.0.0/24
 	StorageAddress string // on the storage network, 10.79.0.0/24
-	OOBAddress     string // its own leg on the BMCs' network, 10.78.0.0/24
+	OOBAddress     string // on the BMC network, 10.78.0.0/24
 
 	BMCAddress      string // port 623
 	BMCUser         string // an OPERATOR: may read and switch power
@@ -105,13 +104,13 @@ type HostInfo struct {
 	LogDir    string // one file for each program, and init.log
 }
 
-// What a host sees, the same on all hosts.
+// Paths inside a host. They are the same on all hosts.
 const (
 	HostConfigDir = "/etc/haven"
 	HostDataDir   = "/var/lib/haven" // survives power cuts
 	HostRunDir    = "/run/haven"     // empty after each power-on but for the boot id
 	HostStorePath = "/srv"           // the shared storage
-	// HostSecondStorePath is another shared storage, which fails by itself.
+	// HostSecondStorePath is a second shared storage, which can fail independently.
 	HostSecondStorePath = "/run/store2"
 	HostLibvirtSocket   = "/run/libvirt/libvirt-sock"
 	// HostWatchdog is the device of a lab with [Config.Watchdogs].
@@ -133,10 +132,10 @@ type Program struct {
 	RestartAfter time.Duration
 	// StopTimeout is how long a shutdown waits for its end; 0 is 10 s.
 	StopTimeout time.Duration
-	// Once leaves the program alone after it ended.
+	// Once disables restarting the program after it exits.
 	Once bool
-	// Early runs it at each power-on, to its end, before libvirtd starts, whether it fails
-	// or not. It is not among the supervised programs.
+	// Early runs the program to completion at each power-on, before libvirtd starts.
+	// A failure does not stop the boot, and the program is not supervised.
 	Early bool
 }
 
@@ -145,8 +144,8 @@ var (
 	programPattern = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
 )
 
-// spec is a lab as its helpers and a later [Open] or [Down] know it: the file
-// lab.json, written before anything else is made.
+// spec describes a lab to its helper processes and to a later [Open] or [Down].
+// It is saved as lab.json before anything else is created.
 type spec struct {
 	Prefix string
 	Dir    string
@@ -165,7 +164,7 @@ type spec struct {
 	Hosts      []HostInfo
 }
 
-// newSpec checks c and fills in what it leaves open.
+// newSpec validates c and applies the defaults.
 func newSpec(c Config) (*spec, error) {
 	if c.Hosts == 0 {
 		c.Hosts = 3
@@ -283,7 +282,7 @@ func checkPrograms(programs []Program) error {
 	return nil
 }
 
-// checkMachine says what the machine lacks, all at once.
+// checkMachine reports all missing prerequisites in one error.
 func checkMachine(kind BMCKind) error {
 	var errs []error
 	if os.Geteuid() != 0 {
@@ -304,7 +303,7 @@ func checkMachine(kind BMCKind) error {
 	return errors.Join(errs...)
 }
 
-// toolPath finds a program in the places of the system, whatever PATH says.
+// toolPath finds a program in the system directories, ignoring PATH.
 func toolPath(name string) (string, error) {
 	for _, dir := range filepath.SplitList(systemPath) {
 		if p, err := exec.LookPath(filepath.Join(dir, name)); err == nil {
@@ -316,8 +315,8 @@ func toolPath(name string) (string, error) {
 
 const systemPath = "/usr/sbin:/usr/bin:/sbin:/bin"
 
-// systemEnv is the environment of every process of the lab. A helper that is built
-// with the race detector would stay for a second after its end, and a BMC with it.
+// systemEnv returns the environment of every lab process. Without GORACE, a helper built
+// with the race detector, such as a BMC, would keep running for a second on exit.
 func systemEnv() []string {
 	return []string{"PATH=" + systemPath, "HOME=/root", "LC_ALL=C", "GORACE=atexit_sleep_ms=0"}
 }

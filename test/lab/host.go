@@ -39,14 +39,14 @@ func (h *Host) PowerOn(ctx context.Context) error {
 	return err
 }
 
-// CutPower ends the host within a blink, whatever it waits for: its wires go dead
-// first, then its processes. The BMC stays and says off.
+// CutPower stops the host immediately, even if it is blocked: its network links go down
+// first, then its processes are killed. The BMC keeps running and reports "off".
 func (h *Host) CutPower(ctx context.Context) error {
 	h.mark("power cut")
 	return h.chassis().off(ctx)
 }
 
-// CutMains ends the host and its BMC.
+// CutMains cuts the power of both the host and its BMC.
 func (h *Host) CutMains(ctx context.Context) error {
 	h.mark("mains cut")
 	return errors.Join(h.chassis().recordOutage(), h.killBMC(ctx, true), h.chassis().off(ctx))
@@ -77,21 +77,21 @@ func (h *Host) Shutdown() error {
 	return h.chassis().shutdown()
 }
 
-// PowerIsOn is what a healthy BMC would say.
+// PowerIsOn returns the power state that a healthy BMC would report.
 func (h *Host) PowerIsOn() (bool, error) { return h.chassis().power() }
 
 // PowerCommands are the commands that came to the host's BMC so far, oldest first.
 // What the lab itself did is not among them.
 func (h *Host) PowerCommands() ([]PowerCommand, error) { return h.chassis().commands() }
 
-// Hang stops the host's kernel: nothing on it runs, none of its wires answers, and
-// its BMC says on.
+// Hang simulates a kernel hang: no process runs, no network interface responds, and the
+// BMC reports "on".
 func (h *Host) Hang(ctx context.Context) error {
 	h.mark("hung")
 	return h.chassis().hang(ctx)
 }
 
-// Unhang lets a hung host go on as if nothing had been.
+// Unhang resumes a hung host.
 func (h *Host) Unhang(ctx context.Context) error {
 	h.mark("unhung")
 	errs := []error{setLinks(h.netns(), true, networks()...), h.lab.spec.setGateway(ctx, h.Name), h.cgroup().thaw()}
@@ -104,8 +104,8 @@ func (h *Host) Unhang(ctx context.Context) error {
 // CutMgmt unplugs the host from the management network.
 func (h *Host) CutMgmt() error { return h.unplug(mgmt) }
 
-// HealMgmt plugs it in again. A peer that was looked for in vain meanwhile may stay
-// out of reach for another second: ARP asks no more often.
+// HealMgmt reconnects the host to the management network. A peer whose ARP lookup failed
+// meanwhile may stay unreachable for another second, until ARP retries.
 func (h *Host) HealMgmt(ctx context.Context) error { return h.plugIn(ctx, mgmt) }
 
 // Deafen drops all IP packets to the host on the management network; what it
@@ -130,8 +130,8 @@ func (h *Host) oneWay(ctx context.Context, set string, in bool) error {
 	return nil
 }
 
-// Lose drops so many of a hundred frames of the host on the management network,
-// in each direction and by chance; 0 ends it.
+// Lose randomly drops a percentage of the host's frames on the management network, in
+// each direction. 0 stops the loss.
 func (h *Host) Lose(ctx context.Context, percent int) error {
 	h.mark(fmt.Sprintf("loses %d %%", percent))
 	return h.lab.spec.setLoss(ctx, port(h.Name, mgmt), percent)

@@ -14,12 +14,11 @@ import (
 	"time"
 )
 
-// A lab with feeds has hosts with that many power supplies. The supplies called a
-// are plugged into one switched power strip, those called b into another: programs
-// of their own with addresses on the BMCs' network, on which each host has the
-// outlet of its name. A host lives as long as one of its supplies has power, and so
-// does its BMC. When the power comes back after none had any, the BMC starts and
-// the host boots, as servers do that are set to.
+// With Config.Feeds, each host has that many power supplies. Supplies "a" and "b" are
+// plugged into separate switched power strips. Each strip is a process with an address
+// on the BMC network and an outlet named after each host. A host and its BMC run while
+// at least one supply has power. When power returns after a total loss, the BMC starts
+// and the host boots, like a server with an always-on restore policy.
 
 const (
 	maxFeeds  = 2
@@ -27,8 +26,7 @@ const (
 	stripTime = 20 * time.Second // for one connection
 )
 
-// What the program that switches outlets, see [Feed], ends with when it is asked
-// for the status. Any other end is an error.
+// Exit codes of the outlet program (see [Feed]) for a status query. Any other code is an error.
 const (
 	OutletOn  = 10
 	OutletOff = 11
@@ -38,8 +36,8 @@ const (
 type Feed struct {
 	Name  string // a or b, as the strip that it is plugged into
 	Strip string // that strip's address
-	// Program, with the arguments haven-lab:outlet, the strip's address, the word
-	// on, off or status and the host's name, is how a host switches an outlet.
+	// Program switches or reads an outlet from inside a host. Its arguments are
+	// haven-lab:outlet, the strip's address, the action (on, off or status) and the host's name.
 	Program string
 }
 
@@ -48,7 +46,7 @@ func (s *spec) feedNames() []string { return []string{"a", "b"}[:s.Feeds] }
 
 func stripNS(name string) string { return "p-" + name }
 
-// stripAddress is a strip's on the BMCs' network.
+// stripAddress returns a strip's address on the BMC network.
 func stripAddress(name string) string { return fmt.Sprintf("10.78.0.%d", 251+int(name[0]-'a')) }
 
 func (s *spec) stripDir(name string) string    { return s.file("strips", name) }
@@ -61,7 +59,7 @@ func (s *spec) newFeeds() (feeds []Feed) {
 	return feeds
 }
 
-// An outlet that is off has the one file, one whose relay is stuck the other.
+// outletOff returns the path of the marker file that exists while the outlet is off.
 func (c chassis) outletOff(feed string) string {
 	return filepath.Join(c.spec.stripDir(feed), c.host+".off")
 }
@@ -94,9 +92,9 @@ func (c chassis) powered(feeds []string) (bool, error) {
 	return c.spec.Feeds == 0, nil
 }
 
-// switchOutlet does what a relay does. An outlet says off only when all that hangs
-// on it is dead: what a supply holds over is much less than this takes. It returns
-// the processes that it started.
+// switchOutlet switches an outlet and returns the processes that it started. The outlet
+// reads as off only after everything that depends on it has stopped, because a real
+// supply's hold-up time is much shorter than stopping the processes takes.
 func (c chassis) switchOutlet(ctx context.Context, feed string, on bool) ([]*daemon, error) {
 	ctx, cancel := context.WithTimeout(ctx, powerTimeout)
 	defer cancel()
@@ -163,7 +161,7 @@ func (l *Lab) startStrips(ctx context.Context) error {
 	return nil
 }
 
-// runStrip is the child that is a power strip.
+// runStrip is the main function of a power strip process.
 func runStrip(dir, name string) error {
 	s, err := loadSpec(dir)
 	if err != nil {
@@ -183,7 +181,7 @@ func runStrip(dir, name string) error {
 			_ = conn.SetDeadline(time.Now().Add(stripTime))
 			line, err := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
 			if err != nil {
-				return // somebody only looked whether we are there
+				return // only a connectivity check
 			}
 			answer, err := s.stripAnswers(name, strings.Fields(line))
 			if err != nil {
@@ -195,7 +193,7 @@ func runStrip(dir, name string) error {
 	}
 }
 
-// stripAnswers does what a strip is told: a word and a host.
+// stripAnswers executes a request to a strip, which consists of an action and a host name.
 func (s *spec) stripAnswers(name string, words []string) (answer string, err error) {
 	if len(words) != 2 {
 		return "", errors.New("want a word and an outlet")
@@ -249,8 +247,7 @@ func runOutlet(address, word, outlet string) (code int, err error) {
 	return 1, errors.New(answer)
 }
 
-// SwitchOutlet is a hand at the power strip: the commands that came to the strip
-// do not show it.
+// SwitchOutlet simulates switching an outlet manually. It does not appear in [Host.OutletCommands].
 func (h *Host) SwitchOutlet(ctx context.Context, feed string, on bool) error {
 	h.mark(fmt.Sprintf("outlet %s %v", feed, on))
 	started, err := h.chassis().switchOutlet(ctx, feed, on)
@@ -260,11 +257,11 @@ func (h *Host) SwitchOutlet(ctx context.Context, feed string, on bool) error {
 	return err
 }
 
-// OutletIsOn is what the strip says of the host's outlet.
+// OutletIsOn returns the state of the host's outlet as the strip reports it.
 func (h *Host) OutletIsOn(feed string) (bool, error) { return h.chassis().outlet(feed) }
 
-// StickOutlet welds the relay of the host's outlet, or frees it: the strip takes
-// commands and says that they are done, and the outlet stays as it is.
+// StickOutlet jams or frees the relay of the host's outlet. While it is jammed, the strip
+// reports success for commands, but the outlet does not change.
 func (h *Host) StickOutlet(feed string, stuck bool) error {
 	h.mark(fmt.Sprintf("outlet %s stuck %v", feed, stuck))
 	if stuck {

@@ -1,9 +1,8 @@
-// Package world is the world outside the agents, in memory: machines with power,
-// VM managers with VMs, and the truth about which VM runs where. The simulator
-// and the demo put real agents into it.
+// Package world is an in-memory model of the agents' environment: machines, their power
+// state, their VM managers and their VMs. The simulator and the demo run real agents in it.
 //
-// The truth is not what any agent believes. A VM that runs on two powered
-// machines at once is recorded as a violation of P1 the moment it happens.
+// The model tracks where each VM really runs, independently of the agents' view. A VM that
+// runs on two powered machines at once is immediately recorded as a violation of safety rule P1.
 package world
 
 import (
@@ -30,7 +29,7 @@ type World struct {
 	busy       []haven.VMID  // see Busy
 	lease      time.Duration // see Leases
 	locked     map[haven.VMID]staleLock
-	users      map[string][]*Machine // that ever had a VM with a disk
+	users      map[string][]*Machine // by disk: the machines that ever had a VM using it
 	images     map[string]image      // by path
 	newest     map[haven.VMID]string // the image with the newest data of each VM that has changed its disk
 	writes     int64                 // the storage's clock
@@ -45,7 +44,7 @@ const (
 	PowerOn   Kind = "power-on"
 	PowerOff  Kind = "power-off"
 	VMRuns    Kind = "vm-runs"   // it executes on the machine from now on
-	VMEnds    Kind = "vm-ends"   // it does not any more, though the machine goes on
+	VMEnds    Kind = "vm-ends"   // the VM stops while the machine stays on
 	VMMoves   Kind = "vm-moves"  // a migration begins, switches over or fails
 	VMLeaves  Kind = "vm-leaves" // the source of a migration has handed it over
 	SetAside  Kind = "set-aside" // a definition was taken off the machine
@@ -53,7 +52,7 @@ const (
 	Autostart Kind = "autostart" // a VM's flag was changed by its VM manager
 )
 
-// How says who made a VM run.
+// How is the cause of a VM start.
 type How string
 
 // The ways in which a VM comes to run.
@@ -74,7 +73,7 @@ type Event struct {
 	Text    string // for people
 }
 
-// New makes an empty world. The function is told what happens; it may be nil.
+// New returns an empty world. onEvent receives the text of each event, and may be nil.
 func New(onEvent func(string)) *World {
 	return Observed(func(e Event) {
 		if onEvent != nil {
@@ -83,9 +82,8 @@ func New(onEvent func(string)) *World {
 	})
 }
 
-// Observed makes an empty world. The function is told of everything that really
-// happens to VMs and power. It is called with the world locked and must not
-// call back.
+// Observed returns an empty world that passes every VM and power event to observe.
+// observe is called with the world locked and must not call back into it.
 func Observed(observe func(Event)) *World {
 	return &World{
 		machines: map[haven.HostID]*Machine{}, starts: map[haven.VMID]int{}, locked: map[haven.VMID]staleLock{}, users: map[string][]*Machine{}, observe: observe,
@@ -145,7 +143,7 @@ type vm struct {
 	guestDisk guestDisk
 	activity  uint64 // see Hypervisor.Activity
 	overtaken bool   // the VM has run elsewhere since this copy was started
-	stranded  bool   // paused by a migration that is no more
+	stranded  bool   // left paused by a migration that has ended
 	// savedInRun is how often the VM had been started when its memory was saved.
 	savedInRun int
 }
@@ -226,7 +224,7 @@ func (m *Machine) On() (bool, haven.BootID) {
 	return m.on, m.boot
 }
 
-// Hang makes the VM manager hang, or lets it go on.
+// Hang blocks or unblocks calls to the VM manager.
 func (m *Machine) Hang(hung bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -239,8 +237,8 @@ func (m *Machine) Hang(hung bool) {
 	}
 }
 
-// Leases sets how long the storage keeps the locks of a machine that lost its power
-// on the disks of its VMs. Nobody else is let start them for as long.
+// Leases sets how long the storage keeps a machine's disk locks after it loses power.
+// No other machine can start the affected VMs during that time.
 func (w *World) Leases(d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -290,7 +288,7 @@ func (m *Machine) Autostart(id haven.VMID, on bool) {
 	}
 }
 
-// run starts a VM and checks the truth. The world is locked.
+// run starts a VM and checks for safety violations. The caller holds the world's lock.
 func (m *Machine) run(v *vm, how How) {
 	m.checkMemory(v, how)
 	m.runs++
@@ -326,8 +324,8 @@ func (m *Machine) broken(v *vm, text string) {
 	m.tell(Broken, v, "", "%s", text)
 }
 
-// executes says whether a VM can write to its disks. One that arrives, or has just
-// arrived, cannot yet, and one that was handed over cannot any more.
+// executes reports whether a VM can write to its disks. A migration's target cannot until
+// it resumes, and its source cannot after the switchover.
 func executes(info haven.VMInfo) bool {
 	handed := info.State == haven.VMPaused && (info.Reason == handedOver || info.Reason == arrived)
 	return info.State.Present() && info.State != haven.VMIncoming && !handed
@@ -344,7 +342,7 @@ func (m *Machine) hint() {
 	}
 }
 
-// where lists the machines with power on which a VM is as asked.
+// where returns the powered machines on which the VM satisfies the predicate.
 func (w *World) where(id haven.VMID, is func(haven.VMInfo) bool) []haven.HostID {
 	var at []haven.HostID
 	for host, m := range w.machines {
@@ -369,14 +367,14 @@ func (m *Machine) Present() (ids []haven.VMID) {
 	return ids
 }
 
-// RunsOn tells where a VM really is: running, paused, or on its way from or to.
+// RunsOn returns the machines on which a VM is running, paused or migrating.
 func (w *World) RunsOn(id haven.VMID) []haven.HostID {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.where(id, func(info haven.VMInfo) bool { return info.State.Present() })
 }
 
-// Writers tells which machines run a VM that has a disk.
+// Writers returns the machines that run a VM with the disk at path.
 func (w *World) Writers(path string) (hosts []haven.HostID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -394,7 +392,7 @@ func (w *World) Writers(path string) (hosts []haven.HostID) {
 	return hosts
 }
 
-// Starts tells how often a VM was started.
+// Starts returns how often a VM was started.
 func (w *World) Starts(id haven.VMID) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -408,9 +406,8 @@ func (w *World) Violations() []string {
 	return slices.Clone(w.violations)
 }
 
-// Migrate moves a running VM to another machine, live. It returns when that is
-// over: after transfer both machines switch, and for the time of handover the
-// source still has the VM, paused. The VM lives on at one end whatever dies.
+// Migrate live-migrates a running VM and returns when the migration ends. The switchover
+// happens after transfer; the source then keeps a paused copy for the duration of handover.
 func (w *World) Migrate(id haven.VMID, from, to *Machine, transfer, handover time.Duration) error {
 	return w.migrate(id, from, to, transfer, handover, false)
 }
@@ -466,7 +463,7 @@ func (w *World) beginMove(id haven.VMID, from, to *Machine, bare bool) (src, dst
 	return src, dst, nil
 }
 
-// switchOver lets the VM go on at the target, or where it is still alive.
+// switchOver resumes the VM on the target, or on the source if only that copy survives.
 func (w *World) switchOver(src, dst *vm, from, to *Machine) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
