@@ -17,9 +17,8 @@ import (
 	"github.com/haven-ha/haven/test/lab/labfs"
 )
 
-// chassis is the power supply of one host. It is used by the lab itself and, in
-// processes of their own, by the BMCs; a lock file orders them. A host is on as
-// long as one of its processes lives.
+// chassis controls the power of one host. The lab and the BMC processes both use it,
+// serialized by a lock file. A host is on while any of its processes exists.
 type chassis struct {
 	spec *spec
 	host string
@@ -27,10 +26,10 @@ type chassis struct {
 
 const powerTimeout = 15 * time.Second
 
-// power says whether the host is on. It asks nobody who could be slow.
+// power reports whether the host is on. It only reads the cgroup, so it does not block.
 func (c chassis) power() (bool, error) { return c.spec.hostCgroup(c.host).populated() }
 
-// lock waits for its turn at the switch.
+// lock acquires the chassis lock file.
 func (c chassis) lock(ctx context.Context) (unlock func(), err error) {
 	unlock, err = lockFile(ctx, filepath.Join(c.spec.hostDir(c.host), "chassis.lock"))
 	if err != nil {
@@ -39,7 +38,7 @@ func (c chassis) lock(ctx context.Context) (unlock func(), err error) {
 	return unlock, nil
 }
 
-// off ends the host at once, whatever its processes wait for.
+// off powers the host off immediately, even if its processes are blocked.
 func (c chassis) off(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, powerTimeout)
 	defer cancel()
@@ -52,8 +51,8 @@ func (c chassis) off(ctx context.Context) error {
 }
 
 func (c chassis) offLocked(ctx context.Context) error {
-	// The wires first: a machine without power says no goodbye, but the kernel
-	// that our hosts share closes a killed process's connections politely.
+	// Take the links down first. A machine that loses power sends nothing, but the shared
+	// kernel would close the connections of killed processes and so notify their peers.
 	if err := setLinks(c.spec.netnsPath(c.host), false, networks()...); err != nil {
 		return fmt.Errorf("power off %s: %w", c.host, err)
 	}
@@ -84,7 +83,7 @@ func (c chassis) releaseStuck(ctx context.Context, group cgroup) error {
 		if on, err := group.populated(); !on || err != nil {
 			return !on, err
 		}
-		// Without an answer the storage is gone, and with it what they wait for.
+		// An error means that the storage has exited, so no request is blocked on it.
 		for _, which := range c.spec.storages() {
 			_ = labfs.Control(c.spec.storage(c.host + which)).Release(ctx)
 		}
@@ -111,7 +110,7 @@ func (c chassis) onLocked(ctx context.Context) (*daemon, error) {
 	if fed, err := c.powered(c.spec.feedNames()); !fed || err != nil {
 		return nil, errors.Join(err, fmt.Errorf("power on %s: no outlet is on", c.host))
 	}
-	// What is started in a frozen cgroup stands still before it is a program.
+	// A process started in a frozen cgroup would freeze before exec.
 	if err := c.spec.hostCgroup(c.host).thaw(); err != nil {
 		return nil, fmt.Errorf("power on %s: %w", c.host, err)
 	}
@@ -140,8 +139,7 @@ func (c chassis) onLocked(ctx context.Context) (*daemon, error) {
 
 func (c chassis) initFile() string { return filepath.Join(c.spec.hostDir(c.host), "init.json") }
 
-// initState is the host's PID 1 as the machine knows it, and the cgroup of all that
-// runs since its power-on.
+// initState holds the host's PID 1 as seen from outside, and the cgroup of the current boot.
 type initState struct {
 	Process process
 	Cgroup  cgroup
@@ -170,7 +168,7 @@ func (c chassis) reset(ctx context.Context) (*daemon, error) {
 	return c.onLocked(ctx)
 }
 
-// hang stops all that runs on the host and its wires.
+// hang freezes the host's processes and takes its network links down.
 func (c chassis) hang(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, powerTimeout)
 	defer cancel()
@@ -194,8 +192,8 @@ func (c chassis) shutdown() error {
 	return syscall.Kill(s.Process.PID, syscall.SIGTERM)
 }
 
-// PowerCommand is a command that came to a host's BMC over the network; reading
-// the power state is none.
+// PowerCommand is a command that a host's BMC received over the network. Power state
+// queries are not recorded.
 type PowerCommand struct {
 	At      time.Time // to the millisecond
 	Command string    // off, on, reset, shutdown or identify
@@ -203,7 +201,7 @@ type PowerCommand struct {
 
 func (c chassis) commandLog() string { return filepath.Join(c.spec.bmcDir(c.host), "commands.log") }
 
-// note writes a command down before it is done.
+// note logs a command before it is executed.
 func (c chassis) note(command string) error { return c.noteIn(c.commandLog(), command) }
 
 func (c chassis) noteIn(log, command string) error {
@@ -239,7 +237,7 @@ func readCommands(log string) ([]PowerCommand, error) {
 	return all, nil
 }
 
-// obey does what came to the BMC, if the BMC is in the mood for it.
+// obey logs a command that the BMC received and executes it, unless an injected fault prevents that.
 func (c chassis) obey(ctx context.Context, command string) (d *daemon, err error) {
 	if err := c.note(command); err != nil {
 		return nil, err
@@ -257,8 +255,7 @@ func (c chassis) obey(ctx context.Context, command string) (d *daemon, err error
 	}
 }
 
-// runChassis is the child that does one command of ipmi_sim, whose words are
-// "set power 0" and the like.
+// runChassis is the child process that executes one ipmi_sim command, such as "set power 0".
 func runChassis(ctx context.Context, dir, host string, words []string) error {
 	s, err := loadSpec(dir)
 	if err != nil {

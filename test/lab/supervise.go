@@ -26,7 +26,7 @@ const (
 	requestTimeout      = 5 * time.Second
 )
 
-// ProgramState is where a program is in its life.
+// ProgramState is the state of a supervised program.
 type ProgramState string
 
 // The states.
@@ -34,7 +34,7 @@ const (
 	ProgramRunning ProgramState = "running"
 	ProgramWaiting ProgramState = "waiting" // ended; starts again after its pause
 	ProgramHeld    ProgramState = "held"    // kept down until [Host.Start]
-	ProgramEnded   ProgramState = "ended"   // ended for good, see [Program.Once]
+	ProgramEnded   ProgramState = "ended"   // exited and will not restart, see [Program.Once]
 )
 
 // ProgramStatus is what a host's init knows about a program.
@@ -77,8 +77,8 @@ type supervisor struct {
 	jobs   []*job
 }
 
-// supervise keeps the programs running until ctx ends, which means shutdown; then
-// it ends them in reverse order and returns, and with PID 1 the host is off.
+// supervise keeps the programs running until ctx is cancelled, then stops them in reverse
+// order and returns. It runs as PID 1, so its exit powers the host off.
 func supervise(ctx context.Context, logDir string, programs []Program) error {
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
@@ -220,8 +220,8 @@ func (s *supervisor) reap() {
 		if i < 0 {
 			continue
 		}
-		// A service manager ends what a dead service leaves behind. QEMU is in a
-		// session of its own and lives on.
+		// Kill leftover processes, as a service manager does. QEMU survives because it
+		// has its own session.
 		_ = syscall.Kill(-pid, syscall.SIGKILL)
 		s.jobs[i].lastExit = describe(status)
 		s.ended(s.jobs[i])
@@ -290,8 +290,8 @@ func (s *supervisor) do(r request) error {
 	}
 }
 
-// startNow ends a hold or a pause. A job that was held while its process still
-// dies waits for the end of it.
+// startNow starts a held or waiting job without delay. If the job's old process is still
+// exiting, the start follows that exit.
 func (s *supervisor) startNow(j *job) error {
 	if j.state == ProgramRunning {
 		return nil
@@ -317,8 +317,8 @@ func (j *job) signal(sig syscall.Signal, group bool) error {
 	return nil
 }
 
-// apply ends what is not wanted any more or is wanted otherwise, and adds what is
-// new. A process that is ended here is forgotten, not waited for.
+// apply kills the programs that were removed or changed, and adds the new and changed ones.
+// It does not wait for killed processes to exit.
 func (s *supervisor) apply(programs []Program) {
 	wanted := func(p Program) bool {
 		return p.Name == libvirtd || slices.ContainsFunc(programs, func(q Program) bool {

@@ -1,7 +1,7 @@
-// Package minicluster runs a whole cluster in one process: real agents with real
-// gossip, Raft, TLS, HTTP and beats on a real directory, real IPMI over UDP to
-// boards in this process, and machines and VMs in memory. Everything can be
-// broken as in a machine room. The demo is made of it, and tests use it.
+// Package minicluster runs a whole cluster in one process, for the demo and for tests.
+// The agents are real and use real gossip, Raft, TLS, HTTP, storage heartbeats in a
+// directory, and IPMI over UDP to in-process BMCs. Machines and VMs are simulated in
+// memory. Faults can be injected into each part.
 package minicluster
 
 import (
@@ -34,18 +34,18 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Options say what cluster is wanted.
+// Options configures a cluster.
 type Options struct {
 	Hosts int
 	// Dir is where everything is kept; it must exist.
 	Dir string
 	// StoreChild starts a store's child process; see storagebeat.ChildMain.
 	StoreChild []string
-	// Childless has beats read and written by this process, for more hosts than this machine
-	// has room for child processes.
+	// Childless does heartbeat I/O in this process, for clusters that are too large to have
+	// a child process per host.
 	Childless bool
-	// Net is the second and third octet of 127.x.y.z, so that two clusters on
-	// one machine do not meet. Each further hundred hosts take the next y.
+	// Net is x and y of the addresses 127.x.y.z, which keeps clusters on one machine apart.
+	// Each further hundred hosts use the next y.
 	Net [2]byte
 	// Config changes the YAML of the configuration; nil for nothing.
 	Config func(yaml string) string
@@ -53,29 +53,29 @@ type Options struct {
 	MemoryMiB uint64
 	// DiskIdle is detection.disk_idle; 0 is the default of the configuration.
 	DiskIdle time.Duration
-	// Secrets are the cluster's; nil for well-known ones. With them, the fence devices
-	// are those of the configuration, made as havend makes them.
+	// Secrets replaces the fixed default secrets. If it is set, fence devices are built
+	// from the configuration, as in havend.
 	Secrets *Secrets
 	// Files says that each host keeps its gossip keys and its certificate in files of its
 	// own, as real ones do, so that they can be replaced.
 	Files bool
 	// NoServices makes hosts refuse to reboot or power off for a roll or a cluster shutdown.
 	NoServices bool
-	// UUID is what a host's firmware says of it; nil for nothing.
+	// UUID returns a host's firmware UUID. It may be nil.
 	UUID func(haven.HostID) string
 	// NFS returns a host's NFS mounts and routes; nil for none.
 	NFS func(*Host) *nfssetup.Machine
-	// OnEvent is told what really happens. It must not call back.
+	// OnEvent receives the world's events. It must not call back into the world.
 	OnEvent func(world.Event)
 	// Log makes the logger of one host.
 	Log func(host haven.HostID) *slog.Logger
 }
 
-// Secrets are what must be seen nowhere.
+// Secrets holds the cluster's credentials, which must not appear in any output.
 type Secrets struct {
-	BMC    string // the password of all boards, and
-	KG     string // their own key; empty for none
-	Gossip []byte // 32 octets
+	BMC    string // the password of all BMCs
+	KG     string // the IPMI Kg key; empty for none
+	Gossip []byte // 32 bytes
 	// Launcher starts fence programs; see system.Real.
 	Launcher []string
 }
@@ -87,8 +87,7 @@ const (
 	bmcPort    = 6623
 )
 
-// bmcPassword is that of all BMCs. It is long enough to be found wherever it does
-// not belong.
+// bmcPassword is the default password of all BMCs. It is long enough to search for in leak checks.
 const bmcPassword = "knock-knock-bmc"
 
 // Cluster is a running cluster.
@@ -110,7 +109,7 @@ type Cluster struct {
 // New builds the cluster and powers every machine on.
 func New(opts Options) (c *Cluster, err error) {
 	c = &Cluster{World: world.Observed(opts.OnEvent), Net: loopnet.New(), opts: opts, readers: make(chan struct{}, 64)}
-	made := c // An error returns nil in its place.
+	made := c // Error returns set c to nil.
 	defer func() {
 		if err != nil {
 			made.Close()
@@ -240,7 +239,7 @@ func (c *Cluster) initStore() error {
 		return errors.Join(fmt.Errorf("init store: %w", err), child.Close())
 	}
 	c.storeID = id.ID
-	// A busy machine may need longer than Close waits to bury a process.
+	// On a busy machine, the child may take longer to exit than Close waits.
 	for err = child.Close(); errors.Is(err, storagebeat.ErrStuck) && ctx.Err() == nil; {
 		err = child.Close()
 	}

@@ -13,7 +13,7 @@ import (
 
 var errDown = errors.New("VM manager: connection refused")
 
-// Down ends the VM manager, also for later boots, or starts it. VMs run on.
+// Down stops or starts the VM manager. It stays stopped across reboots. VMs keep running.
 func (m *Machine) Down(down bool) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -33,8 +33,8 @@ func (m *Machine) Dormant() ([]haven.VMID, error) {
 	return slices.Sorted(maps.Keys(m.vms)), nil
 }
 
-// Mistake has the VM manager list a VM in another state while it runs; an empty one ends that.
-// Its process is seen all the same.
+// Mistake makes the VM manager report a wrong state for a running VM; an empty state clears
+// the fault. The VM's process stays visible.
 func (m *Machine) Mistake(id haven.VMID, as haven.VMState) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -49,7 +49,7 @@ func (m *Machine) Lists(id haven.VMID) bool {
 	return m.hung == nil && m.starting == nil && !m.down && m.mistaken[id] == ""
 }
 
-// listed is what the VM manager says of a VM. The world is locked.
+// listed returns a VM as the VM manager reports it. The caller holds the world's lock.
 func (m *Machine) listed(v *vm) haven.VMInfo {
 	info := v.info
 	info.SourceSHA = v.source().SHA
@@ -59,7 +59,7 @@ func (m *Machine) listed(v *vm) haven.VMInfo {
 	return info
 }
 
-// use does something to a VM in a given state, if the VM manager answers, and says whether it did.
+// use calls do if the VM is in the given state and the VM manager responds. It reports whether it did.
 func (m *Machine) use(id haven.VMID, state haven.VMState, do func(*vm)) bool {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -93,7 +93,7 @@ func (m *Machine) UserStartDefined(id haven.VMID) bool {
 	return m.use(id, haven.VMShutOff, func(v *vm) { m.run(v, ByUser) })
 }
 
-// BreakMigration ends the copy of a VM that is coming in, and says whether there was one.
+// BreakMigration destroys the incoming copy of a VM, and reports whether there was one.
 func (m *Machine) BreakMigration(id haven.VMID) bool {
 	return m.use(id, haven.VMIncoming, func(*vm) { delete(m.vms, id) })
 }

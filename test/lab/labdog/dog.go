@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-// Limits are what a device's timeout can be.
+// Limits is the range of timeouts that a device accepts.
 type Limits struct{ Min, Max time.Duration }
 
-// dog is the device itself, without a file system around it. It behaves as the
-// kernel's watchdog core: opening and setting a timeout count as a pet, and so
-// does a close without the magic letter.
+// dog is the watchdog device without its file system interface. As in the kernel's
+// watchdog core, opening it, setting a timeout and closing it without the magic
+// character each count as a keepalive (a "pet").
 type dog struct {
 	limits  Limits
 	expired func()
@@ -28,7 +28,7 @@ type dog struct {
 	fired    int
 
 	model      Model
-	pretimeout time.Duration // so long before the timeout the kernel panics; 0 for never
+	pretimeout time.Duration // how long before the timeout the kernel panics; 0 disables it
 	panics     int
 }
 
@@ -53,7 +53,7 @@ func (d *dog) imitate(m Model) {
 	}
 }
 
-// handle is one opening. What is left of it after a power cut does nothing.
+// handle is an open file of the device. A power cut invalidates it.
 type handle struct {
 	dog   *dog
 	magic bool
@@ -63,7 +63,7 @@ func newDog(limits Limits, timeout time.Duration, expired func()) *dog {
 	return &dog{limits: limits, timeout: timeout, expired: expired}
 }
 
-// pet starts the count anew. The lock is held.
+// pet restarts the countdown. The caller holds the lock.
 func (d *dog) pet() {
 	if d.running != nil {
 		d.running.Stop()
@@ -113,7 +113,7 @@ func (d *dog) open() (*handle, syscall.Errno) {
 	return d.opened, 0
 }
 
-// valid says whether the handle is of the present power-on. The lock is held.
+// valid reports whether the handle is still the device's open file. The caller holds the lock.
 func (h *handle) valid() bool { return h.dog.opened == h }
 
 func (h *handle) write(data []byte) syscall.Errno {
@@ -141,7 +141,7 @@ func (h *handle) release() {
 	}
 }
 
-// setTimeout takes what lies within the limits.
+// setTimeout sets the timeout, which must be within the limits.
 func (h *handle) setTimeout(t time.Duration) syscall.Errno {
 	h.dog.mu.Lock()
 	defer h.dog.mu.Unlock()
@@ -156,7 +156,7 @@ func (h *handle) setTimeout(t time.Duration) syscall.Errno {
 	return 0
 }
 
-// setPretimeout takes one that is shorter than the timeout.
+// setPretimeout sets the pretimeout, which must be shorter than the timeout.
 func (h *handle) setPretimeout(t time.Duration) syscall.Errno {
 	h.dog.mu.Lock()
 	defer h.dog.mu.Unlock()
@@ -182,8 +182,7 @@ func (h *handle) left() time.Duration {
 	return max(0, h.dog.timeout-time.Since(h.dog.petted))
 }
 
-// cutPower is what losing power does to a watchdog: it is off, and who had it
-// open has it no more.
+// cutPower stops the watchdog and invalidates the open handle.
 func (d *dog) cutPower() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
