@@ -69,8 +69,7 @@ const (
 	BMCRefuses BMCMood = "refuses"
 )
 
-// willing says whether the BMC does what it was told; if not, the error is its
-// answer.
+// willing reports whether the BMC executes power commands. If not, the error is the BMC's response.
 func (c chassis) willing() (bool, error) {
 	mood, err := os.ReadFile(c.spec.moodFile(c.host))
 	switch {
@@ -186,7 +185,7 @@ func (s *spec) pingBMC(ctx context.Context, h HostInfo) bool {
 	return err == nil && n > 8 && answer[8] == 0x40
 }
 
-// runBMC is the child that is a host's BMC in Go.
+// runBMC is the main function of a [BMCGo] process.
 func runBMC(dir, host string) error {
 	s, err := loadSpec(dir)
 	if err != nil {
@@ -217,10 +216,10 @@ func runBMC(dir, host string) error {
 	return gobmc.Serve(ctx, conn, config, bmcChassis{chassis{spec: s, host: host}})
 }
 
-// bmcChassis lets the BMC in Go at the host's chassis.
+// bmcChassis connects the Go BMC to the host's chassis.
 type bmcChassis struct{ chassis chassis }
 
-// delay is the slow BMC's.
+// delay waits for the time set by [Host.SlowBMC].
 func (b bmcChassis) delay(ctx context.Context) {
 	text, err := os.ReadFile(b.chassis.spec.slowFile(b.chassis.host))
 	if err != nil {

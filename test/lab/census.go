@@ -12,13 +12,13 @@ import (
 	"strings"
 )
 
-// Census is what one program of a host takes from the kernel, and its children.
-// All numbers are those of /proc, read from outside the host.
+// Census is the resource usage of a host's program and its children, read from /proc
+// from outside the host.
 type Census struct {
 	PID      int // as the host sees it
 	Threads  int
 	Files    int   // open file descriptors
-	Resident int64 // octets
+	Resident int64 // bytes
 	Children []ChildProcess
 }
 
@@ -26,15 +26,13 @@ type Census struct {
 type ChildProcess struct {
 	PID   int
 	State string // R, S, D (waits in the kernel and cannot be killed), Z, T …
-	// Resident is in octets; 0 when it is dead.
+	// Resident is in bytes; 0 for a zombie.
 	Resident int64
-	// Waits counts how often it has begun to wait for something. One that waits for the
-	// same thing all the time has the same count.
+	// Waits counts voluntary context switches. It stays constant during one long wait.
 	Waits int
 }
 
-// Stuck returns the numbers of the children that wait in the kernel or are dead
-// and not yet buried, ordered.
+// Stuck returns the sorted PIDs of the children that are in uninterruptible sleep or are zombies.
 func (c Census) Stuck() []int {
 	var pids []int
 	for _, p := range c.Children {

@@ -18,7 +18,7 @@ import (
 // WatchdogStatus is the state of a host's watchdog device.
 type WatchdogStatus = labdog.Status
 
-// DogAction is what a watchdog does that was not petted in time.
+// DogAction is what a watchdog does when it expires.
 type DogAction string
 
 // The actions of a watchdog.
@@ -62,7 +62,7 @@ func (h *Host) startDog(ctx context.Context) error {
 	return nil
 }
 
-// runDog is the child that is a host's watchdog.
+// runDog is the main function of a host's watchdog process.
 func runDog(dir, host string) error {
 	s, err := loadSpec(dir)
 	if err != nil {
@@ -79,7 +79,7 @@ func runDog(dir, host string) error {
 	})
 }
 
-// bitten is the end of a host that did not pet its watchdog.
+// bitten resets or powers off a host whose watchdog has expired.
 func (c chassis) bitten(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, powerTimeout)
 	defer cancel()
@@ -96,7 +96,7 @@ func (c chassis) bitten(ctx context.Context) error {
 		return err
 	}
 	defer unlock()
-	// Somebody may have switched it off while this one waited for its turn.
+	// The host may have been powered off while this call waited for the lock.
 	if on, err := c.power(); !on || err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func (s *spec) stopDog(ctx context.Context, host string) error {
 	return nil
 }
 
-// bindDog shows the host its own watchdog.
+// bindDog makes the watchdog device visible inside the host.
 func (s *spec) bindDog(host string) error {
 	if !s.Watchdogs {
 		return nil
@@ -191,7 +191,7 @@ func (h *Host) WaitWatchdog(ctx context.Context, running bool) error {
 	})
 }
 
-// WaitNewBoot waits until the host runs another boot than the one of an id.
+// WaitNewBoot waits until the host's boot ID differs from old.
 func (h *Host) WaitNewBoot(ctx context.Context, old string) error {
 	err := poll(ctx, 20*time.Millisecond, func() (bool, error) {
 		id, err := h.BootID() // there is none while it is off
@@ -203,8 +203,8 @@ func (h *Host) WaitNewBoot(ctx context.Context, old string) error {
 	return nil
 }
 
-// WaitWatchdogFired waits until the host's watchdog has expired so often, and
-// returns when it did; what it does to the host follows.
+// WaitWatchdogFired waits until the host's watchdog has expired the given number of times, and
+// returns the time of that expiry. The reset or power-off may not have happened yet.
 func (h *Host) WaitWatchdogFired(ctx context.Context, times int) (at time.Time, err error) {
 	err = poll(ctx, 20*time.Millisecond, func() (bool, error) {
 		all, err := h.WatchdogFirings()

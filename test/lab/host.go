@@ -171,7 +171,7 @@ func (h *Host) CutStor() error { return h.unplug(stor) }
 // HealStor plugs it in again.
 func (h *Host) HealStor(ctx context.Context) error { return h.plugIn(ctx, stor) }
 
-// CutOOB unplugs the host's own leg on the BMCs' network: it reaches no BMC.
+// CutOOB disconnects the host from the BMC network, so that it reaches no BMC.
 func (h *Host) CutOOB() error { return h.unplug(oob) }
 
 // HealOOB plugs it in again.
@@ -257,8 +257,7 @@ func (h *Host) SlowBMC(d time.Duration) error {
 	return replaceFile(h.lab.spec.slowFile(h.Name), text)
 }
 
-// SulkBMC makes the BMC do nothing about power commands: it says that they are
-// done, or it refuses them. The power state that it tells is true.
+// SulkBMC makes the BMC ignore or refuse power commands. It still reports the true power state.
 func (h *Host) SulkBMC(m BMCMood) error {
 	h.mark("BMC " + string(m))
 	return replaceFile(h.lab.spec.moodFile(h.Name), string(m))
@@ -271,9 +270,8 @@ func (h *Host) HealBMC(ctx context.Context) error {
 	return errors.Join(replaceFile(s.slowFile(h.Name), ""), replaceFile(s.moodFile(h.Name), string(BMCObeys)), h.lab.spec.bmcCgroup(h.Name).thaw(), h.startBMC(ctx))
 }
 
-// joinScript puts the shell into the host's cgroup and then becomes the command.
-// A process that clone3 makes inside a frozen cgroup would stop before it is a
-// program, and its parent with it.
+// joinScript moves the shell into the host's cgroup and then execs the command. A process
+// created by clone3 in a frozen cgroup would freeze before exec, and block its parent.
 const joinScript = `echo $$ > "$0/cgroup.procs" && exec nsenter "$@"`
 
 // command prepares a command that runs on the host, as one of its processes: it
@@ -331,8 +329,7 @@ func (h *Host) Virsh(ctx context.Context, args ...string) (string, error) {
 	return h.Exec(ctx, append([]string{"virsh", "-q", "-c", "qemu:///system"}, args...)...)
 }
 
-// Path is a path of the host's as seen from outside, good until the next power
-// cut.
+// Path translates a path inside the host to one that works from outside, until the next power cut.
 func (h *Host) Path(path string) string { return h.inside(path) }
 
 // BootID is the boot id of the host's present power-on.
@@ -344,8 +341,7 @@ func (h *Host) BootID() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// inside is a path of the host's, seen from outside; it leads nowhere while the
-// host is off.
+// inside implements Path. The returned path does not exist while the host is off.
 func (h *Host) inside(path string) string {
 	s, _ := h.chassis().init() // PID 0 has no root
 	return filepath.Join("/proc", strconv.Itoa(s.Process.PID), "root", path)

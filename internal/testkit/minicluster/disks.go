@@ -10,8 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/testkit/fakehost"
 )
 
-// DiskPath is the real file that stands for a disk on the shared storage, such as
-// /shared/vm1.img. It does not exist before somebody makes it.
+// DiskPath returns the real file that represents a shared disk such as /shared/vm1.img.
+// It does not create the file.
 func (c *Cluster) DiskPath(disk string) string {
 	return filepath.Join(c.opts.Dir, "disks", filepath.Base(disk))
 }
@@ -45,7 +45,7 @@ type vmDisks struct {
 	r *diskwatch.Reader
 }
 
-// Rest ends the children that stand by.
+// Rest stops the idle child processes.
 func (d vmDisks) Rest() bool { return d.r.Rest() }
 
 // Stat looks at files. The directory that they are in is shared by all machines of

@@ -117,15 +117,15 @@ func (h *Host) boot() error {
 	return h.StartAgent()
 }
 
-// powerLost ends everything on a machine at once, without a word.
+// powerLost stops everything on a machine immediately, without notifying other hosts.
 func (h *Host) powerLost() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.losses++
 	h.c.Net.Cut(h.Addr, true)
 	h.Machine.PowerOff()
-	// Ending takes a moment in which the machine is cut off and powerless: to
-	// the others it is gone already.
+	// Stopping takes a moment, but the machine is already disconnected, so other hosts
+	// see no further activity.
 	for _, l := range []*life{h.agent, h.helper} {
 		if l != nil {
 			l.stop()
@@ -176,7 +176,7 @@ func (h *Host) KillAgent() {
 	a.end()
 }
 
-// StopAgent stops the agent in good order.
+// StopAgent stops the agent gracefully.
 func (h *Host) StopAgent(ctx context.Context) error {
 	h.mu.Lock()
 	a := h.agent
@@ -212,7 +212,7 @@ func (h *Host) StartAgent() (err error) {
 func (h *Host) startAgent() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	on, boot := h.Machine.On() // Power that goes from here on finds the agent.
+	on, boot := h.Machine.On() // After this point, a power loss also stops the new agent.
 	if !on || h.agent != nil {
 		return nil
 	}
@@ -310,8 +310,8 @@ func (h *Host) deps(boot haven.BootID) (d agent.Deps, closeAll func(), err error
 
 func (h *Host) isWitness() bool { return h.c.config.Hosts[h.ID].Role == haven.RoleWitness }
 
-// startHelper starts what stands for the host helper: a process beside the
-// agent with a beat of its own.
+// startHelper starts the stand-in for the host helper, which runs alongside the agent
+// and writes its own heartbeat.
 func (h *Host) startHelper() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

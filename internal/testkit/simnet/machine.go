@@ -22,13 +22,12 @@ type Machine struct {
 	procs   map[*Process]struct{}
 	streams map[netip.AddrPort]*Listener
 	packets map[netip.AddrPort]*PacketConn
-	port    int // last one given to somebody who did not ask for any
+	port    int // the last ephemeral port assigned
 	sent    map[int]uint64
 }
 
-// Process is one program on a machine, as one run of it reaches the network. It
-// is a netx.Stack. After Kill, or when the power went, it can do nothing any
-// more.
+// Process is the netx.Stack of one run of a program on a machine. It stops working
+// after Kill or a power loss.
 type Process struct {
 	m     *Machine
 	dead  bool
@@ -37,16 +36,15 @@ type Process struct {
 	socks map[*PacketConn]struct{}
 }
 
-// Sent counts the octets that the machine's programs have sent so far, as clients or
-// servers of one port.
+// Sent returns the bytes that the machine has sent as a client or server of a port.
 func (m *Machine) Sent(port int) uint64 {
 	m.n.mu.Lock()
 	defer m.n.mu.Unlock()
 	return m.sent[port]
 }
 
-// count notes what leaves a socket. The service is the lower port of the two: the
-// higher one was given to somebody who did not ask for any.
+// count adds sent bytes to the service's port. That is the lower of the two ports,
+// because the higher one is ephemeral.
 func (m *Machine) count(local, remote, octets int) { m.sent[min(local, remote)] += uint64(octets) }
 
 // ClaimAddress makes new connections and packets go to this machine, if several have its address.
@@ -105,7 +103,7 @@ func (m *Machine) PowerOn() {
 	m.power, m.frozen = true, false
 }
 
-// PowerOff ends all processes at once. The others hear nothing of it.
+// PowerOff kills all processes without notifying their peers.
 func (m *Machine) PowerOff() {
 	m.n.mu.Lock()
 	defer m.n.mu.Unlock()
@@ -115,9 +113,8 @@ func (m *Machine) PowerOff() {
 	}
 }
 
-// Freeze stops a machine or lets it go on. Meanwhile all that it sends and all
-// that arrives is held. What its programs compute is not: from outside nobody
-// can tell.
+// Freeze freezes or resumes a machine. All traffic to and from a frozen machine is queued.
+// Its programs keep running, but that is not visible on the network.
 func (m *Machine) Freeze(frozen bool) {
 	m.n.mu.Lock()
 	defer m.n.mu.Unlock()
@@ -142,7 +139,7 @@ func (m *Machine) gate(f func()) {
 	m.held = append(m.held, f)
 }
 
-// gatePacket is gate for what may be lost when there is too much of it.
+// gatePacket is like gate, but drops the packet if the queue is full.
 func (m *Machine) gatePacket(f func()) {
 	if !m.frozen || len(m.held) < maxQueued {
 		m.gate(f)
@@ -280,7 +277,7 @@ func (p *Process) DialContext(ctx context.Context, network, addr string) (net.Co
 	return nil, opError("dial", network, addr, ctx.Err())
 }
 
-// opError dresses an error as the operating system's network does.
+// opError wraps an error as package net does.
 func opError(op, network, addr string, err error) error {
 	var at net.Addr
 	if ap, perr := netip.ParseAddrPort(addr); perr == nil {

@@ -1,12 +1,12 @@
-// Package simnet is a network in memory for whole clusters inside a
-// testing/synctest bubble: machines with processes, packets and streams, and
-// every way in which a network fails: latency, jitter, loss and cuts in each
-// direction by itself, machines without power, frozen ones, killed processes.
+// Package simnet is an in-memory network for running whole clusters in a
+// testing/synctest bubble. It models machines, processes, packets and streams.
+// Its faults are latency, jitter, loss and cuts (each per direction), power loss,
+// frozen machines and killed processes.
 //
-// It keeps rules without which a bubble stands still for ever or a seed cannot
-// be told from another: no mutex is held over a wait, a write never waits, one
-// goroutine delivers everything in the order of time, and the fate of each
-// packet is drawn from the seed, the two machines and a counter of this pair.
+// These rules keep the bubble from deadlocking and tie a run to its seed: no mutex
+// is held while blocking, writes never block, one goroutine delivers all events in
+// time order, and each packet's delay or loss is derived from the seed, the two
+// machines and a counter for that pair.
 package simnet
 
 import (
@@ -108,8 +108,7 @@ func (n *Net) Set(from, to netip.Addr, link *Link) {
 	n.direction(from, to).link = link
 }
 
-// Cut takes one direction away, or gives it back, and leaves its other
-// properties.
+// Cut blocks or restores one direction of a link, and keeps its other properties.
 func (n *Net) Cut(from, to netip.Addr, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -199,7 +198,7 @@ func (n *Net) push(at time.Duration, locked bool, do func()) {
 	}
 }
 
-// later is push for the network's own events, from a delay.
+// later schedules an internal event after the delay d.
 func (n *Net) later(d time.Duration, do func()) { n.push(n.Now()+d, true, do) }
 
 func (n *Net) dispatch() {
@@ -209,8 +208,8 @@ func (n *Net) dispatch() {
 	}
 }
 
-// deliver lets the events happen whose time has come, and sets the alarm for the next one.
-// It says whether the network is still open.
+// deliver runs the events that are due and sets the alarm for the next one.
+// It reports whether the network is still open.
 func (n *Net) deliver() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -255,8 +254,8 @@ func (n *Net) direction(from, to netip.Addr) *direction {
 	return d
 }
 
-// draw returns a number in [0, 1). It depends on nothing but the seed, the
-// direction and how many were drawn of it.
+// draw returns a pseudo-random number in [0, 1) that depends only on the seed, the
+// direction and the number of earlier draws.
 func (d *direction) draw() float64 {
 	d.count++
 	return float64(mix(d.key^mix(d.count))>>11) / (1 << 53)

@@ -88,7 +88,7 @@ type Conn struct {
 	waiting  bool          // for a retransmission
 	retry    time.Duration // of the next one
 	unacked  int           // sent while no acknowledgement could come back
-	silent   time.Duration // since when there is none; negative: there is
+	silent   time.Duration // when acknowledgements stopped; negative while they arrive
 	last     time.Duration // when the last segment arrives: order is kept
 
 	readBy, writeBy time.Time
@@ -109,7 +109,7 @@ func (c *Conn) open() {
 	}
 }
 
-// knock asks for a stream, again and again until somebody answers.
+// knock sends a connection request, like a TCP SYN, and repeats it until it is answered.
 func (c *Conn) knock(try int) {
 	if c.isOpened || c.p.dead {
 		return
@@ -123,7 +123,7 @@ func (c *Conn) knock(try int) {
 	n.later(time.Second<<min(try, 5), func() { c.knock(try + 1) })
 }
 
-// knocked happens at the other machine.
+// knocked handles a connection request on the remote machine.
 func (c *Conn) knocked() {
 	n := c.p.m.n
 	r := n.machines[c.remote.Addr()]
@@ -143,7 +143,7 @@ func (c *Conn) knocked() {
 	})
 }
 
-// answered happens at home: the stream is open, or refused.
+// answered handles the reply on the dialing machine: the connection opens or is refused.
 func (c *Conn) answered(l *Listener) {
 	if c.isOpened || c.p.dead {
 		return
@@ -235,8 +235,8 @@ func (n *Net) acknowledged(c *Conn) bool {
 	return c.local.Addr() == c.remote.Addr() || !n.linkOf(n.direction(c.remote.Addr(), c.local.Addr())).Cut
 }
 
-// again waits for a retransmission; when it was in vain for too long, the
-// stream is given up.
+// again schedules a retransmission, or fails the connection if it has gone without an
+// acknowledgement for too long.
 func (c *Conn) again(acknowledged bool) {
 	n := c.p.m.n
 	if acknowledged {
@@ -259,7 +259,7 @@ func (c *Conn) receive(segment [][]byte) {
 		return
 	}
 	if c.p.dead || c.closed || c.err != nil {
-		c.sendReset() // The kernel answers for a socket that is no more.
+		c.sendReset() // As a kernel does for a closed socket.
 		return
 	}
 	for _, data := range segment {
@@ -307,8 +307,8 @@ func (c *Conn) Read(b []byte) (int, error) {
 	}
 }
 
-// Write queues data. It never waits: in a bubble a write that waits while its
-// caller holds a mutex would stop time for ever.
+// Write queues data and never blocks. In a synctest bubble, a write that blocks while
+// its caller holds a mutex could stop the clock permanently.
 func (c *Conn) Write(b []byte) (int, error) {
 	c.p.m.n.mu.Lock()
 	defer c.p.m.n.mu.Unlock()
@@ -350,7 +350,7 @@ func (c *Conn) finish() {
 	c.push()
 }
 
-// Close ends this end. What was written still goes out.
+// Close closes this end. Data that was already written is still sent.
 func (c *Conn) Close() error {
 	c.p.m.n.mu.Lock()
 	defer c.p.m.n.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Silence says which VMs do not answer from within: neither their guest agents nor
-// their ports. All others answer as soon as they run.
+// Silence sets the VMs whose guest agents and TCP ports do not respond. All other VMs
+// respond as soon as they run.
 func (w *World) Silence(vms ...haven.VMID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -24,7 +24,7 @@ func (h *Hypervisor) TryPort(ctx context.Context, id haven.VMID, _ int) error {
 	return h.askGuest(ctx, id)
 }
 
-// Busy says which VMs use their disks although they do not answer.
+// Busy sets the VMs that show disk activity even though they do not respond.
 func (w *World) Busy(vms ...haven.VMID) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -56,7 +56,7 @@ func (w *World) Answered(vms ...haven.VMID) bool {
 	return !slices.ContainsFunc(vms, func(id haven.VMID) bool { return !slices.Contains(w.answered, id) })
 }
 
-// Activity grows whenever it is read, but for a VM that is silent and not busy.
+// Activity returns a counter that grows on each call, unless the VM is silent and not busy.
 func (h *Hypervisor) Activity(ctx context.Context, id haven.VMID) (uint64, error) {
 	if err := h.enter(ctx); err != nil {
 		return 0, err

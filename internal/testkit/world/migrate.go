@@ -15,8 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// arrived is the reason of a VM that came by a migration and waits, paused, for the
-// word that it may run.
+// arrived is the state reason of a migrated VM that is paused on the target until it is resumed.
 const arrived = "arrived"
 
 // MoveTakes sets how long a machine's VM manager needs to send a VM's memory.
@@ -70,9 +69,8 @@ func (m *Machine) Transient(id haven.VMID) bool {
 	return m.vms[id] != nil && !m.vms[id].info.Persistent
 }
 
-// Receive connects to the VM manager, for a migration that comes in. What is said
-// there is little: "migrate VM HOST", answered with "ok" or the reason why not. The
-// migration lives as long as the connection.
+// Receive connects to the VM manager for an incoming migration. The protocol is one line,
+// "migrate VM HOST", answered with "ok" or an error. Closing the connection ends the migration.
 func (h *Hypervisor) Receive(ctx context.Context) (net.Conn, error) {
 	if err := h.enter(ctx); err != nil {
 		return nil, err
@@ -102,7 +100,7 @@ func (h *Hypervisor) receive(conn net.Conn) {
 		h.lost(id)
 		return
 	}
-	_, _ = in.ReadString('\n') // Its end is the migration's.
+	_, _ = in.ReadString('\n') // Blocks until the connection closes.
 	h.lost(id)
 }
 
@@ -133,7 +131,7 @@ func (h *Hypervisor) incoming(id haven.VMID, from haven.HostID) error {
 	return nil
 }
 
-// lost ends what has not arrived when the connection is gone.
+// lost removes an incomplete incoming copy after the connection closes.
 func (h *Hypervisor) lost(id haven.VMID) {
 	h.m.w.mu.Lock()
 	defer h.m.w.mu.Unlock()
@@ -211,7 +209,7 @@ func (h *Hypervisor) leave(ctx context.Context, id haven.VMID) (*vm, time.Durati
 	return v, h.m.moveTakes, nil
 }
 
-// send is the time that the memory takes, while the connection lives.
+// send simulates the memory transfer. It fails if the connection breaks.
 func (h *Hypervisor) send(ctx context.Context, conn net.Conn, in *bufio.Reader, takes time.Duration, report func(transfer.Progress)) error {
 	broken := make(chan error, 1)
 	go func() {
@@ -351,8 +349,8 @@ func (w *World) MigrateStranded(id haven.VMID, from, to *Machine, takes time.Dur
 	return nil
 }
 
-// UserClearUp is a user who sees to a VM that a migration has left paused here. It is ended if it has
-// gone on elsewhere, and resumed if not. It says whether nothing is left to do.
+// UserClearUp simulates a user cleaning up a copy that a migration left paused here. The copy is
+// stopped if the VM continued elsewhere, and resumed otherwise. It reports whether the cleanup is done.
 func (m *Machine) UserClearUp(id haven.VMID, wentOn bool) bool {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()

@@ -12,23 +12,22 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// Offer says what a machine has for VMs. Those that need something else do not start
-// there. Of what is nil the machine says nothing, and has everything.
+// Offer sets a machine's capabilities. A VM that needs a missing capability does not start
+// there. A nil field is not reported, and satisfies every requirement.
 func (m *Machine) Offer(o haven.HostOffers) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	m.offers = o
 }
 
-// Lack takes disks away from a machine, by their paths. Those that were missing
-// before and are not named are there again.
+// Lack sets the paths of the disks that the machine cannot access, replacing the previous list.
 func (m *Machine) Lack(disks ...string) {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
 	m.lacks = slices.Clone(disks)
 }
 
-// ReadDisk says why a disk cannot be read from the machine, or nothing.
+// ReadDisk returns an error if the machine cannot read a disk.
 func (m *Machine) ReadDisk(path string) error {
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
@@ -43,7 +42,7 @@ func (m *Machine) lacksDisk(path string) bool {
 	return slices.Contains(m.lacks, path) || slices.Contains(m.lacks, strings.TrimRight(path, "0123456789")+"img")
 }
 
-// Offers tells what the machine has for VMs.
+// Offers returns the machine's capabilities.
 func (h *Hypervisor) Offers(ctx context.Context) (haven.HostOffers, error) {
 	if err := h.enter(ctx); err != nil {
 		return haven.HostOffers{}, err
@@ -52,7 +51,7 @@ func (h *Hypervisor) Offers(ctx context.Context) (haven.HostOffers, error) {
 	return h.m.offers, nil
 }
 
-// unfit says why a machine cannot run a VM, or nothing. The world is locked.
+// unfit returns an error if the machine cannot run a VM. The caller holds the world's lock.
 func (m *Machine) unfit(v *vm) error {
 	facts, err := libvirt.Facts(v.xml)
 	if err != nil {

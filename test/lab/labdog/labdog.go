@@ -28,7 +28,7 @@ const File = "watchdog"
 type Options struct {
 	Mount    string // an empty directory: the device appears in it as [File]
 	Control  string // path of the unix socket that takes commands
-	Identity string // what the device says it is, at most 32 octets
+	Identity string // the identity that the device reports, at most 32 bytes
 	Limits   Limits
 	Timeout  time.Duration // before anybody sets it
 	// Expired is called each time when the time is over. It may take long.
@@ -65,11 +65,10 @@ func Serve(o Options) error {
 	return nil
 }
 
-// keepFromChildren marks what this process has open at a path to be closed in the
-// programs that it starts. Expired may boot the host, whose processes would hold
-// the connection to the kernel open then: one that has the device open waits, at
-// its end, for an answer that nobody gives, and the connection does not end while
-// that process has it.
+// keepFromChildren sets close-on-exec on this process's descriptors for path. Expired may
+// boot the host, whose processes would otherwise inherit the FUSE connection. A process
+// with the device open could then hang on exit, waiting for a reply on a connection that
+// has no server and that the process itself keeps open.
 func keepFromChildren(path string) error {
 	const open = "/proc/self/fd"
 	all, err := os.ReadDir(open)
@@ -101,7 +100,7 @@ type device struct {
 	identity string
 }
 
-// Getattr tells what everybody may know of the file.
+// Getattr returns the file's mode.
 func (d *device) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	out.Mode = syscall.S_IFREG | 0o600
 	return 0
@@ -113,7 +112,7 @@ func (d *device) Setattr(_ context.Context, _ fs.FileHandle, _ *fuse.SetAttrIn, 
 	return 0
 }
 
-// Open lets one in at a time.
+// Open opens the device, which allows one open handle at a time.
 func (d *device) Open(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	h, errno := d.dog.open()
 	if errno != 0 {
@@ -171,8 +170,8 @@ func (d *device) describe() (flags uint32, identity string) {
 	return options, d.identity
 }
 
-// Ioctl answers those that the kernel's core answers. The one that pets never
-// arrives: FUSE refuses it, since its number promises a result that it has not.
+// Ioctl handles the ioctls of the kernel's watchdog core. WDIOC_KEEPALIVE never arrives:
+// FUSE rejects it because its number declares a result that the call does not have.
 func (d *device) Ioctl(_ context.Context, f fs.FileHandle, cmd uint32, _ uint64, in, out []byte) (int32, syscall.Errno) {
 	h, ok := f.(*handle)
 	if !ok || cmd>>8&0xff != 'W' {

@@ -11,14 +11,14 @@ import (
 // Mode is what the storage does to one host's requests.
 type Mode string
 
-// The modes. Slow carries its delay behind a blank: "slow 500ms".
+// The modes. The slow mode includes its delay, as in "slow 500ms".
 const (
 	OK      Mode = "ok"
-	Hang    Mode = "hang"   // requests are taken and not answered; who waits cannot be killed
+	Hang    Mode = "hang"   // requests block, and the waiting process cannot be killed
 	EIO     Mode = "eio"    // every request fails
 	Stale   Mode = "estale" // as after the server lost its file handles
 	RO      Mode = "ro"     // writing fails
-	NoSpace Mode = "nospc"  // writing that takes space fails; over what a file has already it goes on
+	NoSpace Mode = "nospc"  // writes that allocate space fail; overwrites succeed
 	slow         = "slow"
 )
 
@@ -32,11 +32,11 @@ const (
 	reading     operation = iota
 	changing              // changes the tree, takes no space
 	writing               // takes space
-	overwriting           // takes space where the file has none yet: who passes must ask full
+	overwriting           // may allocate space, so the caller must also check gate.full
 )
 
-// fault is one setting of the gate. Who waits under it holds a pointer to it, so
-// that a release ends exactly the waits that exist at that moment.
+// fault is one setting of the gate. Each blocked request holds a pointer to its fault, so
+// a release ends only the requests that are blocked at that moment.
 type fault struct {
 	mode    Mode
 	delay   time.Duration
@@ -179,7 +179,7 @@ func (g *gate) full() bool {
 	return mode == NoSpace
 }
 
-// wait returns true when the fault is over, false when the time is.
+// wait returns true when the fault ends, or false on timeout.
 func (g *gate) wait(f *fault, timeout <-chan time.Time) bool {
 	g.count(1)
 	defer g.count(-1)

@@ -25,13 +25,11 @@ type Options struct {
 	Mount   string // where this host's view of it appears
 	Control string // path of the unix socket that takes commands
 	Locks   bool   // file locks hold across hosts; without, each host has its own
-	// AttrCache is for how long this host's kernel takes attributes from its own
-	// memory, as an NFS client does (actimeo). Who asks with AT_STATX_FORCE_SYNC is
-	// told the truth.
+	// AttrCache is how long the kernel caches attributes, like an NFS client's actimeo.
+	// AT_STATX_FORCE_SYNC bypasses this cache.
 	AttrCache time.Duration
-	// AttrLag is for how long the storage itself repeats what it told of a file, as
-	// a file system with a caching process of its own does. It repeats it to
-	// everybody.
+	// AttrLag is how long the storage itself returns cached attributes, like a file system
+	// with its own caching daemon. No caller can bypass this cache.
 	AttrLag time.Duration
 	// LockLease is how long the host's locks outlive it after [Control.StartLease].
 	LockLease time.Duration
@@ -43,7 +41,7 @@ type Options struct {
 // Nobody is the user and group of a squashed request.
 const Nobody = 65534
 
-// becomeNobody gives up root for good.
+// becomeNobody drops root privileges permanently.
 func becomeNobody() error {
 	if err := errors.Join(syscall.Setgroups(nil), syscall.Setgid(Nobody), syscall.Setuid(Nobody)); err != nil {
 		return fmt.Errorf("squash root: %w", err)
