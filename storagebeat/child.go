@@ -17,9 +17,8 @@ import (
 )
 
 var (
-	// ErrTimeout is returned when an operation missed its deadline. Its child
-	// was killed and left, unless the backend gave up by itself; a write may
-	// still arrive.
+	// ErrTimeout is returned when an operation missed its deadline. The child process was killed,
+	// unless the backend gave up by itself. A write may still reach the storage.
 	ErrTimeout = errors.New("storage did not answer in time")
 	// ErrStuck is returned when the child of an earlier operation still hangs
 	// in the kernel, so that there is no new one yet.
@@ -38,15 +37,14 @@ type ChildConfig struct {
 	Command []string
 	// Type is the store's kind; empty means TypeDir.
 	Type string
-	// Path is where the store is: an absolute path, for the types of this
-	// package's family that have one. It is empty for a child that only probes.
+	// Path is the store's location, which is an absolute path for a directory or a block device.
+	// It is empty for a child that only probes.
 	Path string
-	// Options are what else a store of this type needs.
+	// Options are further settings for this type of store.
 	Options map[string]string
 	// Cluster is the cluster that the store must belong to; empty takes any.
 	Cluster string
-	// Timeout bounds each operation, with whatever bound its context has. It
-	// has to be positive.
+	// Timeout bounds each operation, in addition to the context's deadline. It must be positive.
 	Timeout time.Duration
 	// Stderr receives the child's error output; nil discards it.
 	Stderr *os.File
@@ -154,13 +152,12 @@ func (c *Child) WritePill(ctx context.Context, p RawPill) error {
 	return err
 }
 
-// SetSlot says which slot the ledger assigned to this host. Stores without slots
-// do not mind.
+// SetSlot sets the slot that the ledger assigned to this host. Stores without slots ignore it.
 func (c *Child) SetSlot(slot uint16) { c.slot.Store(uint32(slot)) }
 
-// ReadProbe reads the first block of a file or block device, given by an
-// absolute path, past the page cache where that works. It does not touch the
-// store. A hung file hangs this child: use another one than that of the heartbeats.
+// ReadProbe reads the first block of a file or block device, given by an absolute path, bypassing
+// the page cache if possible. It does not touch the store. A hung file blocks this child, so do not
+// use the child that writes heartbeats.
 func (c *Child) ReadProbe(ctx context.Context, path string) (Probe, error) {
 	if !filepath.IsAbs(path) {
 		return Probe{}, fmt.Errorf("probe %q: path is not absolute", path)
@@ -175,9 +172,8 @@ func (c *Child) ReadProbe(ctx context.Context, path string) (Probe, error) {
 	return *resp.Probe, nil
 }
 
-// Init makes a store at the child's path. It returns ErrNotEmpty, and with it
-// the identity that is there, when a store or something else would be given up
-// and options.Replace does not name it.
+// Init creates a store at the child's path. If that would overwrite a store or other data that
+// options.Replace does not name, it returns ErrNotEmpty and the identity that it found.
 func (c *Child) Init(ctx context.Context, options InitOptions) (Identity, error) {
 	resp, err := c.do(ctx, request{Op: opInit, Init: &options})
 	if resp.Identity == nil {
@@ -265,7 +261,7 @@ func (c *Child) do(ctx context.Context, req request) (response, error) {
 	return resp, fromWire(resp.Error)
 }
 
-// because replaces the reason for the end of an operation when it was Close.
+// because returns ErrClosed after Close, and otherwise err.
 func (c *Child) because(err error) error {
 	if c.ctx.Err() != nil {
 		return ErrClosed
@@ -317,13 +313,13 @@ func (c *Child) kill() {
 	c.proc.killed, c.proc.killedAt = true, time.Now()
 	_ = c.proc.in.Close()
 	_ = c.proc.out.Close()
-	// The process is not reaped yet, so the number is still its own.
+	// The process is not reaped yet, so its PID cannot have been reused.
 	_ = syscall.Kill(c.proc.pid, syscall.SIGKILL)
 	at := c.proc.killedAt
 	c.note(func(s *ChildStats) { s.Stuck, s.Since = true, at })
 }
 
-// reap asks, without waiting, whether the kernel has let the killed process go.
+// reap reports, without waiting, whether the killed process has exited.
 func (c *Child) reap() bool {
 	var status syscall.WaitStatus
 	pid, err := syscall.Wait4(c.proc.pid, &status, syscall.WNOHANG, nil)
@@ -374,8 +370,8 @@ func startProcess(cfg ChildConfig) (*process, error) {
 		args := append(append([]string{}, cfg.Command...), cfg.Type, cfg.Path, cfg.Cluster, options)
 		pid, err = syscall.ForkExec(cfg.Command[0], args, &syscall.ProcAttr{
 			Dir: "/",
-			// It waits for storage and keeps next to nothing: Go would wake idle processors, and
-			// wait for 4 MiB of garbage.
+			// The child mostly waits for storage and needs little memory. By default Go would wake idle
+			// processors, and collect garbage only at 4 MiB.
 			Env:   []string{"GOMAXPROCS=1", "GOGC=25"},
 			Files: []uintptr{stdin, childOut.Fd(), stderr.Fd()},
 			Sys:   &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL},
@@ -400,7 +396,7 @@ func (p *process) exchange(ctx context.Context, req request) (response, error) {
 	})
 	resp, err := p.roundTrip(req)
 	if !stop() {
-		// The pipes have a deadline in the past now and serve no more.
+		// The pipes now have a deadline in the past, and cannot be used again.
 		<-fired
 		if err == nil {
 			err = ctx.Err()

@@ -18,9 +18,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/imagechain"
 )
 
-// Probe is what was seen of the first block of a file or device.
+// Probe is the result of reading the first block of a file or device.
 type Probe struct {
-	Octets  int           `json:"octets"` // that were there, at most one block
+	Octets  int           `json:"octets"` // bytes read, at most one block
 	Direct  bool          `json:"direct"` // read past the page cache
 	Latency time.Duration `json:"latency_ns"`
 }

@@ -50,7 +50,7 @@ type request struct {
 	Slot   uint16         `json:"slot,omitempty"`   // of a write
 	Path   string         `json:"path,omitempty"`   // of an operation on a file
 	Format string         `json:"format,omitempty"` // of an image
-	Write  bool           `json:"write,omitempty"`  // of a reach
+	Write  bool           `json:"write,omitempty"`  // whether opReach also tests write access
 	Hosts  []haven.HostID `json:"hosts,omitempty"`  // of a read; none for all
 	First  int            `json:"first,omitempty"`  // block of a vote
 	Count  int            `json:"count,omitempty"`  // of blocks to read
@@ -78,7 +78,7 @@ type response struct {
 	records []byte
 }
 
-// wireBeat announces one of the records, unless it has an error.
+// wireBeat describes one heartbeat. Its record follows the header, unless Error is set.
 type wireBeat struct {
 	Host   haven.HostID `json:"h"`
 	Writer Writer       `json:"w"`
@@ -86,8 +86,7 @@ type wireBeat struct {
 	Error  *wireError   `json:"e,omitempty"`
 }
 
-// wirePill announces one of the records that follow those of the heartbeats, unless it
-// has an error.
+// wirePill describes one mailbox. Its record follows those of the heartbeats, unless Error is set.
 type wirePill struct {
 	Host  haven.HostID `json:"h"`
 	Error *wireError   `json:"e,omitempty"`

@@ -1,5 +1,5 @@
-// Package netx is the only door to the network for the agent's own code.
-// Production passes Real, the simulator a simulated machine.
+// Package netx is the interface through which the agent's own code uses the network.
+// Production uses Real, and the simulator a simulated machine.
 package netx
 
 import (
@@ -48,8 +48,7 @@ func UDPAddr(addr string) (*net.UDPAddr, error) {
 	return net.UDPAddrFromAddrPort(ap), nil
 }
 
-// AddrPort parses a literal IP address with or without a port; without one it has the
-// usual one.
+// AddrPort parses a literal IP address with an optional port, which defaults to usual.
 func AddrPort(s string, usual uint16) (netip.AddrPort, error) {
 	if ap, err := netip.ParseAddrPort(s); err == nil {
 		if ap.Port() == 0 {
@@ -64,8 +63,8 @@ func AddrPort(s string, usual uint16) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(a, usual), nil
 }
 
-// IPOf is a peer's ip:port without the port, by which clients are told apart and bounded. What is
-// no such address is returned as it is.
+// IPOf returns the IP address of a peer's ip:port, as a key for limits per client. It returns any
+// other string unchanged.
 func IPOf(remote string) string {
 	at, err := netip.ParseAddrPort(remote)
 	if err != nil {

@@ -19,20 +19,20 @@ import (
 	"github.com/haven-ha/haven/test/lab"
 )
 
-// crowd is how many VMs the host has that is measured.
-const crowd = 100
+// manyVMs is the number of VMs on the measured voter.
+const manyVMs = 100
 
 // spent is what a program and its child processes used up so far.
 type spent struct {
 	sample
 	cpu         time.Duration
-	own         int64 // octets of memory that no file backs; the children share all else with their parent
-	read, wrote int64 // octets, by the child processes: the store's, and what goes through their pipes
+	own         int64 // bytes of memory that no file backs; the children share the rest with their parent
+	read, wrote int64 // bytes that the child processes moved, to the store and through their pipes
 }
 
-// TestFootprint measures for HAVEN_FOOTPRINT, such as 10m, what agents and helpers cost that
-// have nothing to do. Of six hosts it looks at the master, at another voter, which has 100 VMs,
-// and at the one without a vote. Neither goroutines nor descriptors may grow.
+// TestFootprint measures the cost of idle agents and helpers for HAVEN_FOOTPRINT, such as 10m.
+// Of six hosts it looks at the master, at another voter, which has 100 VMs, and at the non-voter.
+// The numbers of goroutines and descriptors must not grow.
 func TestFootprint(t *testing.T) {
 	length, err := time.ParseDuration(os.Getenv("HAVEN_FOOTPRINT"))
 	if err != nil || length <= 0 {
@@ -53,8 +53,8 @@ func TestFootprint(t *testing.T) {
 	})
 	hosts := []*lab.Host{full, master, aside}
 	var guests []*lab.Guest
-	for i := range crowd {
-		// They stand still, so that they do not take the CPU time that is measured.
+	for i := range manyVMs {
+		// The guests are paused, so that they do not compete for the CPU.
 		g := s.guest(full, lab.GuestConfig{Name: fmt.Sprintf("g-%d", i), Slow: true})
 		_, err := full.Virsh(t.Context(), "suspend", g.Name)
 		s.ok(err)
@@ -89,15 +89,15 @@ func TestFootprint(t *testing.T) {
 	t.Logf("FOOTPRINT TABLE, %s, log level info; a voter, the master, a host without a vote\n%s", took.Round(time.Second), table.String())
 }
 
-// wakesPerSecond is how often the shipped times wake a host that votes: for Raft 10 times, gossip
-// 8, reports and their answers 4, the beats of agent and helper 2, and the helper's poll 1.
+// wakesPerSecond is how often the default timers wake a voter at least: for Raft 10 times, gossip
+// 8, reports and their answers 4, the heartbeats of agent and helper 2, and the helper's poll 1.
 const wakesPerSecond = 25
 
-// yardstickFor, in the environment, makes this program the yardstick for so long.
+// yardstickFor names the environment variable that makes this program run beYardstick for a duration.
 const yardstickFor = "HAVEN_YARDSTICK"
 
-// yardstick returns what share of a core it takes on this machine, now, only to be woken as often
-// as an agent is. It waits for that long.
+// yardstick returns the share of a core that a program needs only to wake wakesPerSecond times a
+// second. It blocks for length.
 func (g *gauge) yardstick(length time.Duration) float64 {
 	g.t.Helper()
 	self, err := os.Executable()
@@ -138,7 +138,7 @@ func beYardstick(text string) error {
 	return err
 }
 
-func perHour(octets int64, in time.Duration) float64 { return float64(octets) / (1 << 20) / in.Hours() }
+func perHour(bytes int64, in time.Duration) float64 { return float64(bytes) / (1 << 20) / in.Hours() }
 
 // spentBy reads what the programs of some hosts used up.
 func (g *gauge) spentBy(hosts ...*lab.Host) map[string]spent {
@@ -184,7 +184,7 @@ func (g *gauge) cpuOf(h *lab.Host, pid int) time.Duration {
 	return time.Duration(ticks) * time.Second / 100 // USER_HZ
 }
 
-// ownMemory reads how many octets of a process are resident and not backed by a file.
+// ownMemory reads how many bytes of a process are resident and not backed by a file.
 func (g *gauge) ownMemory(h *lab.Host, pid int) int64 {
 	g.t.Helper()
 	var size, resident, shared int64

@@ -1,5 +1,5 @@
-// Package service is what havend and haven-helper have in common as services of
-// systemd: how they read the configuration, where they log, and what they tell it.
+// Package service has what havend and haven-helper share as systemd services: reading the
+// configuration, logging, and notifying systemd.
 package service
 
 import (
@@ -22,21 +22,20 @@ import (
 	"github.com/haven-ha/haven/internal/obs"
 )
 
-// ConfigOptions are how a service reads the configuration. Systemd says where it put
-// the credentials of the service.
+// ConfigOptions returns the options with which a service reads the configuration. They include the
+// directory in which systemd has put the service's credentials.
 func ConfigOptions() []config.Option {
 	return []config.Option{config.WithStoreTypes(stores.Usable()...), config.WithCredentials(os.Getenv("CREDENTIALS_DIRECTORY"))}
 }
 
-// timerSlack is by how much the kernel may let a timer of a service be late. Whenever a Go
-// program wakes, its runtime's monitor thread polls every 20 µs until all is quiet again: that
-// was two thirds of all the times that an idle agent was switched in. The shortest time that
-// Haven goes by is 50 ms.
+// timerSlack is how late the kernel may fire a timer. Whenever a Go program wakes, the runtime's
+// monitor thread polls every 20 µs until the program is idle again. Without slack, that causes two
+// thirds of an idle agent's context switches. The detection loop's fast interval is 50 ms.
 const timerSlack = 2 * time.Millisecond
 
-// Economize has this process work on so many processors at most, collect its garbage
-// early, and wake seldom. Go would take all of a hypervisor's, keep memory for each, and wake an
-// idle one whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment go first.
+// Economize limits this process to a number of processors, collects garbage early, and sets the timer
+// slack. By default Go uses all of a hypervisor's processors, keeps memory for each, and wakes an idle
+// processor whenever a goroutine wakes another. GOMAXPROCS and GOGC in the environment take precedence.
 func Economize(processors int) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(min(processors, runtime.GOMAXPROCS(0)))
@@ -44,16 +43,17 @@ func Economize(processors int) {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(50)
 	}
-	// Later threads and child processes inherit it. A build with cgo refuses; its unit says the same.
+	// Later threads and child processes inherit the slack. The call fails in a build with cgo, so the
+	// systemd units set the same value.
 	_, _, _ = syscall.AllThreadsSyscall(unix.SYS_PRCTL, unix.PR_SET_TIMERSLACK, uintptr(timerSlack), 0)
 }
 
-// NewLog logs as configured to w, in the journal's way when that reads it.
+// NewLog returns a logger that writes to w, in the journal's format if w leads to the journal.
 func NewLog(c config.Log, w io.Writer) *slog.Logger {
 	return obs.NewLog(w, obs.LogOptions{Level: c.Level, Format: c.Format, JournalStream: os.Getenv("JOURNAL_STREAM")})
 }
 
-// HostID is the name given, or the machine's own.
+// HostID parses name, or the machine's hostname if name is empty.
 func HostID(name string) (haven.HostID, error) {
 	if name == "" {
 		hostname, err := os.Hostname()
@@ -76,10 +76,10 @@ func Self(cfg *config.Config, name string) (haven.HostID, error) {
 	return cfg.FindHost(name)
 }
 
-// KernelBootID is where Linux names its boot.
+// KernelBootID is the file in which Linux has the ID of this boot.
 const KernelBootID = "/proc/sys/kernel/random/boot_id"
 
-// BootID reads the name of this boot from a file; without one, from the kernel.
+// BootID reads the ID of this boot from path, or from KernelBootID if path is empty.
 func BootID(path string) (haven.BootID, error) {
 	if path == "" {
 		path = KernelBootID
@@ -95,14 +95,14 @@ func BootID(path string) (haven.BootID, error) {
 	return haven.BootID(id), nil
 }
 
-// States to tell; see sd_notify(3).
+// States for Tell; see sd_notify(3).
 const (
 	Ready    = daemon.SdNotifyReady
 	Stopping = daemon.SdNotifyStopping
 )
 
-// Reloading is what systemd wants to hear before a reload, with the time by which
-// it tells this one from the one before.
+// Reloading returns the state to send before a reload. It includes the time, by which systemd
+// distinguishes this reload from the previous one.
 func Reloading() string {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
@@ -111,7 +111,7 @@ func Reloading() string {
 	return fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, ts.Nano()/1000)
 }
 
-// Tell tells systemd how this service is. Without systemd it does nothing.
+// Tell sends this service's state to systemd. Without systemd it does nothing.
 func Tell(log *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		log.Warn("cannot notify systemd", "state", state, "error", err)
