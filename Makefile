@@ -72,7 +72,7 @@ clean: ## remove what was built
 UNIT_TARGETS    := compiler race long clusters agents upgradetest mutants simmutants model
 SIM_TARGETS     := sim random fixedcases transcript predictions twohosts sites statuses sweeps simrace pairs steps configs minimise days
 LAB_TARGETS     := packages adapters libvirttest scenarios hostlab vmlab startraces chaos database kernels nfsfailover nfsfencing apparmor nfslocks servers ceph cephlab scsi openstack
-MEASURE_TARGETS := bench detection stalls scale sockets footprint phases outages hbal migrations
+MEASURE_TARGETS := bench detection stalls scale sockets footprint idle phases outages hbal migrations
 PACKAGE_TARGETS := packagehosts packagetest installtest ansiblelint ansibletest demotest releasetest
 
 .PHONY: $(UNIT_TARGETS) $(SIM_TARGETS) $(LAB_TARGETS) $(MEASURE_TARGETS) $(PACKAGE_TARGETS)
@@ -85,7 +85,7 @@ $(PACKAGE_TARGETS): ; @test/real/packages/run.sh $@
 
 race clusters simrace: compiler
 adapters scenarios hostlab vmlab startraces: packages build
-libvirttest chaos database cephlab scsi openstack footprint phases outages migrations: packages
+libvirttest chaos database cephlab scsi openstack footprint idle phases outages migrations: packages
 packagehosts releasetest kernels nfsfencing servers: package
 packagetest installtest ansibletest: packagehosts
 

@@ -67,13 +67,14 @@ func onAnyPath(call func() error) error {
 	return err
 }
 
-// Consumer gives the requests that filter let pass.
+// Consumer returns the requests that passed filter.
 func (t *transport) Consumer() <-chan raft.RPC { return t.rpcs }
 
 var errNoPromise = errors.New("this server has no log and is not part of a bootstrap")
 
 // filter passes requests on until done is closed. A request for a vote is
-// refused unless mayVote agrees, and any for which strays has an answer. The others go through adjust.
+// refused unless mayVote agrees, and so is any request for which strays returns an answer. The others
+// go through adjust.
 func (t *transport) filter(done <-chan struct{}, mayVote func() bool, strays func(any) *raft.AppendEntriesResponse, adjust func(any)) {
 	for {
 		select {

@@ -36,6 +36,14 @@ outages() {
 	CGO_ENABLED=1 "$GO" test -count=1 -tags lab,ceph -timeout 30m -v -run '^TestMainsLostCeph$' ./test/scenarios
 }
 
+# build_former DIR builds the programs of the commit in test/upgrade/former.
+build_former() (
+	tree=$(mktemp -d)
+	trap 'rm -rf "$tree"' EXIT
+	git archive "$(tail -n 1 test/upgrade/former)" | tar -x -C "$tree"
+	CGO_ENABLED=0 "$GO" build -C "$tree" -buildvcs=false -o "$1/" ./cmd/havend ./cmd/haven ./cmd/haven-helper
+)
+
 case ${1:-} in
 bench) # The Go benchmarks, then "detection" and, unless PHASES=no, "phases".
 	CGO_ENABLED=0 "$GO" test -run '^$' -bench . -benchmem -timeout 30m ./...
@@ -80,6 +88,11 @@ sockets) # Clusters of SOCKETS hosts on real sockets, with a clock that is SLOW 
 footprint) # The cost of idle agents and helpers with 100 VMs in the lab, over LENGTH.
 	export HAVEN_FOOTPRINT="${LENGTH:-10m}"
 	go_test -tags lab -timeout 6h -v -run '^TestFootprint$' ./test/scenarios
+	;;
+idle) # The CPU time of three idle hosts in the lab, beside three of the former version, over LENGTH.
+	export HAVEN_FOOTPRINT="${LENGTH:-3m}" HAVEN_FORMER="$PWD/build/former"
+	build_former "$HAVEN_FORMER"
+	go_test -tags lab -timeout 6h -v -run '^TestIdleCost$' ./test/scenarios
 	;;
 migrations) # Haven's live migration beside virsh's in the lab, ROUNDS times each.
 	export HAVEN_MIGRATIONS="${ROUNDS:-5}"
