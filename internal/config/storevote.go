@@ -6,7 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// VoteStores returns the stores that can be the third voter of two hosts.
+// VoteStores returns the heartbeat stores that can cast the tie-breaking third vote in a cluster of two
+// hosts.
 func (c *Config) VoteStores() []Store {
 	return slices.DeleteFunc(slices.Clone(c.Heartbeat.Stores), func(s Store) bool { return !s.CanVote() })
 }

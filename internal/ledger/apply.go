@@ -37,7 +37,7 @@ func (c Found) apply(s *State, _ Position) error {
 		return reject("this is the ledger of cluster %q, not of %q", s.Cluster, c.Cluster)
 	}
 	s.Cluster, s.Generation = c.Cluster, c.Generation
-	s.Invitations = nil // They may have been used since the backup was taken.
+	s.Invitations = nil // A later generation is a restore from a backup, whose invitations may have been used since.
 	// Work that was in progress in the backup must not migrate VMs, reboot hosts or power them off.
 	s.stopRebalance("the ledger was restored", c.At)
 	s.interruptRoll(RollCancelled, "the ledger was restored", c.At)
@@ -128,7 +128,8 @@ func (c RegisterHost) apply(s *State, _ Position) error {
 	return nil
 }
 
-// keepStopped assigns the stopped VMs of a host to its given boot.
+// keepStopped carries a host's stopped VMs over to its new boot, so that the host still owns them after a
+// reboot.
 func (s *State) keepStopped(host haven.HostID, boot haven.BootID) {
 	for _, vm := range s.VMs {
 		if vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped {
@@ -165,7 +166,8 @@ func (s *State) endBoot(h *Host, c RegisterHost) {
 	s.note(in, Entry{At: c.At, By: h.ID, What: s.text(textRebooted)})
 }
 
-// freeOwned frees the VMs that a host ran, or was ordered to run, in one boot.
+// freeOwned frees the VMs that a host ran, or was ordered to run, in one boot: it marks them as no longer
+// running there, so that they may be started elsewhere. It returns the IDs of the protected ones, sorted.
 func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incident haven.IncidentID) []haven.VMID {
 	s.recordStopped(host, boot, why.At, incident)
 	var ids []haven.VMID
@@ -182,7 +184,7 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 		s.beginOutage(vm, why, incident)
 		vm.free(why)
 		if vm.Passenger {
-			continue // no incident waits for it
+			continue // The VM is tracked but not protected, so the incident does not wait for its restart.
 		}
 		if incident != "" {
 			vm.Incident = incident
@@ -227,7 +229,8 @@ func (c LearnPower) apply(s *State, _ Position) error {
 		case h.Power.Cleared:
 			return nil
 		case h.Power.Cleared + 1:
-			// The BMC may have been replaced, so its identity is learnt again.
+			// An operator clears the distrust. Clears numbers such requests and Cleared counts those applied, so a
+			// repeated command has no effect. The BMC may have been replaced, so its identity is learnt again.
 			h.Power = h.Power.accept(c.GUID)
 			if !c.At.IsZero() {
 				s.addAudit(Act{Action: ActTrust, Host: c.Host, By: c.By, Reason: c.Reason, At: c.At})

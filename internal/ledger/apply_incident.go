@@ -130,8 +130,8 @@ func (c NoteIncident) apply(s *State, _ Position) error {
 	return nil
 }
 
-// quietRetryLevel is the level from which a fence retry does not write the end of its hold into
-// the time line: the host is still not confirmed off.
+// quietRetryLevel is the ledger level from which retrying a blocked fence clears the incident's hold without
+// a timeline entry. An entry would suggest progress, although the host is still not confirmed off.
 const quietRetryLevel = 3
 
 func (c BeginFence) apply(s *State, at Position) error {
@@ -206,8 +206,8 @@ func (s *State) countAttempt(next Fence) {
 	s.Fences = keepLast(append(s.Fences, next), MaxFences)
 }
 
-// settleAttempt drops the provisional record of an attempt that sent nothing. Otherwise
-// that record replaces the incident's previous one.
+// settleAttempt updates the power-off history when a fence attempt ends. If the attempt sent no command, its
+// provisional record is dropped. Otherwise the record becomes final and replaces the incident's earlier one.
 func (s *State) settleAttempt(c EndFence) {
 	i := slices.IndexFunc(s.Fences, func(f Fence) bool { return f.Provisional && f.Incident == c.ID && f.N == c.N })
 	switch {

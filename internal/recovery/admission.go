@@ -13,14 +13,17 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Admission describes the cluster without and with one start. The zero value admits it.
+// Admission is the input of an admission check, which tests whether starting one more VM leaves enough spare
+// capacity for a failover. It holds models of the cluster before and after the start, which
+// [Admission.Shortage] compares. The zero value allows the start.
 type Admission struct {
 	vm            haven.VMID
 	host          haven.HostID // empty if Haven chooses it
 	before, after pendingOutlook
 }
 
-// pendingOutlook is an Outlook, and the VMs that Haven has yet to place.
+// pendingOutlook is an Outlook (the planner's model of hosts and running VMs), plus the VMs that are waiting
+// for Haven to choose their host.
 type pendingOutlook struct {
 	Outlook
 	waiting []vmrestart.PlanVM
@@ -47,8 +50,8 @@ func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	return Admission{c.VM, c.Host, before, lookWithStarts(&trial, in, cfg)}
 }
 
-// AdmitStopped prepares the admission check of "haven vm start". It admits what the ledger will
-// reject, because the ledger's reason is the useful one.
+// AdmitStopped prepares the admission check of "haven vm start". If the VM is not stopped or is already
+// being started, the check passes: the ledger rejects such a request with a more useful error.
 func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admission {
 	vm := s.VMs[id]
 	if !vm.IsStopped() || s.ClaimOn(id).Host != "" {
@@ -62,13 +65,14 @@ func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admissio
 	return Admission{vm: id, before: before, after: after}
 }
 
-// Stranded reports whether a protected VM was stopped in a boot of its host that is over. vm may be nil.
+// Stranded reports whether a protected VM is stopped, and belongs to a boot of its host that has since
+// ended. vm may be nil.
 func Stranded(s *ledger.State, vm *ledger.VM) bool {
 	return vm != nil && !vm.Passenger && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.Boots(vm.Owner, vm.OwnerBoot)
 }
 
-// lookWithStarts is Look with the VMs that wait for Haven to start them, and those that are being
-// started by hand and will be protected.
+// lookWithStarts builds the model of the cluster as [Look] does, and adds the pending starts: VMs that wait
+// for Haven to start them, and VMs that are being started by hand and will be protected.
 func lookWithStarts(s *ledger.State, in Input, cfg Config) pendingOutlook {
 	o, lacking := pendingOutlook{Outlook: Look(s, in, cfg)}, hostsLacking(in)
 	for _, id := range s.VMIDs() {
@@ -93,7 +97,8 @@ func lookWithStarts(s *ledger.State, in Input, cfg Config) pendingOutlook {
 	return o
 }
 
-// placed returns the outlook once the waiting VMs that find a host run there.
+// placed plans a host for each waiting VM, and returns the model as if those VMs already ran there. Each
+// one's Last field is therefore its planned host. VMs that fit nowhere are left out.
 func (p pendingOutlook) placed() Outlook {
 	o, limits := p.Outlook, p.Limits
 	o.Hosts, o.VMs, limits.StartsPerHost = slices.Clone(o.Hosts), slices.Clip(o.VMs), math.MaxInt
@@ -119,8 +124,8 @@ func (o Outlook) plannedVM(id haven.VMID) (vm vmrestart.PlanVM) {
 	return vm
 }
 
-// Shortage says which VM would lack room after that many host failures because of the start. It
-// returns the zero value if the start makes nothing worse.
+// Shortage reports which VM the start would leave without room, either now or after the given number of host
+// failures. It returns the zero value if the start makes nothing worse.
 func (a Admission) Shortage(failures int) Shortage {
 	if failures == 0 || len(a.after.Hosts) == 0 {
 		return Shortage{}

@@ -13,7 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// alerter notifies operators of holds, and of what waits for them. It changes nothing.
+// alerter notifies operators of holds (recorded reasons why recovery is waiting), and of situations that
+// need their action. It changes nothing in the cluster.
 type alerter struct {
 	*stepContext
 
@@ -39,7 +40,7 @@ type holdRecord struct {
 	held    Held
 	since   time.Time
 	alarmed time.Time
-	// ended is set while the hold is gone and that is not announced yet.
+	// ended is when the hold ended, or zero while it lasts. The record remains until the end is announced.
 	ended time.Time
 }
 

@@ -33,7 +33,8 @@ func (al *alerter) watchFirmware(s *ledger.State) {
 	}
 }
 
-// FirmwareWarning says what happened to an unresolved state, and what an operator can do.
+// FirmwareWarning describes the unexpected replacement of a VM's UEFI and TPM state, and what an operator
+// can do about it. e is the saved state from before the replacement.
 func FirmwareWarning(vm *ledger.VM, e ledger.EarlierFirmware) (what, do string) {
 	what = fmt.Sprintf("The UEFI and TPM state of %s was replaced. State %d is the one from %s", vm.Name, e.N, FirmwareOrigin(e))
 	do = fmt.Sprintf("If the guest needs nothing from it, 'haven vm firmware discard' ends this warning. "+
@@ -56,8 +57,9 @@ func FirmwareOrigin(e ledger.EarlierFirmware) string {
 	}[e.Cause]
 }
 
-// arrivedLive reports whether a VM came to a host by a live migration, which brings its UEFI and TPM
-// state along. libvirt's reason is lost when the VM is paused afterwards.
+// arrivedLive reports whether a VM came to a host by a live migration, which brings its UEFI and TPM state
+// along. libvirt's state reason "migrated" is overwritten if the VM is paused afterwards, so the ledger's
+// Migrating flag counts too.
 func (vl *vmLocator) arrivedLive(vm *ledger.VM, host haven.HostID) bool {
 	info, _ := vl.inventories.lastAnswer(host).Find(vm.ID)
 	return vm.Desired == ledger.DesiredRunning && (info.Reason == "migrated" || vm.Migrating && info.Reason != "booted")

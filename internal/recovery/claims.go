@@ -9,14 +9,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// protectWithin is how long the claim of a running VM stays while the VM may be about to become
-// protected.
+// protectWithin is how long a claim is kept for a running VM that is not in the ledger, to give Haven time
+// to protect the VM.
 const protectWithin = 10 * time.Second
 
-// claimTracker follows starts by hand to their end.
+// claimTracker ends claims that are no longer needed. A claim is the ledger's record that a host, the
+// claimant, is starting a VM by hand. It prevents a second start elsewhere.
 //
-// libvirt marks a domain as active before it calls the hook that makes the claim. So if an inventory
-// that was requested after the claim lacks the VM, that start is over, however slow it was.
+// libvirt marks a domain as active before it calls the hook that makes the claim. So if an inventory that
+// was requested after the claim lacks the VM, that start is over, however slow it was.
 type claimTracker struct {
 	*stepContext
 	inventories *inventoryCache
@@ -61,7 +62,8 @@ func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
 	return haven.Inventory{}
 }
 
-// ended reports whether a start has failed, or the VM is known to run without its claim.
+// ended reports whether a claim can be dropped: the start has failed, or the VM runs and the master knows
+// that without the claim.
 func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	has := ct.inventory(c).Has(c.VM)
 	if has != haven.Yes || ct.latest(c.Host).Has(c.VM) != haven.Yes {
@@ -73,8 +75,8 @@ func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	return ct.now.Sub(ct.seen[c.VM].since) > protectWithin
 }
 
-// follows reports whether a stopped VM is being started on another host than its owner, and gives
-// it to that host once it is up.
+// follows checks whether a stopped VM was started by hand on a host other than its owner, and now runs
+// there. If so, it proposes that host as the new owner and returns true.
 func (ct *claimTracker) follows(s *ledger.State, vm *ledger.VM) bool {
 	c := s.ClaimOn(vm.ID)
 	if c.Host == "" || c.Host == vm.Owner || !s.StoppedAndClaimedBy(vm, c.Host) {

@@ -13,11 +13,12 @@ import (
 // InUseError refuses a start because Haven knows which host has the VM, or writes to one of its disks.
 type InUseError struct{ error }
 
-// CheckClaim returns why a start by hand could make a second writer or damage a clone, and what to do.
-// departed says that the VM last left the claimant by a migration.
+// CheckClaim checks a claim, which is a host's request to start a VM by hand. It returns an error with
+// advice if the start could give a disk a second writer or damage a clone. departed means that the VM last
+// left the claiming host by a migration.
 //
-// It uses only what the master knows already. libvirt lists no VMs while a hook runs, so two hosts
-// that start a VM at once would wait for each other's inventory.
+// It uses only what the master knows already, and queries no host. libvirt lists no VMs while a hook runs,
+// so two hosts that start a VM at once would wait for each other's inventory.
 func CheckClaim(s *ledger.State, in Input, cfg Config, c ledger.Claim, departed bool) error {
 	m := dryRun(s, in, cfg)
 	if other := m.otherHost(s, c); other != "" {

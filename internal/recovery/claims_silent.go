@@ -7,9 +7,11 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// possibleTarget returns a host to which a VM may have migrated unseen, or "". The guard does not
-// check migrations. So if the VM's last host has lost it or sent it away, a start by hand waits for
-// the same hosts as Haven's own (P1). Reports stand in for queries; see CheckClaim.
+// possibleTarget returns a host to which a VM may have migrated without Haven noticing, or "". The start
+// guard (Haven's libvirt hook) does not check migrations. So if the VM's last host has lost the VM or
+// migrated it away, a start by hand must wait until the other hosts confirm that they do not run it, just as
+// Haven's own restarts do (P1). The hosts' latest reports serve as their answers; CheckClaim explains why
+// they cannot be queried.
 func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.HostID) haven.HostID {
 	ic, unsure := m.inventories, vm.Phase == ledger.PhaseFreed
 	for id, view := range m.in.Hosts {
@@ -22,7 +24,7 @@ func (m *Machine) possibleTarget(s *ledger.State, vm *ledger.VM, claimant haven.
 	if !unsure {
 		return ""
 	}
-	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // An older heartbeat has stopped.
+	ic.atOwner[vm.ID] = m.now.Add(-m.cfg.DarkAfter - 2*m.cfg.AbsenceAge) // Only heartbeats newer than this time count as answers.
 	answers := ic.presenceOf(s, vm)
 	if own, _ := m.in.Hosts[claimant].Inventory.Find(vm.ID); own.Standing() != haven.StandingMoved {
 		answers = ic.passAgentless(s, vm, answers, claimant)

@@ -33,8 +33,9 @@ const (
 	recheckEvery = time.Minute
 )
 
-// cutter cuts failed hosts off from their storage, frees the VMs that this covers, and lets the
-// hosts back in; see docs/dev/fencing.md.
+// cutter carries out storage fencing. It revokes a failed host's access to storage (a cut), frees the VMs
+// whose disks the cut covers for a restart elsewhere, and later restores the access (readmission). The old
+// QEMU processes of those VMs, called stale copies, may keep running meanwhile. See docs/dev/fencing.md.
 type cutter struct {
 	*stepContext
 	fencing     *fencer
@@ -46,7 +47,7 @@ type cutter struct {
 
 // cutProgress is what this master knows about a host's cut beyond the ledger.
 type cutProgress struct {
-	n       int // of the cut that devices and readmission are about
+	n       int // the number of the cut to which devices and readmission belong
 	devices map[string]*deviceProgress
 	// offLands and onLands are the times until which an unconfirmed off or on command may still take effect.
 	offLands, onLands time.Time
@@ -58,7 +59,7 @@ type cutProgress struct {
 
 type deviceProgress struct {
 	verified time.Time // when the latest verification ended; zero if it failed
-	target   string    // that was verified
+	target   string    // the StorageDevice.Target that was verified
 	detail   string
 	retry    backoff
 }
@@ -67,8 +68,9 @@ func newCutter(sc *stepContext, fencing *fencer, inventories *inventoryCache) *c
 	return &cutter{stepContext: sc, fencing: fencing, inventories: inventories, hosts: map[haven.HostID]*cutProgress{}, stale: map[haven.HostID]int{}}
 }
 
-// progress returns the record of a host. A cut that is found in the first step is an earlier
-// master's, whose commands may still run, and take effect after that.
+// progress returns a host's record, creating it if necessary. A cut that already exists in this master's
+// first step was begun by an earlier master. That master's commands may run for one more timeout, and take
+// effect up to another timeout later.
 func (ct *cutter) progress(h *ledger.Host) *cutProgress {
 	p := ct.hosts[h.ID]
 	if p == nil {

@@ -141,8 +141,8 @@ func (fc *fencer) cutHold(s *ledger.State, h *ledger.Host, in *ledger.Incident, 
 	return fc.limitHold(s, in, view)
 }
 
-// leftToCut reports whether a host needs no further power-off because of a storage cut, and then
-// records what holds the cut, if anything. hold is what forbids a power-off.
+// leftToCut reports whether storage fencing makes further power-off attempts unnecessary. If so, it sets the
+// incident's hold to whatever blocks the storage fencing, or clears it. hold is what blocks a power-off.
 func (fc *fencer) leftToCut(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView, hold haven.Hold) bool {
 	switch {
 	case cutFinished(s, h) && !fc.hasGuests(h) && (len(in.Attempts) > 0 || hold.Reason != ""):

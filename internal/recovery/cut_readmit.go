@@ -27,8 +27,8 @@ type Readmit struct {
 // Key allows one readmission per host at a time.
 func (a Readmit) Key() string { return "readmit/" + string(a.Host) }
 
-// readmitDeadAfter is how long a host that is confirmed off stays cut off. A wrong proof shows within
-// that time, and a server boots more slowly.
+// readmitDeadAfter is how long a host stays cut off from storage after it is confirmed off. That is long
+// enough for a host that is in fact running to show signs of life, and shorter than a server takes to boot.
 const readmitDeadAfter = 10 * time.Second
 
 // readmission is this master's progress in letting a host back in.
@@ -37,8 +37,9 @@ type readmission struct {
 	verified time.Time // when the latest action that succeeded began
 }
 
-// readmit lets a host back in that has no stale copies. It needs no heartbeat, because the store
-// may be on the storage that is cut.
+// readmit restores the storage access of a host that has no stale copies left (see StopStale). It does not
+// wait for the host's heartbeat, because the heartbeat store may be on the storage that the host cannot
+// reach.
 func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 	if h.Cut == nil || len(h.StaleCopies) > 0 || ct.cutInFlight(h) || !ct.mayReturn(h) {
 		return

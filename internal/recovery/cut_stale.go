@@ -38,7 +38,7 @@ func (ct *cutter) maskStaleCopies(s *ledger.State) {
 		}
 		if n != ct.stale[id] {
 			if n < ct.stale[id] {
-				ct.inventories.discard(id) // It may list a copy that is gone, and nothing marks that as stale now.
+				ct.inventories.discard(id) // The cached inventory may still list a destroyed copy, which would now look like a real VM.
 			}
 			ct.stale[id] = n
 		}

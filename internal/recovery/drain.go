@@ -9,7 +9,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// DrainMove is what a drain would do with one VM. Without To or Obstacle, the VM is shut down.
+// DrainMove is the plan for one VM when its host is drained, that is, emptied for maintenance. The VM
+// migrates to To, or Obstacle says why it cannot. If both are empty, the VM is shut down.
 type DrainMove struct {
 	VM       *ledger.VM // Passenger is set if the VM is not protected
 	To       haven.HostID
@@ -82,7 +83,7 @@ func planAll(s *ledger.State, in Input, cfg Config, pending []pendingMove) (move
 	return moves
 }
 
-// OutOfTries reports whether a VM's latest migration failed, and is not tried again for its cause.
+// OutOfTries reports whether a VM's latest migration failed and the request behind it has no retries left.
 func OutOfTries(vm *ledger.VM) bool {
 	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Errand)
 }

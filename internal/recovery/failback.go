@@ -79,14 +79,14 @@ func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
 	})
 }
 
-// failbackHistory returns what a VM's last failback means for the next: it is given up, or not
-// allowed before a time.
+// failbackHistory checks a VM's last failback. givenUp is true if the current failback has used all its
+// attempts. notBefore is the end of the cooldown after an earlier failback, or zero.
 func failbackHistory(vm *ledger.VM) (givenUp bool, notBefore time.Time) {
 	last := vm.Migration
 	switch {
 	case last == nil || last.Errand.Cause != ledger.MoveFailback || last.Result == "":
 	case last.Errand.Since.Equal(vm.Displaced.At):
-		return last.Tries >= moveTries, time.Time{} // Cancelled tries count too: each may have cost the target.
+		return last.Tries >= moveTries, time.Time{} // Cancelled attempts count too, because each may have harmed the target.
 	case last.Result == ledger.MoveDone || last.Result == ledger.MoveLost:
 		return false, last.BegunAt.Add(failbackCooldown)
 	}

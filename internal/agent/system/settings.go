@@ -26,8 +26,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// OpenSettings gives an agent the cache in its data directory, and the means to read its
-// configuration file again.
+// OpenSettings loads this host's cached copy of the cluster's settings from dataDir into d. It also sets
+// the functions with which the agent saves that cache and rereads its configuration file.
 func OpenSettings(d *agent.Deps, dataDir string, opts ...config.Option) error {
 	d.SaveSettled = func(mark string) error { return config.WriteSettled(dataDir, mark) }
 	file, log := d.Config.File(), d.Log
@@ -72,8 +72,8 @@ func (r Real) cachedSecrets() *config.Secrets {
 	return secrets
 }
 
-// LoadConfig loads the configuration. A host without a cache first fetches the cluster's settings
-// from its peers. If none has any, a complete file counts.
+// LoadConfig loads the configuration. A host with no cached copy of the cluster's settings first fetches
+// them from its peers. If that fails, the file alone is used, provided that it is complete.
 func LoadConfig(ctx context.Context, path string, opts ...config.Option) (*config.Config, error) {
 	cfg, missing := config.Load(path, opts...)
 	if missing == nil && cfg.Managed() || missing != nil && !errors.Is(missing, config.ErrNoSettings) {
@@ -174,7 +174,7 @@ func RefreshAddress(ctx context.Context, cfg *config.Config, host haven.HostID, 
 	if len(local.Peers) == 0 {
 		return cfg, nil
 	}
-	// An armed watchdog may be waiting for this agent.
+	// The timeout is short because an armed watchdog resets the host if the agent takes too long to start.
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if err := fetchCache(ctx, local); err != nil {

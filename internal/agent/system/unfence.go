@@ -16,7 +16,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/service"
 )
 
-// Unfencer returns this host's unfencer.
+// Unfencer returns the object that restores this host's access to storage after the host was fenced.
 func (r Real) Unfencer(fences map[haven.HostID][][]power.Device, storage map[haven.HostID][]power.Device, boot haven.BootID) vms.Unfencer {
 	return vms.Unfencer{
 		Devices: append(slices.Concat(fences[r.Host]...), storage[r.Host]...), Boot: boot, Log: r.Log,

@@ -98,8 +98,8 @@ func (d *watchdogDevices) open(device string, takeOver bool) (selffence.Watchdog
 	return dev, nil
 }
 
-// chooseWatchdog resolves "device: auto", and keeps a device that is armed already. If there is
-// none, it returns [watchdog.Auto] and the reason.
+// chooseWatchdog resolves "device: auto" to a device path. If the saved record, left, names a device that is
+// already armed, that device is chosen. If no device is usable, it returns [watchdog.Auto] and the reason.
 func chooseWatchdog(finder watchdog.Finder, left watchdog.Record, log *slog.Logger) (string, error) {
 	if left.Armed {
 		return left.Device, nil

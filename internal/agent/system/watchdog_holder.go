@@ -9,7 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/fdhold"
 )
 
-// watchdogHolder has haven-watchdog.service keep the device open.
+// watchdogHolder passes the watchdog's file descriptor to haven-watchdog.service, which keeps the device
+// open while the agent restarts.
 type watchdogHolder struct {
 	client fdhold.Client
 	shared bool // the service may have the device
@@ -21,7 +22,8 @@ func (h *watchdogHolder) Hold(d selffence.WatchdogDevice) error {
 	if !ok {
 		return fmt.Errorf("%T has no file", d)
 	}
-	// A service that does not answer must not be sent the device, which could then no longer be stopped.
+	// Check first that the service answers. A hung service would never close its copy of the descriptor, and the
+	// watchdog could then not be stopped.
 	if err := h.client.Ping(); err != nil {
 		return holderError(err)
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Routes of the start guard.
+// Routes of the start guard: the libvirt hook through which a host asks the master before a VM is started by
+// hand, as with "virsh start". Such a request is a claim, and the asking host is the claimant.
 const (
 	PathClaim = "/v1/master/claim"
 	PathGuard = "/v1/master/guard"
@@ -36,15 +37,15 @@ type ClaimAnswer struct {
 	Last *LastRun `json:"last,omitempty"`
 }
 
-// LastRun is what the master knows of a VM's newest state. The claimant refuses a start from an older
-// one (P10).
+// LastRun is what the master knows about a VM's most recent run. The claimant uses it to refuse a start from
+// outdated disks or outdated saved memory (P10).
 type LastRun struct {
 	// Host is where the VM ran last.
 	Host haven.HostID `json:"host"`
-	// MemoryOutdated is set if the VM has run since the claimant can have saved its memory.
+	// MemoryOutdated is set if any memory image that the claimant has saved predates the VM's last run.
 	MemoryOutdated bool `json:"memory_outdated,omitempty"`
-	// Disks is the checksum of the VM's newest known disks, or 0. Definition is the ledger's, which
-	// may have older ones.
+	// Disks is the checksum of the newest known list of the VM's disks, or 0. Definition is the definition in
+	// the ledger, which may still list older disks.
 	Disks      haven.DiskSum     `json:"disks,omitempty"`
 	Definition ledger.Definition `json:"definition,omitzero"`
 	// SameDisks is set if the claim has those disks, possibly under other names.

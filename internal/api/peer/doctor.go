@@ -5,7 +5,9 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-// LockRequest asks a host to hold a lock for Peers to try, or to try the lock on File.
+// LockRequest is part of the test that file locks on a shared mount work between hosts. It asks a host
+// either to lock a probe file and have Peers try to lock it too, or to try to lock File, which another host
+// holds.
 type LockRequest struct {
 	Mount string         `json:"mount"`
 	Peers []haven.HostID `json:"peers,omitempty"`
@@ -13,7 +15,7 @@ type LockRequest struct {
 	Slot  int            `json:"slot,omitempty"` // which bytes of File to try
 }
 
-// LockAnswer is a lock child's result.
+// LockAnswer is the result from the child process that runs a lock test.
 type LockAnswer struct {
 	Resolved map[string]string  `json:"resolved,omitempty"`
 	File     string             `json:"file,omitempty"` // the probe file that is now locked

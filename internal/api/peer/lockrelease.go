@@ -5,20 +5,22 @@ import (
 	"github.com/haven-ha/haven/internal/netx/nfs4"
 )
 
-// NFSRelease asks a host to send one half of the release of a dead host's locks to an NFS server.
+// NFSRelease asks a host to have an NFS server release the locks of a dead host. That takes two requests.
+// The first checks that the dead host does not answer, and obtains a ticket from the server. The second
+// presents the ticket, which makes the server drop the locks.
 type NFSRelease struct {
 	Host   haven.HostID `json:"host"`
 	Server string       `json:"server"`
 	Owner  string       `json:"owner"`
-	// Ticket is nil for the first half, which probes the host and prepares the release. The second half drops the locks.
+	// Ticket is nil in the first request. In the second it is the ticket from the first answer.
 	Ticket *nfs4.Ticket `json:"ticket,omitempty"`
 }
 
-// NFSReleaseAnswer is the outcome of either half.
+// NFSReleaseAnswer is the outcome of either request.
 type NFSReleaseAnswer struct {
-	// Ticket is the result of the first half, or nil if the server has no such client.
+	// Ticket is the result of the first request, or nil if the server has no such client.
 	Ticket *nfs4.Ticket `json:"ticket,omitempty"`
-	// Alive is the address at which the dead host answered before the first half.
+	// Alive is set if the supposedly dead host answered the check, and is the address at which it did.
 	Alive string `json:"alive,omitempty"`
 	// Stale is set if the server refused the ticket.
 	Stale bool `json:"stale,omitempty"`

@@ -21,13 +21,13 @@ type NFSMountsRequest struct {
 // NFSMounts are a host's writable NFS mounts.
 type NFSMounts struct {
 	Mounts []NFSMount `json:"mounts,omitempty"`
-	// Networks are those of its address and storage_addresses.
+	// Networks are the subnets of the host's address and of its storage_addresses.
 	Networks []netip.Prefix `json:"networks,omitempty"`
 	// Absent are its storage_addresses that none of its interfaces has.
 	Absent []netip.Addr `json:"absent,omitempty"`
 }
 
-// NFSMount is one of them.
+// NFSMount is one writable NFS mount.
 type NFSMount struct {
 	Point   string     `json:"point"`
 	Server  netip.Addr `json:"server"`

@@ -4,7 +4,7 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// OrderRequest carries an order with the definition to start.
+// OrderRequest carries the master's order to start a VM, together with the VM's libvirt XML.
 type OrderRequest struct {
 	Order haven.Order   `json:"order"`
 	XML   []byte        `json:"xml"`
@@ -43,7 +43,8 @@ type TakeOverRequest struct {
 	Term haven.Term `json:"term"`
 }
 
-// TakeOverAnswer is sent once only an order can start the VM on that host, even after a host crash.
+// TakeOverAnswer confirms that libvirt will no longer start the VM by itself on that host, even after a
+// crash of the host.
 type TakeOverAnswer struct {
 	// Autostart reports whether libvirt was set to start the VM at boot.
 	Autostart bool `json:"autostart,omitempty"`

@@ -101,14 +101,15 @@ type Report struct {
 	Ledger LedgerMark `json:"ledger,omitzero"`
 	// DiskSums holds the disk checksums of the hosts in Ack.Watch, and this host's own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
-	// Startup lets a master that has just restarted learn that the cluster has not.
+	// Startup tells a master whose agent has just restarted how long the cluster has been running.
 	Startup Startup `json:"startup,omitzero"`
 }
 
 // Unmounted is a mount point on which nothing is mounted.
 type Unmounted struct {
 	Point string `json:"point"`
-	// Store is set if it should hold a heartbeat store, and Disks if a disk of a VM that waits to start.
+	// Store is set if a heartbeat store belongs on this mount. Disks is set if a VM that is waiting to start has
+	// a disk there.
 	Store bool `json:"store,omitempty"`
 	Disks bool `json:"disks,omitempty"`
 }
@@ -142,7 +143,8 @@ type ReadyWish struct {
 	Ready haven.Readiness `json:"ready"`
 }
 
-// ObserverView is the health of an agent's own paths.
+// ObserverView is the state of an agent's own network, detection loop and stores. It tells the master
+// whether to trust what the agent observes about other hosts.
 type ObserverView struct {
 	Majority haven.Tri   `json:"majority"`
 	LoopOK   haven.Tri   `json:"loop_ok"`
@@ -191,7 +193,8 @@ type BeatView struct {
 	State       haven.StateID     `json:"state,omitempty"`
 	Incarnation haven.Incarnation `json:"incarnation,omitempty"`
 	Sequence    uint64            `json:"sequence,omitempty"`
-	// FormerBoot was writing here FormerAge ago, before Boot took its place.
+	// FormerBoot is another boot ID that was still writing this heartbeat FormerAge ago, before Boot replaced
+	// it.
 	FormerBoot haven.BootID  `json:"former_boot,omitempty"`
 	FormerAge  client.Millis `json:"former_age_ms,omitempty"`
 }
@@ -207,7 +210,8 @@ type Ack struct {
 	RevokedSum string `json:"revoked_sum,omitempty"`
 	// Settled is the ID of a Pace that all live hosts run.
 	Settled string `json:"settled,omitempty"`
-	// Transition is the master's, for an agent that has none and may be the next master.
+	// Transition is the change of timing or stores that is in progress. It is sent to an agent that does not
+	// know of it, because that agent may become the next master.
 	Transition *config.Transition `json:"transition,omitempty"`
 	// Registered means that the ledger has the agent's current identity. Until then the agent accepts
 	// no orders. Rejected is the reason if it will never be registered.
@@ -253,7 +257,7 @@ type Ack struct {
 	Verified client.Millis `json:"verified_ms"`
 	// Every is how long to wait before the next report.
 	Every client.Millis `json:"every_ms"`
-	// Startup is the master's, for an agent that may be the next master.
+	// Startup is what the master knows about the cluster's start, in case the agent becomes the next master.
 	Startup Startup `json:"startup,omitzero"`
 }
 

@@ -6,7 +6,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// ReviseRequest asks a host for a newer definition of a waiting VM than the ledger's (P10).
+// ReviseRequest asks a host to look for a newer definition of a VM that is waiting to restart. The ledger's
+// definition may list outdated disks, for example after an external snapshot (P10).
 type ReviseRequest struct {
 	VM   haven.VMID `json:"vm"`
 	Term haven.Term `json:"term"`
@@ -17,7 +18,8 @@ type ReviseRequest struct {
 	// definition is adopted unchanged.
 	Own     bool `json:"own,omitempty"`
 	Replace bool `json:"replace,omitempty"`
-	// Want is the checksum of the disks that the VM ran with last, if XML has others.
+	// Want is the checksum of the list of disks that the VM last ran with. It is set only if XML lists different
+	// disks.
 	Want haven.DiskSum `json:"want,omitempty"`
 	// DropMissing is an operator's permission to leave out disks that were attached only to the
 	// running VM and no longer exist.
@@ -29,9 +31,10 @@ type ReviseRequest struct {
 // ReviseAnswer has the newest definition that the host could find, which may be the ledger's.
 type ReviseAnswer struct {
 	DefinitionAnswer
-	// Saved is a file on the host with that definition, if it does not have the wanted disks.
+	// Saved is the path of a file on the host that holds the returned definition. It is set if the definition's
+	// disks do not match ReviseRequest.Want.
 	Saved string `json:"saved,omitempty"`
-	// Later is set if the VM switched to the definition's disks after the wanted ones.
+	// Later is set if the definition's disks are even newer than those that ReviseRequest.Want identifies.
 	Later bool `json:"later,omitempty"`
 }
 

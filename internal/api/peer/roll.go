@@ -2,7 +2,7 @@ package peer
 
 import "github.com/haven-ha/haven"
 
-// The calls of a roll and of a cluster shutdown.
+// The calls of a cluster shutdown and of a roll, which is a rolling update or reboot of one host at a time.
 const (
 	PathCanRoll = "/v1/agent/roll/check" // could this host run the programs, and reboot?
 	PathRunJob  = "/v1/agent/roll/run"   // start a program, or return its result
@@ -29,7 +29,7 @@ type JobAnswer struct {
 	Failure string `json:"failure,omitempty"`
 }
 
-// HaltRequest has a host end one boot.
+// HaltRequest asks a host to reboot or power off, provided that Boot is still its boot ID.
 type HaltRequest struct {
 	Boot     haven.BootID `json:"boot"`
 	Term     haven.Term   `json:"term"`

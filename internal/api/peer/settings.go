@@ -25,7 +25,8 @@ type SettingsState struct {
 	Problem string `json:"problem,omitempty"`
 	// Restart lists keys that take effect only when its agent restarts.
 	Restart []string `json:"restart,omitempty"`
-	// BadFile is why its agent would not start with its configuration file as that is now.
+	// BadFile is the error in the host's configuration file that would keep its agent from starting again, or
+	// empty.
 	BadFile string `json:"bad_file,omitempty"`
 }
 

@@ -4,7 +4,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// NeedsRequest asks a host which needs it meets.
+// NeedsRequest asks a host which of the given needs it meets. A need is something that a VM requires of its
+// host, such as a disk or a network.
 type NeedsRequest struct {
 	Needs []haven.Need `json:"needs"`
 	Term  haven.Term   `json:"term"`
@@ -15,7 +16,8 @@ type NeedsAnswer struct {
 	Checks []haven.NeedCheck `json:"checks"`
 }
 
-// StartDetails holds the data that accompanies an order's definition, from ledger level 3 on.
+// StartDetails holds what the target of a start order needs besides the VM's definition. It is sent from
+// ledger level 3 on.
 type StartDetails struct {
 	// Needs are checked before the start. Listed is false when the VM's host could not list them.
 	Needs  []haven.Need `json:"needs,omitempty"`
@@ -28,13 +30,16 @@ type StartDetails struct {
 	Firmware    []byte `json:"firmware,omitempty"`
 	// Outdated is set when Firmware is known to be older than the VM's last state.
 	Outdated bool `json:"outdated,omitempty"`
-	// Restored is set when an operator restored Firmware, so that it replaces local files even at Home.
+	// Restored is set when an operator has restored Firmware from an earlier copy. It then replaces the target's
+	// local files even if Home is set.
 	Restored bool `json:"restored,omitempty" level:"4"`
-	// AcceptLoss is an operator's permission to start from an outdated copy or from blank state.
+	// AcceptLoss is an operator's permission to start the VM with outdated or blank firmware state.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
-	// AcceptDisks is an operator's permission to start from other files, if they are on shared storage.
+	// AcceptDisks is an operator's permission to start the VM although its disk paths lead to different files
+	// than on its last host, provided that those files are on shared storage.
 	AcceptDisks bool `json:"accept_disks,omitempty"`
-	// CheckDisks is set from ledger level 4 on, unless an operator has accepted old disks.
+	// CheckDisks asks the target to look for images that supersede the VM's disks, such as snapshot overlays. It
+	// is set from ledger level 4 on, unless an operator has allowed a start from outdated disks.
 	CheckDisks *DiskCheck `json:"check_disks,omitempty" level:"4"`
 }
 
@@ -56,18 +61,20 @@ type FirmwareRequest struct {
 	Term haven.Term `json:"term"`
 }
 
-// FirmwareRestoreReport says that a host has written the restored state N of a VM, or why it could
-// not. Without N it only asks for the pending state.
+// FirmwareRestoreReport is sent to the master after an operator has chosen to restore one of a VM's earlier
+// firmware states, which are numbered. The host reports that it has written state number N to the VM's
+// files, or in Problem why it could not. If N is 0, the host only asks which state it should write.
 type FirmwareRestoreReport struct {
 	VM      haven.VMID `json:"vm"`
 	N       int        `json:"n,omitempty"`
 	Problem string     `json:"problem,omitempty"`
 }
 
-// PendingFirmware is the encrypted state that a host is to write. N is 0 if there is none.
+// PendingFirmware is the encrypted firmware state that a host must write to complete a restore. N is the
+// number of that state, or 0 if no restore is pending.
 type PendingFirmware struct {
 	N    int    `json:"n,omitempty"`
 	Data []byte `json:"data,omitempty"`
-	// Problem is the one that the host reported last.
+	// Problem is the error that the host last reported for this restore.
 	Problem string `json:"problem,omitempty"`
 }

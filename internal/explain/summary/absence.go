@@ -10,7 +10,8 @@ import (
 // Absence says which hosts are away for a known reason.
 type Absence struct {
 	Hosts []haven.HostID
-	// Crowded is set if that explains a lack of room: a roll is running, or no other host is left.
+	// Crowded is set if the absence also explains a lack of spare capacity: planned work such as a rolling
+	// update is in progress, or the cluster has at most two hosts.
 	Crowded bool
 }
 

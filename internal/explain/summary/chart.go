@@ -57,7 +57,8 @@ func (l *lane) set(at time.Time, state, text string) {
 // chart builds a client.Chart.
 type chart struct {
 	from, to time.Time
-	// paths are keyed by kind and store.
+	// paths has one lane for each way of observing the host: its network, each store, its VMs' disks, its power
+	// and its watchdog. The key is the kind of path and the name of the store, if any.
 	paths map[[2]string]*lane
 }
 

@@ -18,7 +18,7 @@ const Recent = time.Hour
 // incidents are the open ones and each host's newest, newest first. hosts are those that are not
 // simply healthy.
 func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []haven.HostID) []client.Summary {
-	if f.Stale { // Its incidents may be long over, and nothing can be done about them here.
+	if f.Stale { // Without a master, the known incidents may be long over, and this agent cannot act on them.
 		return append([]client.Summary{f.withoutMaster(st)}, f.ofUnmounted()...)
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)

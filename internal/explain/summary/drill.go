@@ -60,7 +60,7 @@ func holdText(h haven.Hold, names plain.Names) string {
 	switch h.Reason {
 	case "":
 		return plain.Capital(h.Detail)
-	case haven.HoldFenceBlocked: // Its detail tells the operator to confirm the host, which is running.
+	case haven.HoldFenceBlocked: // This hold's detail says to confirm the host as off, but in a drill the host is running.
 		return plain.Sentence(Cause(h.Reason))
 	}
 	return plain.Hold(h, names)

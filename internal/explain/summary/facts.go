@@ -37,7 +37,8 @@ type Facts struct {
 	Outages []haven.IncidentID
 	// Lone is the master, if it reaches no other host. Its own network may then be at fault.
 	Lone haven.HostID
-	// OtherStore returns the name under which a host writes to another store than the master, or "".
+	// OtherStore returns the name of a heartbeat store that is different storage on the given host than on the
+	// master, or "".
 	OtherStore func(haven.HostID) string
 	// Failures returns how often a host has gone down within Recent.
 	Failures func(haven.HostID) int
@@ -88,7 +89,8 @@ func (f Facts) ago(t time.Time) string {
 // namedItems is how many VMs or hosts a sentence names.
 const namedItems = 5
 
-// some lists the first names of total things.
+// some formats a shortened list, such as "a, b, c, d, e and 3 more". total is the full number of items,
+// which may exceed len(names).
 func some[S ~string](names []S, total int) string {
 	shown := slices.Clone(names[:min(len(names), namedItems)])
 	if more := total - len(shown); more > 0 {
@@ -97,7 +99,8 @@ func some[S ~string](names []S, total int) string {
 	return plain.List(shown)
 }
 
-// counted returns "2 VMs (a and b) " and the predicate that fits the number.
+// counted returns a clause such as "2 VMs (a and b) are down". It ends with one if total is 1, and otherwise
+// with many.
 func counted(names []string, total int, one, many string) string {
 	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), some(names, total), plain.Pick(total, one, many))
 }

@@ -17,7 +17,8 @@ type verdictText struct {
 	// one and many are the singular and plural predicate for the host's VMs. next is the advice, or empty
 	// if that depends on more than the verdict.
 	one, many, next, command string
-	// hostRuns is set if one and many are true only of a VM that is seen to run.
+	// hostRuns is set if the host is still up. The texts one and many then apply only to VMs that are seen
+	// running.
 	hostRuns bool
 }
 

@@ -9,15 +9,16 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Unmounted is a mount point on which some hosts have nothing mounted.
+// Unmounted is a mount point for shared storage, with the hosts that need it but have nothing mounted there.
 type Unmounted struct {
 	Point string
 	Hosts []haven.HostID
-	// Store is set if it should hold a heartbeat store, and Disks if a disk of a VM that waits to start.
+	// Store is set if a heartbeat store belongs on this mount. Disks is set if a VM that is waiting to start has
+	// a disk there.
 	Store, Disks bool
 }
 
-// ofUnmounted summarises each missing mount.
+// ofUnmounted returns one summary for each missing mount, with advice on how to mount it.
 func (f Facts) ofUnmounted() (all []client.Summary) {
 	for _, u := range f.Unmounted {
 		s := client.Summary{

@@ -37,7 +37,8 @@ func ofNetworkProblem(v client.VM) client.Summary {
 	})
 }
 
-// withLostNetwork replaces the summary of a host that is fine, except for a network of the guests.
+// withLostNetwork turns the summary of an otherwise healthy host into a warning if one of its guest networks
+// is down.
 func withLostNetwork(s client.Summary, h client.Host) client.Summary {
 	for _, n := range h.GuestNetworks {
 		if n.State == "down" && s.Severity == client.SeverityOK {

@@ -140,7 +140,8 @@ func (f Facts) forHostOfPair(other haven.HostID) advice {
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there.", other)
 }
 
-// mayBeDown returns a sentence, after a space, about the VMs of those hosts that show no sign of life.
+// mayBeDown returns a sentence about the VMs on those of the hosts that write no heartbeats, or "". The
+// sentence has a leading space, so that it can be appended.
 func (f Facts) mayBeDown(hosts []haven.HostID) string {
 	var names []string
 	for _, id := range hosts {

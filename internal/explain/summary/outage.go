@@ -56,8 +56,9 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	return a.into(s)
 }
 
-// withOutageMerged joins the summary of an outage of the whole cluster with those of the hosts that
-// have not returned from it. A host keeps its own summary if it needs a second command.
+// withOutageMerged merges the summaries of hosts that have not returned from a cluster-wide outage into the
+// summary of that outage. A summary suggests only one command, so a host that needs a different command
+// keeps its own summary.
 func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Incident) []client.Summary {
 	for _, in := range incidents {
 		i := slices.IndexFunc(all, func(s client.Summary) bool { return s.Incident == in.ID && s.Severity != client.SeverityOK })

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// OfPlanned is the value of Summary.Of for a maintenance, a roll or a cluster shutdown.
+// OfPlanned is the value of Summary.Of for planned work: host maintenance, a cluster shutdown or a roll (a
+// rolling update or reboot of one host at a time).
 const OfPlanned = "planned"
 
 // Work is the roll or cluster shutdown that is in progress.
@@ -81,7 +82,8 @@ func (f Facts) ofPlannedWork(st client.Status, hosts []haven.HostID) (all []clie
 	return all
 }
 
-// withWorkingAdvice replaces the advice to end a maintenance where the cluster would refuse that.
+// withWorkingAdvice returns a, unless it advises ending a maintenance that cannot be ended by hand, such as
+// one that belongs to a roll or a cluster shutdown. It then returns the advice for that work.
 func (f Facts) withWorkingAdvice(a advice, host haven.HostID) advice {
 	if s, found := f.planned(f.host(host)); found && a.step == "end-maintenance" && s.Step != a.step {
 		return adviceOf(s)

@@ -24,7 +24,8 @@ func (f Facts) forPowerCycle(in client.Incident, h client.Host) (a advice, expec
 	return advice{}, false
 }
 
-// whyStillOff returns a sentence, after a space, about a host that Haven has decided not to power on again.
+// whyStillOff returns a sentence that explains why Haven does not power a host on again, or "". The sentence
+// has a leading space, so that it can be appended.
 func whyStillOff(in client.Incident, h client.Host) string {
 	if in.StaysOff == "" || !stillDown(in, h) || OnAgain(h) {
 		return ""

@@ -143,8 +143,8 @@ func (f Facts) ofHeldVMs(h client.Held) client.Summary {
 	})
 }
 
-// cause returns the details of a hold as a sentence. Older versions stored the command that confirms
-// a host in them, whatever the host's state; such details give way to the hold's title.
+// cause returns the details of a hold as a sentence. Details stored by older versions may suggest "haven
+// fence confirm" even for a running host, so such details are replaced by the hold's title.
 func cause(reason, details string) string {
 	switch {
 	case strings.Contains(details, "fence confirm"):

@@ -11,8 +11,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// oneProblemPerCause removes the findings that only repeat that a host is away. If a failure would
-// end the quorum, it does not matter that no host would be left to read a store or to take the VMs.
+// oneProblemPerCause removes redundant findings when a host is down or the cluster has only one host. The
+// failure of a remaining voter may then end the quorum, which by itself prevents any failover. Other
+// findings about that voter's failure, such as too few hosts left to read a store or to take its VMs, add
+// nothing and are dropped. If the cause is a single stopped agent, the quorum findings are merged into the
+// finding about that agent.
 func oneProblemPerCause(f Facts, all []finding) []finding {
 	var away, lastVotes []haven.HostID
 	for _, h := range f.Hosts {
@@ -47,7 +50,7 @@ func oneProblemPerCause(f Facts, all []finding) []finding {
 	})
 }
 
-// duringShutdown is the answer while a cluster shutdown keeps the VMs down.
+// duringShutdown returns the failover readiness to report while a cluster shutdown keeps the VMs down.
 func duringShutdown() client.Readiness {
 	return client.Readiness{
 		State: client.ReadinessUnknown, Summary: "No VM is restarted until the cluster shutdown is over.",
@@ -55,15 +58,16 @@ func duringShutdown() client.Readiness {
 	}
 }
 
-// CausedByRoll returns a predicate for the problems that a running roll explains, which raise no alarm.
+// CausedByRoll returns a predicate for the problems that are expected during a roll (a rolling update or
+// reboot, which puts one host at a time into maintenance). Such problems raise no alarm.
 func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.ReadinessProblem) bool {
 	away := summary.Absence{Hosts: maintenance, Crowded: true}
 	return func(p client.ReadinessProblem) bool { return rolling && away.Explains(p) }
 }
 
-// StepDuring is like Step, but takes maintenance into account. Problems caused by a running roll are not
-// announced, because a roll announces its own pauses. Those caused by other maintenance are, because an operator
-// may forget to end it.
+// StepDuring is like Step, but takes the hosts in maintenance into account. Problems caused by a running
+// roll are not announced, because a roll sends its own notification if it pauses. Problems caused by manual
+// maintenance are announced, because an operator may forget to end it.
 func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []haven.HostID, rolling bool) (recovery.Notice, bool) {
 	away := summary.Absence{Hosts: maintenance, Crowded: rolling || len(r.Hosts) <= 2}
 	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), CausedByRoll(maintenance, rolling))

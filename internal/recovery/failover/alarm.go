@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Settle is how long an answer must last before people are notified. A start-up, a change of
-// master and an ordinary failover are over by then.
+// Settle is how long a change of failover readiness must last before operators are notified. A start-up, a
+// change of master and an ordinary failover are over by then.
 const Settle = time.Minute
 
 // Alarm decides when to notify people that readiness has changed. The zero value is that of a
@@ -25,8 +25,8 @@ type Alarm struct {
 	notified []client.Cause             // the causes reported since the cluster was last ready
 }
 
-// Step takes the present answer and returns the notice that is due, if any. Each cause is
-// reported once, until the cluster is ready again.
+// Step takes the current readiness and returns the notice that is due, if any. Each cause is reported only
+// once until the cluster is ready again.
 func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) {
 	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p client.ReadinessProblem) bool {
 		return p.Level != client.LevelBlocking || p.Cause == client.CauseVMNetwork // That has its own notification.
@@ -57,7 +57,7 @@ func (a *Alarm) Step(now time.Time, r client.Readiness) (recovery.Notice, bool) 
 	return recovery.Notice{}, false
 }
 
-// lost reports all blocking problems in one notice, also those that have not lasted as long.
+// lost returns one notice for all blocking problems, including those that have not yet lasted for Settle.
 func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery.Notice {
 	if a.lostAt.IsZero() {
 		a.lostAt = now
@@ -90,5 +90,6 @@ func (a *Alarm) lost(now time.Time, problems []client.ReadinessProblem) recovery
 // noticeProblems is how many problems a notice spells out.
 const noticeProblems = 3
 
-// episode tells one loss of readiness from the next, so that it is not taken for a repeat.
+// episode returns an identifier for the current loss of readiness, so that its notices are not dropped as
+// duplicates of earlier ones.
 func (a *Alarm) episode() string { return a.lostAt.UTC().Format("20060102T1504Z") + " " }

@@ -20,8 +20,9 @@ const (
 	maxLostVMs = 20
 )
 
-// Capacity computes whether that many host failures would be survived. VMs that are not checked
-// yet make the answer unknown, not no. checked has the results of the host checks.
+// Capacity computes whether all VMs would find a new host if the given number of hosts failed. checked has
+// the results of checking which hosts can start each VM. While some VMs are unchecked, a Yes becomes
+// Unknown.
 func Capacity(o recovery.Outlook, checked client.Capacity, failures int) client.Capacity {
 	s := o.Survives(failures)
 	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.Waits, Tied: o.Tied()}

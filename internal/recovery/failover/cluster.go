@@ -44,7 +44,8 @@ func secondMaster(_ Facts, h Host) (finding, bool) {
 		cmp.Or(h.OtherMasterFix, "If these hosts do not rejoin by themselves, see their logs: journalctl -u havend")), h.OtherMaster != ""
 }
 
-// impostor blocks because the other machine's signs of life would hide a failure of the host.
+// impostor reports another machine that uses a host's name. That blocks failover, because the other
+// machine's signs of life would hide a failure of the host.
 func impostor(_ Facts, h Host) (finding, bool) {
 	return blocking(client.CauseImpostor, h.ID, "another machine uses this name and is refused: "+h.Impostor, notify.ImpostorAdvice), h.Impostor != ""
 }
@@ -56,8 +57,8 @@ func certificate(f Facts, h Host) (finding, bool) {
 		"Copy it to {host}.pem beside the CA's key, run 'haven pki renew {host}.pem' there, and copy it back. Then on {host}: systemctl reload havend haven-helper"), expired
 }
 
-// dataDisk blocks on any host: a voter with a full disk cannot store the ledger, and a
-// hypervisor cannot record a start order.
+// dataDisk reports a data disk that is full or nearly full. A full disk blocks failover whatever the host's
+// role: a voter cannot store the ledger, and a hypervisor cannot record a start order.
 func dataDisk(_ Facts, h Host) (finding, bool) {
 	const fix = "Free space in data_dir on {host}"
 	if h.DataDisk == DiskLow {
@@ -77,8 +78,8 @@ func configuration(f Facts, h Host) (finding, bool) {
 
 const fixLibvirt = "On {host}: systemctl status libvirtd virtqemud"
 
-// stores finds hosts without a working heartbeat store. That blocks only if it would prevent a
-// recovery, which the predictions say.
+// stores reports hosts without a working heartbeat store. The findings are warnings, unless the prediction
+// for some host shows that the missing store would prevent its recovery.
 func stores(f Facts) (all []finding) {
 	if f.Stores == 0 {
 		if f.FenceWithoutStore {

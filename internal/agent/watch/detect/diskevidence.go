@@ -15,8 +15,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// diskNeighbours is how many neighbours check a suspect's disks, besides the master. They are kept as
-// long as they see any disk, because only two readings of the same observer can be compared.
+// diskNeighbours is how many other hosts, besides the master, check whether the VMs of a suspected host
+// still write to their disks. Each host that checks is called an observer. The master keeps asking the same
+// observers as long as they see any disk, because only readings of one observer can be compared.
 const diskNeighbours = 2
 
 // diskBlindAfter is how long a neighbour may see none of the disks before another
@@ -32,7 +33,7 @@ type diskEvidence struct {
 	lists map[string][]diskwatch.Disk
 }
 
-// diskSuspect is one host whose disks are asked about.
+// diskSuspect is the state of the disk checks for one suspected host.
 type diskSuspect struct {
 	busy      bool
 	asked     time.Time
@@ -74,11 +75,11 @@ func (e *diskEvidence) begin(host haven.HostID, now time.Time) bool {
 	return true
 }
 
-// End finishes the round that Begin started.
+// End releases the reservation that [diskEvidence.begin] made.
 func (e *diskEvidence) End(host haven.HostID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.hosts[host].busy = false // Begin never deletes a busy entry.
+	e.hosts[host].busy = false // The entry exists, because begin never deletes a busy one.
 }
 
 // observers returns the neighbours to ask: those already chosen that still see a disk, filled up from
@@ -113,12 +114,14 @@ func (e *diskEvidence) observers(host haven.HostID, candidates []haven.HostID, n
 	return chosen
 }
 
-// record records an observer's answer, dated by its age on arrival.
+// record stores an observer's answer about a host. Hosts share no clock, so the answer states the age of its
+// reading, and that age is subtracted from the time of arrival. at and arrived are both the time of arrival:
+// as a time.Time and on the detector's clock.
 func (e *diskEvidence) record(host, observer haven.HostID, a peer.DiskAnswer, at time.Time, arrived time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o := e.hosts[host].observers[observer]
-	if o == nil { // This agent itself.
+	if o == nil { // The observer is the master itself, which is not among the chosen neighbours.
 		o = &diskObserver{chosen: at}
 		e.hosts[host].observers[observer] = o
 	}
@@ -190,7 +193,8 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 	}
 }
 
-// takeDisks records an observer's answer. After an error, its previous answer stays and ages.
+// takeDisks records an observer's answer and wakes the detection loop. If the request failed, the observer's
+// previous answer remains, with its old timestamp.
 func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {

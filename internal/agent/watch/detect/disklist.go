@@ -12,9 +12,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// listDisks lists the disks of the VMs that a host owns by the ledger and that no
-// other host has. It unpacks and reads definitions, and belongs in a goroutine of
-// its own.
+// listDisks lists the writable disks of the VMs that the ledger assigns to a host. A VM that another host
+// also reports is listed as impossible to check. partial is true if the list was cut off at
+// diskwatch.MaxDisks. Parsing the VMs' definitions is slow, so the detection loop must not call this
+// directly.
 func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.WatchedDisk, partial bool) {
 	vms, elsewhere := c.owned[host], c.elsewhere
 	listed := map[haven.VMID]bool{}
@@ -47,7 +48,8 @@ func (dp *DiskProbe) listDisks(host haven.HostID, c census) (disks []peer.Watche
 	return disks, partial
 }
 
-// Unseen returns, for each host whose disks could never be found idle, the reason.
+// Unseen returns the hosts for which a disk check could never conclude that all disks are idle, each with
+// the reason.
 func (dp *DiskProbe) Unseen(hosts []haven.HostID) map[haven.HostID]string {
 	all, c := map[haven.HostID]string{}, dp.takeCensus(hosts...)
 	for _, id := range hosts {

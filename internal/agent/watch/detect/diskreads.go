@@ -52,8 +52,8 @@ type DiskReads struct {
 type diskWatch struct {
 	tracker *diskwatch.Tracker
 	asked   time.Time
-	begun   time.Time // of the last turn
-	busy    bool      // a turn is under way
+	begun   time.Time // when the last round of readings began
+	busy    bool      // a round is in progress
 }
 
 // newDiskReads returns a DiskReads without watches. See diskwatch.Config for the parameters.
@@ -70,8 +70,8 @@ func (w *DiskReads) configure(idle time.Duration, repeats int) {
 	w.cfg.Idle, w.cfg.Repeats = idle, repeats
 }
 
-// ask sets the disks of a suspect and returns what is known about them at now, which is a time on the
-// agent's clock.
+// ask starts or renews the watch on a suspect's disks, and returns what the readings so far show. at and now
+// are both the current time: as a time.Time and on the agent's monotonic clock.
 func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Sight, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,11 +9,13 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect/diskwatch"
 )
 
-// testedSingly is how many disks one test examines. Of the others it takes one for each directory.
+// testedSingly is how many disks TestDisks examines individually. Beyond that number, one disk stands in for
+// all disks in its directory.
 const testedSingly = 64
 
-// TestDisks examines the disks of other hosts' VMs as it would after their failure. It returns for
-// each host why this one could not find them idle, or "" if it could. A witness returns nothing.
+// TestDisks checks in advance that this host could watch the disks of the given hosts' VMs if those hosts
+// failed. For each host with disks to test, it returns the problem, or "" if there is none. On a witness it
+// returns nil.
 func (dp *DiskProbe) TestDisks(ctx context.Context, hosts []haven.HostID) map[haven.HostID]string {
 	hosts = slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == dp.d.Host })
 	if !dp.d.Hypervisor || len(hosts) == 0 {

@@ -159,7 +159,8 @@ func (lp *Loop) observer(host haven.HostID, v peer.ObserverView, at time.Duratio
 	return o
 }
 
-// trackHeartbeats notes the VMs in fresh heartbeats, so that this agent can date outages if it becomes the master.
+// trackHeartbeats records when each host and its VMs were last seen in a heartbeat. If this agent becomes
+// the master, it can then tell when an outage began.
 func (lp *Loop) trackHeartbeats(now time.Time, snaps []storagebeat.Snapshot) {
 	track := func(host haven.HostID, from lastalive.Source, v *storagebeat.View) {
 		switch b := &v.Beat; {
@@ -327,8 +328,10 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 
 func byID(h detector.Host, id haven.HostID) int { return cmp.Compare(h.ID, id) }
 
-// readHere returns how long ago this agent read the same record that a neighbour reports. A later read
-// by the neighbour is not a later sign of life; otherwise a proof would wait for the slowest reader.
+// readHere reports whether this agent has read the same heartbeat record that a neighbour reports, and how
+// long ago it first did. The caller uses the earlier of the two times: a neighbour that reads the record
+// later has not seen a newer sign of life, and the slowest reader must not delay the proof that a host is
+// dead.
 func readHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {

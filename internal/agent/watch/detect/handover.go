@@ -6,18 +6,19 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect/isolation"
 )
 
-// An isolated master of two hosts keeps its majority through the store, but may reach no BMC and no
-// operator. So it lets the other host take over, unless that is isolated too. If the other host cannot
-// lead, this one goes on, and tries again much later.
+// In a two-host cluster, the shared store casts the third vote, so a master that has lost its network stays
+// master. But it may reach no BMC and no operator. After handOverAfter it therefore steps down for the other
+// host, unless that host is isolated too. If the other host does not take over, this host remains the master
+// and tries again after handOverEvery.
 const (
 	handOverAfter = 10 * time.Second
-	handOverTakes = 10 // Raft heartbeat timeouts
+	handOverTakes = 10 // how long the master stands aside, in Raft heartbeat timeouts
 	handOverEvery = 5 * time.Minute
 )
 
 type handOver struct{ due time.Time }
 
-// Step reports whether to stand aside now.
+// Step reports whether this master should step down now.
 func (h *handOver) Step(now time.Time, onlySelfIsolated, leads bool) bool {
 	switch {
 	case !onlySelfIsolated:

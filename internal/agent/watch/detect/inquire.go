@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/detector"
 )
 
-// ProbeAfterOff bounds the probes of a host whose BMC reported off. They only have to find a live host
-// that the BMC is wrong about, and such a host answers at once. One that does not is checked again
-// before any action.
+// ProbeAfterOff is the timeout for probing a host whose BMC reports that it is off. It is short because the
+// probe only has to catch a BMC that is wrong, and a running host answers at once. A host that does not
+// answer is checked again before any action is taken.
 const ProbeAfterOff = 300 * time.Millisecond
 
 // inquire requests the evidence that the detector asks for.

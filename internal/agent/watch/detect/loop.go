@@ -59,8 +59,9 @@ func (lp *Loop) Run(ctx context.Context) {
 	}
 }
 
-// readTwiceUpTo is the largest cluster whose master also reads the stores between two heartbeats. A
-// host's last heartbeat ages from when it is read, and a proof by the BMC waits for that.
+// readTwiceUpTo is the largest number of hosts for which the master reads the stores more than once per
+// heartbeat interval. That speeds up recovery: a BMC's "off" is accepted as proof only once the host's last
+// heartbeat is old enough, and that age counts from when the master first read the heartbeat.
 const readTwiceUpTo = 64
 
 // gather waits out the least time between two runs, so that wakeups are batched.
@@ -133,8 +134,9 @@ func (lp *Loop) masterSince() (bool, time.Duration) {
 	return false, 0
 }
 
-// hostsToEvaluate returns all started hosts, except on a bystander in a large cluster, which reads few
-// heartbeats and gets no reports. When it becomes a voter, the others' silence counts from then.
+// hostsToEvaluate returns all hosts that have ever started. In a large cluster, a bystander (an agent that
+// cannot become the next master) evaluates only itself, because it reads few heartbeats and gets no reports.
+// If it becomes a voter, it measures the silence of the other hosts from that moment.
 func (lp *Loop) hostsToEvaluate(bystander bool) []haven.HostID {
 	if bystander && lp.d.Hosts.Large() && !lp.d.Consensus.IsMaster() {
 		return []haven.HostID{lp.d.Host}

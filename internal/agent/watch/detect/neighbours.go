@@ -92,8 +92,8 @@ func (q *askedNeighbours) recordRound(ids []haven.HostID) {
 	}
 }
 
-// answered records whether a neighbour answered. It returns false for a missing answer that is not
-// waited for: the neighbour then counts as not asked.
+// answered records whether a neighbour answered a request. It returns false if the neighbour did not answer
+// and has missed more than maxMisses answers. The caller then acts as if it had not asked that neighbour.
 func (q *askedNeighbours) answered(id haven.HostID, ok bool, at time.Time) (counts bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -18,15 +18,18 @@ func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	step.NoStore = len(own.Stores) > 0 && !slices.ContainsFunc(own.Stores, func(s detector.StoreView) bool {
 		return !s.Hung && s.OwnBack != haven.No
 	})
-	// A follower's majority comes from gossip, which is too late for a short outage. With two hosts, the
-	// master's failure also takes the majority, until the store votes again.
+	// A follower learns from gossip that it has lost the majority, and gossip is too slow to show a short
+	// outage. So losing both the stores and the master's answers also counts. In a two-host cluster a lost
+	// majority alone does not count, because a failure of the master causes that too, until the store votes
+	// again.
 	answered := now.Sub(lp.d.Evidence.LastAck().At) < lp.d.Hosts.ConnectedFor()
 	step.NoMajority = own.Majority == haven.No && !in.Self.Pair || step.NoStore && !answered && !in.Self.Master
 	step.Blind = last == nil || !last.Output.Trusted || slices.ContainsFunc(last.Output.Holds, func(h detector.Hold) bool {
 		return h.Reason == haven.HoldStorageOutage
 	})
 
-	// A follower without a store has only gossip, which is slow to give a host up while it is cut off itself.
+	// A follower without a store has only gossip to tell which hosts are alive. It trusts gossip only while the
+	// master answers, because gossip on a disconnected host is slow to declare other hosts dead.
 	trustGossip := (step.NoStore || len(own.Stores) == 0) && !in.Self.Master && answered
 	maps.DeleteFunc(lp.lastActive, func(_ haven.HostID, active time.Duration) bool { return at-active > 2*time.Minute })
 	for i := range in.Hosts {

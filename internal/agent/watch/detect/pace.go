@@ -45,7 +45,7 @@ func (lp *Loop) lateAfter() time.Duration {
 
 // pace is the schedule that follows an evaluation.
 type pace struct {
-	next    time.Duration // to the next one
+	next    time.Duration // the delay until the next evaluation
 	reads   time.Duration // between two reads of a store; 0 for the heartbeat interval
 	hasWork bool          // the master has work to do, even if no verdict changed
 }

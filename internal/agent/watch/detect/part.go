@@ -118,12 +118,12 @@ type Loop struct {
 	config           *config.Config                 // owned by Run: what the detector was last given
 	lists            *beatLists                     // owned by Run
 	lateHosts        latehosts.Tracker              // owned by Run
-	lastActive       map[haven.HostID]time.Duration // its input
+	lastActive       map[haven.HostID]time.Duration // each host's last sign of life, for lateHosts
 	grace            grace                          // owned by Run
 	countdowns       countdowns                     // owned by Run
 	inputs           []detector.Host                // owned by Run: the last input, for reuse
 	expected         []haven.HostID                 // owned by Run: hosts whose heartbeats are expected
-	monitors         []*storagebeat.Monitor         // owned by Run: those that were given these hosts
+	monitors         []*storagebeat.Monitor         // owned by Run: the monitors that were given expected
 	// otherMaster is the last master other than this agent. It is owned by Run.
 	otherMaster haven.HostID
 	wakeups     chan struct{}

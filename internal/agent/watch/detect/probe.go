@@ -160,8 +160,8 @@ func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.Evide
 // HelperWrongPassword is the probe detail for a helper that is alive but rejects the password.
 const HelperWrongPassword = "it answers, but rejects this host's password"
 
-// HelperProbe asks a host's helper for its list: Yes when it answers, No when
-// it does not, Unknown when it could not be asked. It ends with its context.
+// HelperProbe asks a host's helper process for its list of VMs. It returns Yes if the helper answers, No if
+// it does not, and Unknown if the request could not be sent. It returns when ctx ends at the latest.
 type HelperProbe func(ctx context.Context, host haven.HostID) (haven.Tri, string)
 
 // ServeProbe probes a suspect for another agent, and adds its heartbeats as read here.

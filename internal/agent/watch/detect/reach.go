@@ -47,8 +47,8 @@ func (s *Reach) remove(host haven.HostID) {
 func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	now := time.Now()
 	reached.except = map[haven.HostID]bool{}
-	// A master gets reports; a member that gossip still holds for alive, and
-	// that stopped reporting, is not reached.
+	// An established master ignores gossip. Every host reports to it, so a host that has stopped reporting is
+	// not reached, even if gossip still lists it as alive.
 	if since, master := sc.d.Consensus.MasterFor(); !master || since <= 2*sc.d.Config.Current().Detection.SuspectAfter {
 		reached.live = sc.d.Consensus.Gossip.Live()
 		reached.count = len(reached.live)
@@ -73,8 +73,9 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	return reached, hosts
 }
 
-// majority reports whether this agent reaches more than half of the hosts, or exactly half with most
-// of the voters, which only one half can have. A store's vote counts unless the other host leads with it.
+// majority reports whether this agent reaches more than half of the hosts. If it reaches exactly half, it
+// must also reach most of the voters, which only one side of a partition can. With two hosts, the shared
+// store's vote breaks the tie, unless the other host is the leader by that vote.
 func (sc *SelfCheck) majority() haven.Tri {
 	reached, hosts := sc.Reach()
 	if 2*reached.count != hosts {

@@ -18,8 +18,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// openRecorder makes the flight recorder, if there is to be one. Nothing is read
-// or written yet.
+// openRecorder creates the flight recorder, which saves the detector's inputs and results during incidents.
+// It does nothing if recording is disabled, and does no I/O.
 func (lp *Loop) openRecorder() (err error) {
 	rc := lp.d.Config.Current().Recorder
 	if lp.d.Recordings == nil || rc.Keep == 0 {

@@ -15,7 +15,8 @@ func (lp *Loop) followConfig() {
 	if err := lp.detector.SetConfig(detectorcfg.Of(cfg)); err != nil {
 		lp.d.Log.Error("the detector keeps its previous timing", "error", err)
 	}
-	// It never shrinks: a record that was written at the old interval may stay on a store.
+	// The age bound for VM lists never shrinks, because a heartbeat that was written under a longer interval may
+	// still be on a store.
 	lp.lists.oldest = max(lp.lists.oldest, inventory.MaxAge, 2*cfg.Heartbeat.Interval)
 	lp.diskProbe.Reads.configure(cfg.Detection.DiskIdle, cfg.Detection.DiskRepeats)
 }

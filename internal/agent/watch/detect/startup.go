@@ -11,13 +11,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// grace is the state of the start-up grace period. Once over, it does not begin again in this process.
+// grace is the state of the start-up grace period: the time after the cluster starts in which hosts that are
+// not up yet are not fenced. Once over, it does not begin again in this process.
 type grace struct {
 	began time.Duration // on the detector's clock
 	over  bool
 	seen  map[haven.HostID]bool // hosts that have been up since the cluster started
-	// bootLeft is what is left of the boot timer of the other hosts. Unlike the grace, that timer begins
-	// again whenever the quorum returns after a loss of power.
+	// bootLeft is how much longer the other hosts may need to boot. Unlike the grace period, this timer restarts
+	// whenever the quorum returns after a loss of power.
 	bootLeft time.Duration
 }
 
@@ -35,7 +36,8 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	}
 	if age := state.Age.Duration(); known && !g.over {
 		g.began = lp.d.Clock.At(now) - age
-		// No host can be declared failed within Silence, so the status need not claim that it could.
+		// Even if all hosts are up, the grace lasts for Silence. No host can be declared failed sooner, and the
+		// status should not suggest otherwise.
 		g.over = age >= cfg.StartUpGrace || state.Complete && age >= cfg.Silence
 	}
 	in.Self.Started, in.Self.Running = g.began, g.over
@@ -45,7 +47,7 @@ func (lp *Loop) addStartup(in *detector.Input, s *ledger.State, now time.Time) {
 	}
 }
 
-// clockMargin allows for the clock of the master that dated a ledger entry.
+// clockMargin allows for skew between this host's clock and that of the master that wrote a ledger entry.
 const clockMargin = 10 * time.Second
 
 // powerWasLost reports whether a loss of power may have ended the quorum that returned at the given time:
@@ -60,8 +62,10 @@ func powerWasLost(s *ledger.State, returned time.Time) bool {
 	return false
 }
 
-// bootWait returns how much longer a host that fell silent with the quorum may be booting, or 0.
-// A storage cut is the only proof for a host whose power stays away, so that waits only if the host is on.
+// bootWait returns how much longer to wait for a host that fell silent when the quorum was lost and may
+// still be booting, or 0. A host with a storage fence is waited for only if its power is reported on. If its
+// power never returns, cutting it off from storage is the only way to recover its VMs, so that is not
+// delayed.
 func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 	left := lp.grace.bootLeft
 	if left == 0 || lp.grace.seen[host] {
@@ -74,7 +78,8 @@ func (lp *Loop) bootWait(host haven.HostID, now time.Time) time.Duration {
 	return left
 }
 
-// allBooted notes the hosts that are up, and reports whether the grace protects no other from fencing.
+// allBooted records which hosts are up. It reports whether every host has been up or need not be waited for,
+// so that the grace period can end early.
 func (g *grace) allBooted(in *detector.Input, s *ledger.State, recent time.Duration) bool {
 	all := true
 	for i := range in.Hosts {

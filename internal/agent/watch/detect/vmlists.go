@@ -9,12 +9,13 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// beatLists bounds the age of the VM lists in heartbeats. It is owned by Loop.Run.
+// beatLists works out how old the VM list in each heartbeat can be at most. It is owned by Loop.Run.
 //
-// A record does not say when it was written, and a write that hung in the storage may complete minutes
-// later. But a writer builds a record only after its previous write has ended. So the current record's
-// content is newer than the arrival of the record seen before it, and that one arrived after the start
-// of the last read that did not show it yet.
+// A heartbeat record does not say when it was written, and a write that hung in the storage may complete
+// minutes later. But a writer builds a record only after its previous write has ended. So if reads show
+// record A and then record B, B was built after A reached the store. And A reached the store after the start
+// of the last read that did not show A yet. That start is therefore the earliest time at which B can have
+// been built.
 type beatLists struct {
 	oldest  time.Duration // maximum age of a list when the write of its record begins
 	records map[recordKey]*recordSeen
@@ -26,9 +27,9 @@ type recordKey struct {
 	Writer storagebeat.Writer
 }
 
-// recordSeen tracks one writer's heartbeat on one store. It holds the current record and the start
-// times of the last read that showed it, the last that did not show it yet, and the last that did not
-// show its predecessor yet.
+// recordSeen tracks one writer's heartbeat on one store. beat is the current record. The other fields are
+// start times of reads: shown of the last read that returned beat, without of the last read before beat
+// appeared, and previous of the last read before the preceding record appeared.
 type recordSeen struct {
 	beat              storagebeat.Beat
 	shown             time.Time
@@ -88,9 +89,10 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 	}
 }
 
-// Departures returns the outgoing migrations in the last heartbeats of one boot of a host. A record
-// that stopped early, because its writer or store failed, may name a VM that has come back since. Only
-// a record that lists the VM shows that, and not one that was merely read or written late (P1).
+// Departures returns the VMs that migrated away from a host, according to the last heartbeats of one boot.
+// If a writer or a store failed before the host did, its last record may name a VM that has since migrated
+// back. Such a VM is left out only if a provably newer record lists it on the host. It is not enough that a
+// record was read or written later (P1).
 func (l *beatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
 	var lists []recovery.BeatList
 	for i := range snaps {

@@ -16,8 +16,10 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// WatchdogAcks tracks, on the master, when each host's report was answered and which watchdog
-// declarations were proposed to the ledger. It is bounded by the number of hosts.
+// WatchdogAcks tracks, on the master, when each host's report was last answered, because an answer allows
+// the host to keep feeding its watchdog. It also tracks which declarations were proposed to the ledger. A
+// declaration is a host's statement of how soon its watchdog resets it. Memory use is bounded by the number
+// of hosts.
 type WatchdogAcks struct {
 	mu     sync.Mutex
 	term   *consensus.Leadership

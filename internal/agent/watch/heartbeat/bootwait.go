@@ -25,15 +25,19 @@ func (hb *Stores) BootWait() time.Duration {
 // stopped. It does not while its host may still be booting.
 func (hb *Stores) CountsAsStopped(still bool) bool { return still && hb.BootWait() == 0 }
 
-// NoteRebooted records when this host's previous boot ended in an orderly reboot, in a running cluster.
+// NoteRebooted is called if this host's previous boot ended with an orderly reboot while the cluster was
+// running. at is when that reboot began. It records whether the host came back quickly enough to rule out a
+// power cut.
 func (hb *Stores) NoteRebooted(at time.Time) {
 	took := time.Since(at) - hb.d.Boottime()
 	// After a quick reboot, a small error of the clock makes the time negative.
 	hb.rebooted.Store(took > -10*time.Second && took <= longestReboot)
 }
 
-// RebootedAlone reports whether this one of two hosts has only rebooted, and the other announced no
-// stop. No third host can have seen the other's heartbeat end, but there was no power cut to wait out.
+// RebootedAlone reports whether this host belongs to a two-host cluster and came back from an orderly
+// reboot, while the other host announced no stop of its own. There was no power cut then, so there is no
+// need to wait for the other host to boot. Only two-host clusters need this rule: in larger ones, a third
+// host sees a heartbeat stop.
 func (hb *Stores) RebootedAlone() bool {
 	if !hb.rebooted.Load() || !hb.d.Consensus.IsPair() {
 		return false

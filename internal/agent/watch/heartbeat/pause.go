@@ -2,11 +2,11 @@ package heartbeat
 
 import "time"
 
-// pauseFor limits a pause that no master renews.
+// pauseFor is how long a pause lasts unless the master requests it again.
 const pauseFor = 10 * time.Second
 
-// Pause stops or resumes this agent's heartbeats. While another machine may be the real owner of this
-// host's name, they would overwrite that machine's.
+// Pause stops or resumes this agent's heartbeats. The master requests a pause when two machines use this
+// host's name, so that this agent does not overwrite the heartbeats of the real host.
 func (hb *Stores) Pause(pause bool) {
 	if pause {
 		hb.pausedUntil.Store(int64(hb.d.Boottime() + pauseFor))

@@ -33,7 +33,7 @@ func (hb *Stores) newFocus() func(failed bool) []haven.HostID {
 	all := hb.d.Hosts.Hypervisors()
 	place, _ := slices.BinarySearch(all, hb.d.Host)
 	s := newSearch(place, len(all))
-	if hb.set == nil { // A store is added only to a cluster that has a ledger.
+	if hb.set == nil { // Only the initial stores are searched for a ledger: when one is added later, a ledger exists.
 		hb.Searches = append(hb.Searches, s)
 	}
 	return func(failed bool) []haven.HostID {
@@ -50,8 +50,9 @@ func (hb *Stores) hostsToRead(s *Search, failed bool) []haven.HostID {
 	hosts := hb.d.Consensus.Gossip.Voters()
 	if _, known := hb.d.Consensus.Master(); !known {
 		var leaderless bool
-		// Before the bootstrap, any heartbeat may show that a ledger exists. An isolated host must count how many
-		// others still have a master, unless it sees that there is none.
+		// Two cases need all heartbeats. Before the cluster is bootstrapped, any heartbeat may show that a ledger
+		// already exists. And an isolated host must count how many others still have a master, unless it can see
+		// that no master exists.
 		if hosts, leaderless = hb.ledgerHolders(); len(hosts) == 0 && s.Due(failed) || !leaderless && hb.d.Isolated() {
 			return nil
 		}

@@ -8,10 +8,11 @@ import (
 	"github.com/haven-ha/haven/internal/agent/core/members"
 )
 
-// Search schedules a host's full reads of one store, which look for signs of a ledger. Hosts that boot
-// together take turns, members.ManyReaders at a time.
+// Search schedules the full reads of one store. A full read covers the heartbeats of all hosts, to find out
+// whether any host already has a ledger, in which case no new cluster may be bootstrapped. Full reads are
+// expensive, so hosts that boot together take turns, members.ManyReaders at a time.
 type Search struct {
-	wait, period int  // in reads
+	wait, period int  // the number of reads until the next full read, and between two full reads
 	begun        bool // the previous read was a full read
 	whole        bool // a full read has succeeded
 	// done is set when there is nothing to wait for: a full read succeeded, or even partial reads fail.

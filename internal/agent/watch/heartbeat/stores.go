@@ -87,7 +87,8 @@ func (hb *Stores) ReadNow(apart time.Duration) {
 	}
 }
 
-// finalWriteTimeout is how long a host that obeys a pill waits for its final heartbeat to be written.
+// finalWriteTimeout is how long a host waits for its final heartbeat to be written when a poison pill has
+// ordered it to reset itself.
 const finalWriteTimeout = time.Second
 
 // WriteFinal triggers a last heartbeat with this host's state, and waits briefly until each store has a

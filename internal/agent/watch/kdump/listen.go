@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// listenAgain is the pause after the socket failed. The agent runs on without it: a dump is worth
-// less than the protection of the VMs.
+// listenAgain is the pause before a failed socket is reopened. The failure does not stop the agent, because
+// protecting the VMs matters more than noticing crash dumps.
 const listenAgain = 10 * time.Second
 
 // Run receives messages until the context ends.
@@ -58,8 +58,8 @@ func (l *Listener) listen(ctx context.Context, address string) error {
 	}
 }
 
-// receive records one datagram. A valid token counts from any address. Anything else counts only
-// from the address of the host that it is about.
+// receive records one datagram. A datagram with a valid [Token] is accepted from any address. Any other
+// message is accepted only from the address of the host that it is about.
 func (l *Listener) receive(ctx context.Context, now time.Time, from netip.Addr, data []byte) {
 	host, hasToken := tokenHost(data)
 	if !hasToken {

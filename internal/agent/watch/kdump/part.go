@@ -31,14 +31,15 @@ type Deps struct {
 // Listener remembers the latest messages about each host.
 type Listener struct {
 	d       *Deps
-	config  *config.Config // that senders was made from
+	config  *config.Config // the configuration from which senders was built
 	senders map[netip.Addr]haven.HostID
 
 	mu    sync.Mutex
 	heard map[haven.HostID]messages
 }
 
-// messages are the arrival times of a host's latest messages while the ledger had one boot of it.
+// messages holds the arrival times of the latest messages about one boot of a host: of any kind, from the
+// stock fence_kdump_send, and with a valid [Token].
 type messages struct {
 	boot              haven.BootID
 	any, stock, token time.Time

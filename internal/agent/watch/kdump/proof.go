@@ -11,8 +11,8 @@ import (
 const (
 	// dumpingFor is how long a message shows a dump in progress. Senders repeat it at least every 10 s.
 	dumpingFor = 30 * time.Second
-	// provesFor is the age limit for a proof. It keeps the proof, and the release of the host's locks,
-	// ahead of its next boot.
+	// provesFor is how long after its arrival a message proves a crash. It is short so that the proof is
+	// recorded, and the host's locks are released, before the host boots again.
 	provesFor = 15 * time.Second
 )
 
@@ -39,9 +39,9 @@ func (l *Listener) Dump(now time.Time, host haven.HostID, v *recovery.HostView) 
 	return d
 }
 
-// silent reports whether nothing of the host's old kernel has been seen for the window, nor since
-// a message of the given age. A crash kernel refuses TCP connections, which the detector reports as
-// agent-down, so that answer alone is no objection.
+// silent reports whether the host has shown no sign of life within the last window, and none since the crash
+// message, which arrived age ago. The verdict agent-down is accepted as well as failed, because a crash
+// kernel refuses TCP connections, which the detector takes for a running host without an agent.
 func silent(v *recovery.HostView, age, window time.Duration) bool {
 	if v.Verdict != haven.VerdictFailed && v.Verdict != haven.VerdictAgentDown {
 		return false

@@ -12,8 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/guestnet"
 )
 
-// A probe is the magic, the stamp and a MAC. Guests see it, so it holds no name. The MAC also covers
-// the network, so that a frame counts on no other.
+// The payload of a probe frame consists of the magic, a guestnet.Stamp (sender and sequence number) and an
+// HMAC. Guests can see the frame, so it contains no names. The HMAC also covers the network's identity, so a
+// frame is valid only on the network that it was sent for.
 const (
 	magic      = "HVN1"
 	macBytes   = 16

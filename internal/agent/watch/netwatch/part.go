@@ -48,7 +48,8 @@ type Deps struct {
 	CheckMaster func(haven.HostID, haven.Term) error
 }
 
-// Watcher reads links when it is asked, and runs the probe.
+// Watcher reports the link state of guest networks when the master asks. It also runs the probe, in which
+// hosts send each other Ethernet frames on those networks to check that they carry traffic.
 type Watcher struct {
 	d       Deps
 	reading chan struct{} // has an element while links are read
@@ -70,7 +71,7 @@ type network struct {
 	probeState
 }
 
-// lease is how long the probe goes on without a question, so that a new master finds results.
+// lease is how long probing continues after the master's last request, so that a new master finds results.
 const lease = time.Minute
 
 // New returns a watcher. It does no I/O.
@@ -121,7 +122,8 @@ func (w *Watcher) read(ctx context.Context, questions []guestnet.Question) ([]up
 	}
 }
 
-// observe makes the questions the list of networks to probe, and answers them.
+// observe returns an observation for each network that the master asks about. From now on, only those
+// networks are probed.
 func (w *Watcher) observe(now time.Time, questions []guestnet.Question, paths []uplink.Result) []guestnet.Observation {
 	w.mu.Lock()
 	defer w.mu.Unlock()

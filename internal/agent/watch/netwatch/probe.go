@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// maxStall is the longest pause of the probe after which its silence still means something.
+	// maxStall is the longest tolerated gap between two ticks of the probe loop. After a longer gap, missing
+	// frames may be this agent's fault and say nothing about the network.
 	maxStall = 2 * guestnet.ProbeInterval
-	// settled is the number of intervals after which silence is evidence.
+	// settled is how many consecutive intervals the probe must run before missing frames count as evidence.
 	settled = int(guestnet.ProbeWindow/guestnet.ProbeInterval) + 1
 	// maxHeard bounds the senders that are remembered for one network.
 	maxHeard = 64

@@ -72,8 +72,9 @@ func (b Builder) All(cfg *config.Config, secrets *config.Secrets) (levels map[ha
 	return levels, storage, nil
 }
 
-// targetOf returns a digest of what a device acts on, without how to log in to it or how long to wait.
-// The readings of two targets never count together (P2).
+// targetOf returns the target of a device: a digest of the settings that determine what it acts on.
+// Credentials and timeouts are left out. When the target changes, earlier readings may be of another
+// machine, so they are never combined with new ones (P2).
 func targetOf(h config.Host, name string) string {
 	d := h.Fencing.Devices[name]
 	what := []any{d.Driver, d.Address, d.Hostname, d.Port, d.Redfish.System}
@@ -102,7 +103,7 @@ func sameDevice(a, b *config.Config, self, host haven.HostID, name string) bool 
 		(da.Driver != "ceph" || slices.Equal(a.Hosts[self].StorageAddrs(), b.Hosts[self].StorageAddrs()))
 }
 
-// sameDevices reports whether that holds for all devices of a host, and for their order.
+// sameDevices reports whether a and b give a host the same devices (see sameDevice) in the same order.
 func sameDevices(a, b *config.Config, self, host haven.HostID) bool {
 	fa, fb := a.Hosts[host].Fencing, b.Hosts[host].Fencing
 	differs := func(name string) bool { return !sameDevice(a, b, self, host, name) }

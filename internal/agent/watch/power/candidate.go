@@ -43,7 +43,7 @@ func breaksCut(was, now config.Host, device string) bool {
 		return false
 	case !slices.Contains(now.Fencing.Storage, device):
 		return true
-	case was.AwaitsNFSCheck(device): // It has denied nothing, and cannot readmit the host until the check is recorded.
+	case was.AwaitsNFSCheck(device): // The device has denied nothing, and cannot readmit the host until the NFS check is recorded.
 		return false
 	case now.AwaitsNFSCheck(device): // A denied host cannot pass the check.
 		return true
@@ -51,9 +51,10 @@ func breaksCut(was, now config.Host, device string) bool {
 	return targetOf(was, device) != targetOf(now, device)
 }
 
-// TestCandidate reads every device that next adds or changes, or that uses one of the changed secrets.
-// It returns an error if one does not work and would replace one that is not known to fail. Secrets
-// must hold the values that go with next. It takes OperatorWait at most.
+// TestCandidate tests the fence devices of a proposed configuration, next. It reads every device that next
+// adds or changes, or that uses one of changedSecrets. A device that fails is an error, unless the device
+// that it replaces is failing too. secrets must hold the values for next. The test takes at most
+// OperatorWait.
 func (pw *Devices) TestCandidate(ctx context.Context, next *config.Config, secrets *config.Secrets, changedSecrets []string) error {
 	if pw.d.Build == nil {
 		return nil
@@ -123,8 +124,9 @@ func (pw *Devices) testHost(ctx context.Context, next *config.Config, secrets *c
 	return slices.DeleteFunc(problems, func(p string) bool { return p == "" })
 }
 
-// candidateProblem evaluates the test of a new device. One that seems to be another host's is always
-// refused. One that fails is accepted if the present one fails too: nothing is lost then.
+// candidateProblem returns why a proposed device is refused after its test, or nil. A device that seems to
+// belong to another host is always refused. A device that fails is accepted if the current device fails too,
+// because the change then makes nothing worse.
 func (pw *Devices) candidateProblem(dev Device, r fencing.TestResult) error {
 	if err := errors.Join(r.Err, r.Weak); err != nil {
 		if pw.failsNow(r.Host, dev.Name) {

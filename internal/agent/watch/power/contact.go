@@ -26,9 +26,9 @@ type Contact struct {
 	State haven.PowerState
 	err   error
 	took  time.Duration
-	// asked is when the first reading after it began; zero if none did.
+	// asked is when the first reading after this exchange began, or zero if none has begun.
 	asked time.Time
-	// gaps is carried over from one contact to the next.
+	// gaps tracks the periods in which the device did not answer. It is carried over to the next Contact.
 	gaps gaps
 }
 
@@ -37,8 +37,8 @@ const answerTimeout = 8 * time.Second
 
 func (c Contact) overdue() bool { return !c.asked.IsZero() && time.Since(c.asked) >= answerTimeout }
 
-// disproves reports whether the exchange shows that an earlier failure is over. A reading needs a
-// login, but not the privilege to switch power.
+// disproves reports whether this exchange shows that an earlier failure is over. A successful reading shows
+// that the device is reachable and accepts the login, but not that the account may switch power.
 func (c Contact) disproves(f fencing.Failure) bool {
 	return c.err == nil && (f == fencing.FailureUnreachable || f == fencing.FailureAuth)
 }
@@ -102,8 +102,9 @@ func (c *Contacts) failed(key string, err error) {
 	}
 }
 
-// AnswersSince reports whether all devices of some level have answered since a given time, and
-// have not failed since. A device whose off must complete is not read, and counts until it fails.
+// AnswersSince reports whether a host has a fencing level whose devices have all answered since the given
+// time, and have not failed afterwards. A device with [Device.Completion] is not polled, so it counts as
+// answering until it fails.
 func (p *Readings) AnswersSince(host haven.HostID, since time.Time) bool {
 	silent := func(d Device) bool {
 		c := p.Contacts.get(d.Key)

@@ -14,15 +14,16 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Outlets may be cabled to the wrong machine. A level that is off therefore proves nothing until the
-// host's other devices were read, and nothing while one of them reports on (P1, P2).
+// A PDU outlet may be cabled to the wrong machine. So when all devices of one fencing level report "off",
+// that is no proof until the host's other devices have been read, nor while one of those reports "on" (P1,
+// P2).
 //
-//   - A device that fails twice is no contradiction: a BMC loses power with the outlets. But once
-//     it has reported on, only its own off ends the contradiction.
+//   - A device that fails twice does not contradict the "off": a BMC loses power with the outlets.
+//     But once a device has reported "on", the contradiction lasts until that device reports "off".
 //   - A BMC that reports busy has power, so it is first retried for busyTimeout.
 //   - An outlet that is on does not contradict a BMC: a host can be off while it is plugged in.
-//   - Storage devices, and those whose off must complete, are no evidence about power.
-//   - An on counts unless its device is known to be wrong. It also counts if the device was never
+//   - Storage devices, and devices with [Device.Completion], give no evidence about power.
+//   - An "on" counts unless its device is known to be wrong. It also counts if the device was never
 //     verified, as after a change of master.
 
 // ErrReportsOn means that a device reported on, which invalidates a proof.
@@ -123,7 +124,7 @@ func (p *Readings) staysPatient(host haven.HostID, key string, start time.Time) 
 	return start.Sub(t.busy) < busyTimeout
 }
 
-// Others lists the devices outside a level whose on would contradict its off.
+// Others lists the host's devices outside level that would contradict the level's "off" by reporting "on".
 func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	chassis := slices.ContainsFunc(level, func(d Device) bool { return !d.Storage && (d.Chassis || d.Completion > 0) })
 	p.mu.Lock()
@@ -140,8 +141,9 @@ func (p *Readings) Others(host haven.HostID, level []Device) (others []Device) {
 	return others
 }
 
-// merelyPlugged lists the outlets of levels that are not off, while a level with a BMC is. The detector
-// must not get their readings, because any on ends a run of offs there.
+// merelyPlugged returns the keys of outlets that still supply power to a host whose BMC reports "off". Their
+// readings are withheld from the detector, which counts consecutive "off" readings and would start again at
+// each "on".
 func (p *Readings) merelyPlugged(host haven.HostID) (keys []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -178,8 +180,8 @@ func (p *Readings) offFrom(host haven.HostID, level []Device) (from time.Time, o
 	return from, true
 }
 
-// Contradiction returns ErrSaysOn if a device contradicts the off of a level whose last readings began at
-// read.
+// Contradiction returns ErrReportsOn if a device has reported "on" since level was found off. read is when
+// the level's last readings began.
 func (p *Readings) Contradiction(host haven.HostID, level []Device, read time.Time) error {
 	if name, on := p.OnSince(host, level, read); on {
 		return fmt.Errorf("%s %w", name, ErrReportsOn)
@@ -251,7 +253,7 @@ func (pw *Devices) CrossCheck(ctx context.Context, host haven.HostID, level []De
 	errs := make([]error, len(others))
 	var wg sync.WaitGroup
 	for i, d := range others {
-		// Readings holds the devices without their delegate route.
+		// The devices from Readings cannot fall back to a delegate, so look up the variant that can.
 		d = pw.withDelegates(host, d)
 		wg.Go(func() {
 			err := pw.readWhileBusy(ctx, host, d)
@@ -280,7 +282,8 @@ func (pw *Devices) readWhileBusy(ctx context.Context, host haven.HostID, d Devic
 	}
 }
 
-// withDelegates returns the device with its delegate route.
+// withDelegates returns the device with a driver that asks another agent (a delegate) if this agent cannot
+// reach the device.
 func (pw *Devices) withDelegates(host haven.HostID, dev Device) Device {
 	all := slices.Concat(pw.Levels(host)...)
 	if i := slices.IndexFunc(all, func(d Device) bool { return d.Key == dev.Key }); i >= 0 {

@@ -45,8 +45,10 @@ func (pw *Devices) ServePower(ctx context.Context, from haven.HostID, q peer.Pow
 	return answer, nil
 }
 
-// delegateLane returns the gate's key for a call on behalf of another agent. While this agent relays its own
-// calls, they do not use the device, and waiting for them would make two agents wait for each other.
+// delegateLane returns the key under which a call for another agent queues at the gate, which allows one
+// call per key at a time. Normally that is the device's key. But while this agent relays its own calls
+// through another agent, a separate key is used: relayed calls do not occupy the device from here, and
+// queueing behind them could deadlock two agents that relay through each other.
 func (pw *Devices) delegateLane(dev Device) string {
 	if pw.Relays.route(dev.Key).relayed {
 		return dev.Key + " as a delegate"
@@ -54,7 +56,8 @@ func (pw *Devices) delegateLane(dev Device) string {
 	return dev.Key
 }
 
-// setFor sends a power command for the master, and checks the permit with it right before.
+// setFor sends a power command on behalf of the master. Just before sending, it asks the master whether the
+// command is still permitted.
 func (pw *Devices) setFor(ctx context.Context, from haven.HostID, dev Device, q peer.PowerRequest) error {
 	if q.Action != haven.ActionOff && q.Action != haven.ActionOn && q.Action != haven.ActionBlink {
 		return fmt.Errorf("%w: action %q", fencing.ErrUnsupported, q.Action)

@@ -28,8 +28,8 @@ type Device struct {
 	// Chassis means that it reports the power of the host itself, as a BMC does, and not
 	// that of an outlet.
 	Chassis bool
-	// Completion, if not zero, means that only an off command that ran to its end proves
-	// anything, and limits how long that may take. Its status is no evidence.
+	// Completion is nonzero for a device whose reported power state is no evidence. Only an "off" command that
+	// runs to completion proves that the host is off, and Completion is the timeout of that command.
 	Completion time.Duration
 	// OnAtBoot means that only the host itself may switch it on, when it boots.
 	OnAtBoot bool

@@ -13,13 +13,13 @@ import (
 
 // deviceSet holds the devices of all hosts. A change replaces it as a whole.
 type deviceSet struct {
-	config   *config.Config // that it was built from
+	config   *config.Config // the configuration from which the set was built
 	hosts    map[haven.HostID]hostSet
 	replaced chan struct{}
 }
 
-// hostSet holds one host's devices twice: with their own drivers, and with drivers that fall back to a
-// delegate.
+// hostSet holds one host's devices twice. The drivers in direct contact the device from this host. Those in
+// relayed fall back to asking another agent, called a delegate.
 type hostSet struct {
 	direct, relayed HostDevices
 	revision        uint64 // grows when the devices or their secrets change
@@ -56,11 +56,12 @@ func (pw *Devices) Revisions() map[haven.HostID]uint64 {
 	return all
 }
 
-// Changed returns a channel that is closed when the devices have next followed the configuration.
+// Changed returns a channel that is closed the next time the devices are rebuilt from the configuration.
 func (pw *Devices) Changed() <-chan struct{} { return pw.current().replaced }
 
-// prepare gives newly built devices their identity and their delegate route. One that is unchanged
-// keeps its driver and its session, and one with the same target keeps its history.
+// prepare turns a host's newly built devices into a hostSet. A device whose settings are unchanged keeps its
+// old driver and session. A changed device that still acts on the same machine (see targetOf) keeps its
+// earlier readings.
 func (pw *Devices) prepare(was *deviceSet, cfg *config.Config, host haven.HostID, built HostDevices) (h hostSet) {
 	old := was.hosts[host].direct.All()
 	h.direct = built.mapped(func(dev Device, storage bool) Device {
@@ -121,7 +122,8 @@ func (d Device) Target() string { return d.target }
 // Covers returns the disks that a device of fencing.storage covered in the settings that it was built from.
 func (d Device) Covers() haven.Coverage { return d.covers }
 
-// Replaced reports whether the device is no longer the host's. It may then neither act nor prove.
+// Replaced reports whether a change of settings has removed the device or pointed it elsewhere. It must then
+// get no commands, and its readings prove nothing.
 func (d Device) Replaced() bool { return d.retired != nil && d.retired.Load() }
 
 // unlessReplaced returns a permit that also refuses once the device is replaced.

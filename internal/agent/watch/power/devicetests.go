@@ -184,7 +184,8 @@ func (pw *Devices) recordTest(ctx context.Context, r fencing.TestResult) {
 	pw.d.Notices.Notify(e)
 }
 
-// testAudience spares people the news that the BMC of a host which is down fails too, and that it works again.
+// testAudience chooses who is notified of a test result. A device is expected to fail while its host is
+// down, so that failure and the later recovery go only to receivers that want all events.
 func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audience {
 	registered, down := false, false
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -110,8 +110,9 @@ func (pw *Devices) reportBroken(ctx context.Context, host haven.HostID, err erro
 	})
 }
 
-// testChanged tests the devices of hosts whose settings changed. A new device is trusted only after
-// it has answered, and one that refused its old password would not be asked for a long time.
+// testChanged tests the devices of hosts whose settings changed, without waiting for the periodic test. A
+// new device is trusted only after it has answered, and the periodic test backs off for a long time from a
+// device that refused the old password.
 func (pw *Devices) testChanged(ctx context.Context, hosts []haven.HostID) {
 	eachHost(hosts, func(host haven.HostID) {
 		if ctx.Err() != nil {

@@ -55,8 +55,9 @@ func aboutPlaceholder(d ledger.DeviceDoubt) bool {
 	return d.GUID != "" && fencing.GUID(d.GUID).Clean() == ""
 }
 
-// doubtRemains reports whether an earlier master's doubt remains valid because this master has not yet read the
-// device that it depends on. The ledger's record of an unread device does not refute it (P7).
+// doubtRemains reports whether to keep a doubt that an earlier master recorded because two devices had the
+// same GUID. The doubt stays until this master has itself read the other device, the twin. The GUID that the
+// ledger holds for the twin is not enough to clear it (P7).
 func (pw *Devices) doubtRemains(before ledger.DeviceDoubt, guid fencing.GUID) bool {
 	return before.Twin != "" && before.GUID == string(guid) && pw.Readings.unseen(before.Twin)
 }

@@ -7,14 +7,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// suspectedWithin is how much earlier than its host a device may seem to have fallen silent, if both did
-// at the same time.
+// suspectedWithin is how long before a host becomes suspected its fence device may have stopped answering,
+// for both to count as one outage.
 const suspectedWithin = 30 * time.Second
 
 // gap is a period in which a device was asked, and did not answer.
 type gap struct {
 	from, until time.Time
-	// usual is how long the device's last reading before it took.
+	// usual is the duration of the device's last reading before the gap.
 	usual time.Duration
 }
 
@@ -24,7 +24,8 @@ func (g gap) isOutage() bool {
 	return !g.from.IsZero() && g.until.Sub(g.from) >= answerTimeout+2*g.usual
 }
 
-// sharedWith reports whether the gap is an outage that began with that of a host, or later.
+// sharedWith reports whether the gap is an outage that began at about the time when the host became
+// suspected, or later.
 func (g gap) sharedWith(suspected time.Time) bool {
 	if g.from.Before(suspected.Add(-suspectedWithin)) {
 		return false

@@ -8,10 +8,10 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// A host with two power supplies is off only if both are off at the same time (P2). A reading
-// was true at some unknown moment of its session, so sessions that overlap show nothing.
-// A device is known to be off only between two readings of off: from the end of the one to
-// the start of the next. These spans must have a moment in common.
+// A host with two power supplies is off only if both are off at the same time (P2). A single reading
+// describes some unknown moment between its request and its answer, so even two overlapping readings do not
+// show that. A device is known to be off only between two of its "off" readings: from the end of the first
+// to the start of the second. These spans must have a moment in common for all devices of a fencing level.
 
 // span is a time during which a device was off.
 type span struct{ from, to time.Time }
@@ -33,8 +33,9 @@ func levelPeers(fences map[haven.HostID][][]Device) map[string][]string {
 	return mates
 }
 
-// offSpans returns the spans between consecutive offs of a device that are close enough,
-// with no on during or between them. It also returns the device's latest off.
+// offSpans returns the spans between consecutive "off" readings of a device. It skips a pair of readings
+// that are too far apart, or that have an "on" reading during or between them. It also returns the device's
+// latest "off" reading.
 func offSpans(all []Reading, device string) (spans []span, last Reading) {
 	own := slices.DeleteFunc(slices.Clone(all), func(r Reading) bool { return r.Device != device })
 	offs := slices.DeleteFunc(slices.Clone(own), func(r Reading) bool { return r.State != haven.PowerOff })
@@ -66,8 +67,9 @@ func intersect(as, bs []span) (both []span) {
 	return both
 }
 
-// withLevelPeers reports whether an off counts for the host: right before or after it, all devices of its level
-// were off at the same time, and the others are trusted too.
+// withLevelPeers reports whether one device's "off" reading shows that the host is off, and why. Just before
+// or after the reading, all devices of its fencing level must have been off together, and the other devices
+// must be trusted too.
 func (p *Readings) withLevelPeers(all []Reading, off Reading, ledgerDistrust string) (bool, string) {
 	common, _ := offSpans(all, off.Device)
 	common = slices.DeleteFunc(common, func(s span) bool { return !s.from.Equal(off.Finish) && !s.to.Equal(off.Start) })

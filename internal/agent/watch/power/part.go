@@ -67,11 +67,12 @@ type Devices struct {
 	tests        deviceTests
 	testQueue    testQueue
 	storageTrust storageTrust
-	// barredSenders has, by the key of a storage device, the time until which its host sends no cut.
+	// barredSenders maps the key of a storage fence device to a time. Until then the device's host may itself be
+	// cut off from storage, and must not send a command that cuts off another host; see maySend.
 	barredSenders sync.Map
 	Reloaded      chan struct{} // signals that passwords may have changed
 
-	announcedBad sync.Map // the keys of the devices whose failure people were sent
+	announcedBad sync.Map // the keys of the devices whose failure was announced to notify.Everyone
 }
 
 // New returns the part without starting it. It does no I/O.

@@ -15,7 +15,8 @@ import (
 // A device that is slow to answer does not hold up the readings of the others.
 func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	for _, d := range slices.Concat(pw.Levels(host)...) {
-		// The status of a device whose off must complete proves nothing, and that off may occupy it for minutes.
+		// Skip a device with Device.Completion: its power state proves nothing, and its "off" command may keep it
+		// busy for minutes.
 		if d.Completion > 0 || !pw.Readings.Begin(host, d.Key) {
 			continue
 		}
@@ -32,8 +33,9 @@ func (pw *Devices) ReadPower(ctx context.Context, host haven.HostID) {
 	}
 }
 
-// awaitGap waits until a reading could confirm the device's last "off". An earlier reading would not count, and on
-// a slow BMC would delay the one that does. It returns false if ctx ends first.
+// awaitGap waits until Detection.OffReadingGap has passed since the device's last reading, if that was
+// "off". A proof needs two "off" readings that far apart. An earlier reading would be wasted, and on a slow
+// BMC would delay the useful one. It returns false if ctx ends first.
 func (pw *Devices) awaitGap(ctx context.Context, host haven.HostID, key string) bool {
 	last := pw.Readings.last(host, key)
 	wait := time.Until(last.Finish.Add(pw.d.Config.Current().Detection.OffReadingGap))

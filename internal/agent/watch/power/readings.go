@@ -28,12 +28,12 @@ type Readings struct {
 	lastAlive  map[haven.HostID]time.Time        // the latest sign of life
 	busy       map[haven.HostID]bool             // a power operation is in progress
 	tracks     map[haven.HostID]map[string]track // by key, for the present boot
-	replacedAt map[hostDevice]time.Time          // when a key last stood for another device
+	replacedAt map[hostDevice]time.Time          // when the device with this key was last replaced
 
 	layout atomic.Pointer[layout] // written under mu
 }
 
-// layout is what follows from the configured devices. It is read-only.
+// layout holds lookup tables derived from the configured devices. It is read-only.
 type layout struct {
 	levels     map[haven.HostID][][]Device
 	keys       map[haven.HostID][]string // the devices of each host
@@ -74,8 +74,9 @@ func NewReadings(fences map[haven.HostID][][]Device) *Readings {
 	return p
 }
 
-// setDevices replaces the fencing levels. It forgets all about retired devices: a new one with the
-// same key must earn its own trust, and their readings must not add up to a proof (P2).
+// setDevices replaces the fencing levels, and drops the readings and trust of retired devices. A new device
+// with the same key must be verified afresh, and its readings must not combine with the old device's into a
+// proof (P2).
 func (p *Readings) setDevices(fences map[haven.HostID][][]Device, retired []hostDevice) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -158,8 +159,8 @@ func (p *Readings) Add(host haven.HostID, key string, r fencing.Reading) {
 		return // see Booted and setDevices
 	}
 	if p.layout.Load().storage[key] {
-		// On shows that the device belongs to the host. Off neither proves that the host is off, nor is it wrong
-		// if the host stays alive.
+		// This device does not report power. Its "on" still shows that it belongs to the host. Its "off" is ignored:
+		// that does not prove the host off, and is no reason for distrust if the host stays alive.
 		if t := p.Trust[key]; t != nil && r.State == haven.PowerOn {
 			t.Read(r)
 		}

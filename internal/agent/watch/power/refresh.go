@@ -61,7 +61,8 @@ func Refused(f fencing.Failure) bool {
 }
 
 func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) {
-	// The test is cancelled, because a deadline would count against the route to the device.
+	// Turn the caller's deadline into a cancellation. Relayed would take an expired deadline for a failure of
+	// the route to the device.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(caller))
 	defer cancel()
 	defer context.AfterFunc(caller, cancel)()
@@ -71,7 +72,8 @@ func (pw *Devices) refresh(caller context.Context, dev Device, last deviceTest) 
 	begun := time.Now()
 	var w client.DeviceWord
 	pw.readDevice(ctx, last.host, dev, &w)
-	// A test that was cut short is not recorded, but this device used to answer promptly.
+	// readDevice does not record a test that was cut short. But this device used to answer promptly, so such a
+	// long silence is recorded as a failure.
 	if w.Failed != "" && time.Since(begun) >= answerTimeout {
 		pw.Readings.Contacts.failed(dev.Key, fmt.Errorf("%w: no answer within %s", fencing.ErrUnreachable, answerTimeout))
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// barSenderFor is how long other senders are chosen over one that may be cut off. It outlasts the pause between two attempts.
+// barSenderFor is how long a host that may itself be cut off from storage must not send storage fencing
+// commands. It is longer than the pause between two attempts, so the next attempt uses another host.
 const barSenderFor = 2 * time.Minute
 
 // maySend returns an error if a host must not send a command to the device. A host that is cut off from its
@@ -35,8 +36,9 @@ func (r Relayed) maySend(sender haven.HostID, action haven.FenceAction) (err err
 	return err
 }
 
-// unverified returns the devices through which a host may be cut off without a record, because the ledger
-// was restored: its counterpart of this device or, if no name matches, all of them.
+// unverified returns the storage fence devices that may have cut a host off without the ledger knowing. That
+// is possible only if the ledger was restored from a backup. The result is the host's device with the same
+// name as r.Dev or, if there is none, all of the host's storage devices.
 func (r Relayed) unverified(host haven.HostID) []Device {
 	if r.Devices.d.Ledger.Generation() <= 1 {
 		return nil
@@ -47,8 +49,9 @@ func (r Relayed) unverified(host haven.HostID) []Device {
 	return r.Devices.Storage(host)
 }
 
-// readUnverified reads those devices before a cut, so that maySend knows their state. The permit cannot
-// do that, because a delegate discards a slow answer.
+// readUnverified reads the sender's own storage devices (see unverified) before it cuts off another host,
+// and records the result for maySend. Reading them within the permit check would take too long: a delegate
+// discards a permit that is granted slowly.
 func (r Relayed) readUnverified(ctx context.Context, sender haven.HostID, action haven.FenceAction) {
 	if action != haven.ActionOff || !r.Dev.Storage {
 		return

@@ -15,8 +15,8 @@ const (
 	// keepAliveEvery is well below the time after which BMCs drop an idle session: 60 s by the standard, 30 s in
 	// some firmware.
 	keepAliveEvery = 15 * time.Second
-	// holdFor is how long a session stays open after its last keep-alive, as on an agent that is no longer the master.
-	// It allows for one that is skipped because a new login is under way.
+	// holdFor is how long a session stays open once keep-alives stop, for example because this agent is no
+	// longer the master. It is long enough to miss one keep-alive, as happens during a new login.
 	holdFor = 2*keepAliveEvery + 5*time.Second
 )
 
@@ -33,8 +33,9 @@ type heldDevice struct {
 	busy atomic.Bool
 }
 
-// RunSessions holds a session open to each BMC whose login is slow, so that the readings of a failed host need
-// none. Only the master does, because a BMC may have fewer sessions than the cluster has voters.
+// RunSessions keeps a session open to each BMC whose login is slow, so that the power state of a failed host
+// can be read without logging in first. Only the master does this, because a BMC may allow fewer sessions
+// than the cluster has voters.
 func (pw *Devices) RunSessions(ctx context.Context) {
 	wanted := func(host haven.HostID) bool { return pw.d.Consensus.IsMaster() && !pw.d.Suspects(host) }
 	watch := func() (map[haven.HostID]uint64, <-chan struct{}) {

@@ -13,8 +13,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// The devices of fencing.storage say nothing about power, so they are in no level and give the
-// detector no readings.
+// The devices in the setting fencing.storage revoke a host's access to shared storage, which is called a
+// cut. For them, "off" means cut off and "on" means that the host has access. They say nothing about power,
+// so they are in no fencing level and give the detector no readings.
 
 // StorageDevice returns a device of a host's fencing.storage.
 func (pw *Devices) StorageDevice(host haven.HostID, name string) (Device, error) {
@@ -58,7 +59,8 @@ func (pw *Devices) checkStorage(dev Device, r *fencing.TestResult) {
 	}
 }
 
-// mayBeCut reports whether an "off" for a host is no surprise.
+// mayBeCut reports whether a device can be expected to report "off" for a host: the host is unregistered,
+// cut off by Haven, confirmed off or suspected.
 func (pw *Devices) mayBeCut(host haven.HostID) (may bool) {
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[host]

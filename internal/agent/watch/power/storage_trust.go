@@ -21,15 +21,15 @@ func (d Device) trustedIn(known ledger.PowerTrust) bool {
 	return known.Storage[d.Name] == d.fingerprint
 }
 
-// set records a finding. One that the ledger has already is dropped, so that it cannot override
-// what another master finds later.
+// set records whether this agent found the device trustworthy. If the ledger already says the same, the
+// local finding is dropped, so that it cannot override what another master records later.
 func (t *storageTrust) set(dev Device, known ledger.PowerTrust, trusted bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if dev.Replaced() {
 		return
 	}
-	// A finding to the contrary may be on its way into the ledger.
+	// Keep the finding if it reverses an earlier local one, which may still be on its way into the ledger.
 	if was, found := t.found[dev.Key]; dev.trustedIn(known) == trusted && (!found || was == trusted) {
 		delete(t.found, dev.Key)
 		return
@@ -60,8 +60,9 @@ func (pw *Devices) StorageTrusted(host haven.HostID, dev Device) bool {
 	return pw.storageTrust.get(dev, pw.LedgerTrust(host))
 }
 
-// distrustIfAlive withdraws the trust in a device that does not report "on" for a live host. An agent
-// that has just started suspects nobody yet, so this needs a sign of life.
+// distrustIfAlive is called when a device does not report "on", and withdraws the trust in it if its host is
+// known to be alive. It is not enough that the host is not suspected, because an agent that has just started
+// suspects nobody.
 func (pw *Devices) distrustIfAlive(host haven.HostID, dev Device) {
 	if slices.Contains(pw.d.Consensus.LiveHosts(), host) {
 		pw.storageTrust.set(dev, pw.LedgerTrust(host), false)

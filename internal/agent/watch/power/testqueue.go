@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/fencing"
 )
 
-// testQueue limits the tests that an agent runs at one server at a time, because sshd drops connections
-// from ten unfinished logins on. Fencing never waits here.
+// testQueue limits how many fence device tests this agent runs concurrently against one SSH server, because
+// sshd starts to drop connections at ten unfinished logins. Real fencing commands bypass the queue.
 type testQueue struct{ slots sync.Map }
 
 // testKind selects one of a server's two queues, so that a request does not wait for a round of periodic tests.
@@ -30,7 +30,8 @@ func (k testKind) atOnce() int {
 	return 1
 }
 
-// enter waits for the server's other tests, each of which has a timeout. An empty server has no queue.
+// enter waits for a free slot in the server's queue, and returns the function that releases it. The wait is
+// bounded because every test has a timeout. If server is "", it returns at once.
 func (q *testQueue) enter(ctx context.Context, server string, kind testKind) (leave func(), _ error) {
 	if server == "" {
 		return func() {}, nil

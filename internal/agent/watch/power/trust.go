@@ -78,8 +78,8 @@ func (p *Readings) Learned(keys []string) (guid fencing.GUID, distrust string) {
 	return guid, distrust
 }
 
-// Trusted reports whether an off from the device, starting with the reading first, can be a proof, and
-// why.
+// Trusted reports whether the device's "off" readings can prove that its host is off, and why. first is the
+// earliest of those readings. ledgerDistrust is the ledger's reason to distrust the device, or "".
 func (p *Readings) Trusted(key string, first fencing.Reading, ledgerDistrust string) (bool, string) {
 	if ledgerDistrust != "" {
 		return false, ledgerDistrust
@@ -139,8 +139,9 @@ func (pw *Devices) WrongTarget(host haven.HostID, known ledger.PowerTrust) strin
 	return ""
 }
 
-// AddressCorrected reports whether a BMC that was distrusted for its GUID now has another address, at which
-// it shows the recorded one. An address that changes hands by itself stays distrusted.
+// AddressCorrected reports whether a BMC that was distrusted for reporting the wrong GUID has been given
+// another address in the settings, and reports the recorded GUID there. If the right GUID merely reappears
+// at the old address, the BMC stays distrusted.
 func (pw *Devices) AddressCorrected(host haven.HostID, known ledger.PowerTrust) bool {
 	if known.WrongTarget == "" {
 		return false

@@ -12,11 +12,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// An operator's trust takes effect only while a host reports and its devices read on. Otherwise a device
-// that still reports a false off would at once prove a silent, running host dead (P2).
+// An operator can ask Haven to trust a distrusted BMC again, with "haven host trust-bmc". The request takes
+// effect only while the host reports to the master and its devices read "on". Otherwise a device that still
+// wrongly reports "off" would at once prove a silent, running host dead (P2).
 
 const (
-	// verifiesFor is how long an on counts for that.
+	// verifiesFor is how recent an "on" reading must be for a pending request to take effect.
 	verifiesFor = 10 * time.Second
 	// reportPoll is how often Verify looks for the host's next report.
 	reportPoll = 100 * time.Millisecond
@@ -54,8 +55,9 @@ func (pw *Devices) RequestIsDue(host haven.HostID, r ledger.TrustRequest) bool {
 	return pw.verifiedSince(host, time.Now().Add(-verifiesFor)) == nil
 }
 
-// verifiedSince returns nil if each fencing level has read on since a time, and the host has reported
-// after that. One device is enough for a level, because the level proves nothing until all are off.
+// verifiedSince returns nil if a device of each fencing level has reported "on" since the given time, and
+// the host has sent a report after that. One device per level is enough, because a level proves nothing
+// until all of its devices report "off".
 func (pw *Devices) verifiedSince(host haven.HostID, since time.Time) error {
 	read := since
 	for _, level := range pw.Levels(host) {

@@ -1,5 +1,5 @@
-// Package selffence resets this host when it must not keep running, through the watchdog or
-// because of a poison pill.
+// Package selffence resets this host when it must not keep running. It does so through the watchdog, or on
+// finding a poison pill: a reset request that the master leaves on shared storage.
 package selffence
 
 import (
@@ -52,7 +52,7 @@ type Guard struct {
 
 	pills    *pillState
 	Watchdog *Keeper // nil: there is no watchdog
-	// watchdogConfig is what the watchdog's terms were made from; followWatchdog owns it.
+	// watchdogConfig holds the watchdog settings that were last applied. It is owned by followWatchdog.
 	watchdogConfig config.Watchdog
 }
 

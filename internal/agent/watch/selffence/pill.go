@@ -20,8 +20,9 @@ const (
 	// PillAskTimeout bounds one request to the master. Several fit into the time that a host waits for an
 	// answer.
 	PillAskTimeout = time.Second
-	// PillAskedFor is how long a host must ask about a pill, without being heard otherwise, before the master
-	// confirms it. It spans several reports, and is less than the host waits for an answer.
+	// PillAskedFor is how long a host must keep asking about a pill, while the master hears nothing else from
+	// it, before the master confirms the pill. It spans several report intervals, and is shorter than the time
+	// for which the host waits for an answer.
 	PillAskedFor = 3 * time.Second
 	// ResetAgain is the delay before a failed reset is retried.
 	ResetAgain = 5 * time.Second

@@ -7,7 +7,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// pillKeys holds the keys that seal and verify pills.
+// pillKeys holds the keys that sign ("seal") and verify poison pills.
 type pillKeys struct {
 	mu   sync.Mutex
 	keys [][]byte // the first one seals
@@ -38,7 +38,7 @@ func (k *pillKeys) all() [][]byte {
 // SealKeys returns the keys that authenticate poison pills. The first one seals new pills.
 func (gd *Guard) SealKeys() [][]byte { return gd.pills.keys.all() }
 
-// SetSealKeys derives those keys from new gossip keys.
+// SetSealKeys replaces the poison pill keys with keys derived from new gossip keys.
 func (gd *Guard) SetSealKeys(gossip []cluster.Key) error {
 	return gd.pills.keys.set(gd.d.Config.Current().Cluster, gossip)
 }

@@ -17,11 +17,11 @@ import (
 
 // Watchdog gives access to this host's watchdog device and its settings.
 type Watchdog struct {
-	// Terms is nil if no watchdog is configured. The device is then only disarmed, if an earlier process of
-	// this boot left it armed.
+	// Terms holds the device and its timeouts, and is nil if no watchdog is configured. In that case the device
+	// is touched only to disarm it, if an earlier agent process of this boot left it armed.
 	Terms *watchdog.Terms
-	// TermsOf returns the terms for changed settings, or nil for no watchdog. It gets the present record.
-	// Without it, Terms stay.
+	// TermsOf computes new Terms from changed settings and the watchdog's current record. It returns nil for no
+	// watchdog. If TermsOf is nil, changes of the settings are ignored.
 	TermsOf func(config.Watchdog, watchdog.Record) *watchdog.Terms
 	// Open opens a device, which starts or pets it.
 	Open func(device string, takeOver bool) (WatchdogDevice, error)
@@ -38,7 +38,8 @@ type Watchdog struct {
 	// hangs while it feeds the device. Both are optional.
 	Share func() *feeding.State
 	Kill  func(pid int)
-	// Prepare makes the host fit for the proof, or returns why it is not. It is optional, and may take long.
+	// Prepare sets the host up so that the master can rely on its watchdog, or returns why it cannot. It is
+	// optional, and may be slow.
 	Prepare func(context.Context) error
 	// Reset resets the machine when the device is overdue.
 	Reset func() error
@@ -84,7 +85,8 @@ type Keeper struct {
 	Out atomic.Pointer[watchdog.Output]
 	// stepped is when Out was last set, on the boot-time clock.
 	stepped atomic.Int64
-	// terms are the wanted ones. idle is set until a watchdog is configured or was left armed: nothing runs then.
+	// terms holds the currently configured Terms. idle is set until a watchdog is configured or found armed; the
+	// petting goroutine does not run before that.
 	terms atomic.Pointer[watchdog.Terms]
 	idle  atomic.Bool
 	// held is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
@@ -185,11 +187,14 @@ func (gd *Guard) followWatchdog(ctx context.Context, start func()) {
 	})
 }
 
-// Retire has stores left out of the declared deadline, and reports whether the ledger can no longer
-// hold one that names them. A proof by time needs a read of every declared store.
+// Retire removes stores from this host's watchdog declaration, which states how soon the watchdog resets the
+// host once it can reach neither the master nor the listed stores. The master must read every listed store
+// to prove such a reset, so a removed store must not stay listed. Retire reports whether the ledger can no
+// longer hold a declaration that lists a retired store.
 //
-// The stores that stay are never retired; "" stands for one whose ID is not known. Once all are
-// known, any other declared store is retired too: it was removed before this agent started.
+// removed and stay are store IDs. Stores in stay are never retired; "" stands for a store whose ID is not
+// known yet. Once all IDs are known, any other declared store is retired too: it was removed before this
+// agent started.
 func (k *Keeper) Retire(removed, stay []string) bool {
 	if k == nil {
 		return true

@@ -22,7 +22,8 @@ func (k *Keeper) stuck() time.Duration {
 	return 0
 }
 
-// prepare repeats the host's checks until they pass. It leaves a host without a device alone.
+// prepare calls Watchdog.Prepare until it succeeds, and passes each result to the petting goroutine. Prepare
+// is not called while the host has no watchdog device.
 func (k *Keeper) prepare(ctx context.Context) {
 	const retry = 10 * time.Second
 	for k.d.Prepare != nil {
@@ -84,8 +85,8 @@ func (k *Keeper) pet(ctx context.Context) {
 	}
 }
 
-// actInTurn is act for a device that the helper may feed too. A reading also takes a turn, so that
-// the helper does not restart the timer that is being checked.
+// actInTurn calls act while keeping the helper process, which may also pet the device, away from it. That
+// includes reading the timer, so that the helper does not restart the timer while it is being checked.
 func (k *Keeper) actInTurn(out watchdog.Output) watchdog.Done {
 	if out.Do == watchdog.Nothing || out.Do == watchdog.Hold || out.Do == watchdog.Release {
 		return k.act(out)

@@ -1,5 +1,7 @@
-// Package transition decides when a change of timing or stores is complete, so that hosts may drop
-// what [config.Live] has held back. See docs/dev/decisions/0037-live-settings.md.
+// Package transition decides when a change of timing settings or heartbeat stores is complete. Hosts adopt a
+// change one by one, so [config.Live] keeps the longer timeouts and the removed stores in use until all live
+// hosts have it. That period is the transition, and afterwards the change is "settled". A "pace" is one
+// combination of timing and stores. See docs/dev/decisions/0037-live-settings.md.
 package transition
 
 import (
@@ -97,8 +99,8 @@ func (t *Tracker) lacks(change *config.Transition) string {
 	return ""
 }
 
-// Observe takes a host's report on the master. It fills in whether the host may end its
-// transition, or must take one up again after a restart.
+// Observe handles a host's report on the master. It sets ack.Settled if the change is complete on all hosts,
+// or ack.Transition if it is not and the host has lost its transition state in a restart.
 func (t *Tracker) Observe(host haven.HostID, p *peer.Pace, ack *peer.Ack) {
 	term := t.d.Consensus.Leading()
 	if p == nil || term == nil {

@@ -2,7 +2,8 @@ package transition
 
 import "context"
 
-// Settle takes the master's answer that all live hosts run the timing and stores with this ID.
+// Settle ends this host's transition to new timing and stores. It is called when the master confirms that
+// all live hosts use the settings identified by paceID.
 func (t *Tracker) Settle(paceID string) {
 	if paceID == "" {
 		return
@@ -11,12 +12,13 @@ func (t *Tracker) Settle(paceID string) {
 	if cfg := t.d.Config.Current(); cfg.Transition() == nil && cfg.PaceID() == paceID {
 		select {
 		case t.settled <- cfg.SettledMark():
-		default: // The next answer repeats it.
+		default: // Run is busy. The master's next answer calls Settle again.
 		}
 	}
 }
 
-// Run tells the helper which settings are settled, until ctx ends. Reports must not wait for the disk.
+// Run saves the marks that Settle queues, until ctx ends. A mark tells the helper process that it can drop
+// the previous settings too. Saving has its own goroutine so that a slow disk cannot delay reports.
 func (t *Tracker) Run(ctx context.Context) error {
 	var saved, failed string
 	for {

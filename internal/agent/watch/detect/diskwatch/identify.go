@@ -11,8 +11,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// queue lines up the callers on one lane, so that the wait for a turn does
-// not count against the timeout of an operation.
+// queue serialises the callers of one lane, which is one of the Reader's child processes. Time spent in the
+// queue does not count against the timeout of an operation.
 type queue struct {
 	turn chan struct{} // holds a token during an operation, and guards the fields below
 
@@ -39,11 +39,11 @@ func (r *Reader) ReadImageChain(ctx context.Context, path, format string) (chain
 	return chain, err
 }
 
-// inTurn runs an operation on the lane of a path.
+// inTurn runs an operation in the child process (lane) that serves the directory of path.
 //
-// Concurrent callers wait for their turn until ctx ends. When an operation hangs, those
-// that waited behind it fail with its error: each would wait as long again. A caller with
-// more patience makes its own attempt.
+// Concurrent callers wait for their turn until ctx ends. When an operation times out, the callers queued
+// behind it fail with the same error, because each would otherwise hang just as long. A caller whose context
+// has an extended timeout (see package patience) still makes its own attempt.
 func (r *Reader) inTurn(ctx context.Context, path string, op func(context.Context, *storagebeat.Child) error) error {
 	lane := r.lane(filepath.Dir(path))
 	q, arrived := &r.queues[lane], time.Now()

@@ -40,7 +40,8 @@ type file struct {
 	seen           bool // there was a usable reading; the next three fields describe the latest
 	attr           blockio.Attr
 	started, ended time.Duration
-	// same counts the consecutive usable readings that repeated the one that ended at from.
+	// same counts the consecutive readings that found the file unchanged since a baseline reading. from is when
+	// that baseline reading ended.
 	same int
 	from time.Duration
 
@@ -112,7 +113,7 @@ func (t *Tracker) Forget(before time.Duration) {
 	}
 }
 
-// Sight is one observer's result.
+// Sight is one observer's conclusion about whether a host's disks are being written to.
 type Sight struct {
 	// Active is Yes if a disk changed within Config.Idle. It is No only if there is at least one disk, and all have
 	// been unchanged for that long and for Config.Repeats readings. Otherwise it is Unknown.

@@ -16,8 +16,8 @@ const (
 	// minStoreLoss applies instead to an agent that keeps its majority. Clustered storage stalls for a
 	// while when one of its hosts hangs, and that host must be fenced at once.
 	minStoreLoss = 40 * time.Second
-	// noticeDelay is the longest time that an agent needs to notice a loss. A host that has been silent
-	// for longer did not fail with it.
+	// noticeDelay is the longest time that an agent needs to notice that it has lost its network or storage. A
+	// host that had already been silent for longer than that failed for another reason.
 	noticeDelay = 30 * time.Second
 	// A host has returned once it has been active for steadyAfter, with no pause longer than maxPause.
 	// A port can forward for a moment while its switch boots.
@@ -29,9 +29,10 @@ const (
 
 // Input is what an agent knows at one moment.
 type Input struct {
-	// NoMajority and NoStore are this agent's own losses.
+	// NoMajority is set while this agent cannot reach a majority of the hosts, and NoStore while it can use none
+	// of its heartbeat stores.
 	NoMajority, NoStore bool
-	// Blind is set while it cannot evaluate other hosts. That time does not count towards Wait.
+	// Blind is set while this agent cannot evaluate other hosts. That time does not count towards Wait.
 	Blind bool
 	// Wait is how long hosts may take to return.
 	Wait time.Duration
@@ -46,7 +47,7 @@ type Tracker struct {
 	late            map[haven.HostID]*lateHost
 }
 
-// loss follows one path of this agent.
+// loss tracks whether, and since when, this agent has been without its majority or without its stores.
 type loss struct {
 	lost, counted bool
 	since         time.Duration
