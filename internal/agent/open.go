@@ -163,14 +163,15 @@ func (a *Agent) openExecutor() (err error) {
 	a.executor, err = vmrestart.NewExecutor(vmrestart.ExecutorConfig{
 		Host: a.d.Host, Boot: a.d.Boot, State: a.d.State, Lease: a.cfg.Current().Raft.Lease, Boottime: a.d.Boottime,
 		ProbeTimeout: 5 * time.Second, ConfirmTimeout: 15 * time.Second, StartTimeout: vms.StartTimeout,
-		Parallel:   libvirt.MostStarts, // A waiting start has not been confirmed yet.
+		Parallel:   libvirt.MostStarts, // Further starts queue in the executor, before the master confirms them.
 		Limits:     func() (time.Duration, int) { c := a.cfg.Current(); return c.Raft.Lease, c.Restart.MaxStartsInFlight },
 		Hypervisor: a.hyp.Libvirt, Prober: a.hyp.Probe, Master: confirmer{a}, Journal: a.d.Journal, Log: a.d.Log,
 	})
 	return err
 }
 
-// confirmer lets the executor, which is opened first, reach the part that confirms orders.
+// confirmer lets the executor have start orders confirmed through a.vms. The indirection is needed because
+// the executor is created before a.vms.
 type confirmer struct{ a *Agent }
 
 func (c confirmer) Confirm(ctx context.Context, o haven.Order, boot haven.BootID, state haven.StateID) error {

@@ -9,10 +9,10 @@ import (
 	"github.com/haven-ha/haven/internal/notify"
 )
 
-// Reload reads the secrets, gossip keys and certificates again. If one is unusable, the old value
-// stays in use; the problem is returned, logged and sent as a notification. The caller passes an
-// error if the configuration file has become unusable. Reload takes a few seconds at most, unless
-// the file system hangs.
+// Reload reads the secrets, gossip keys and certificates again. If one is unusable, the old value stays in
+// use; the problem is returned, logged and sent as a notification. configuration is the caller's error
+// from checking the configuration file, or nil, and is reported in the same way. Reload takes a few
+// seconds at most, unless the file system hangs.
 func (a *Agent) Reload(configuration error) (problems []error) {
 	if configuration != nil {
 		problems = append(problems, fmt.Errorf("configuration: %w", configuration))

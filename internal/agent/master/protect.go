@@ -21,7 +21,8 @@ func (ac *Actions) FetchDefinition(ctx context.Context, act recovery.FetchDefini
 	d.Err = ac.takeDefinition(answer, d)
 }
 
-// takeDefinition puts a host's answer into d, unless the ledger could not keep it.
+// takeDefinition copies a host's answer into d and packs its XML. It returns an error if the ledger could
+// not store the facts or the definition.
 func (ac *Actions) takeDefinition(answer peer.DefinitionAnswer, d *recovery.Done) (err error) {
 	d.Info, d.Boot, d.Facts = answer.Info, answer.Boot, answer.Facts
 	if err = ledger.CheckFacts(answer.Facts); err == nil {

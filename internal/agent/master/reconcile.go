@@ -28,7 +28,7 @@ func (rn *Reconciler) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
-			rn.d.Detector.Wake() // The detector signals Evaluated in turn.
+			rn.d.Detector.Wake() // The detector then signals Evaluated, which starts the pass.
 			continue
 		case <-rn.d.Detector.Evaluated():
 		}
@@ -100,8 +100,8 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	return out.Wake, out.Wake > 0
 }
 
-// pendingUpdates returns commands that record what was learned about BMCs and agent versions, and
-// is not in the ledger yet.
+// pendingUpdates returns the commands that bring the ledger up to date with what this master has learned:
+// the identity and trustworthiness of fence devices, and the ledger level that all agents support.
 func (rn *Reconciler) pendingUpdates() []ledger.Command {
 	var cmds []ledger.Command
 	rn.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -163,7 +163,7 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 	}
 }
 
-// awaitedOn returns the readiness conditions that a host should probe.
+// awaitedOn returns the conditions that a host should probe to find out whether its VMs are ready.
 func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadyWish) {
 	if awaited := rn.awaited.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {

@@ -66,8 +66,8 @@ func (op *vmOperation) place(vm *ledger.VM, refused map[haven.HostID]string) (ta
 	return target, err
 }
 
-// track puts an unprotected VM into the ledger for the time of its move, as for a live migration. Its
-// autostart then follows it, and its old definition is set aside.
+// track adds an unprotected VM to the ledger for the duration of its move, as a live migration does. That
+// way its autostart flag moves with it, and its definition on the old host is set aside.
 func (op *vmOperation) track(ctx context.Context) error {
 	d, err := op.fetch(ctx)
 	if err != nil {
@@ -96,8 +96,9 @@ func (op *vmOperation) track(ctx context.Context) error {
 	return nil
 }
 
-// collect gathers what the target needs. It comes from the VM's host if that still has the VM, and
-// otherwise from the ledger, whose snapshot metadata the target restores once it is the owner.
+// collect builds the request that gives the target host the VM's definition, snapshot metadata and
+// firmware state. The snapshot metadata comes from the VM's host if the VM is still defined there.
+// Otherwise the target restores the ledger's copy once it owns the VM.
 func (op *vmOperation) collect(ctx context.Context) (q peer.ReceiveRequest, err error) {
 	vm := op.record
 	if q.XML, err = vm.Definition.Unpack(); err != nil {
@@ -124,13 +125,14 @@ func (op *vmOperation) collect(ctx context.Context) (q peer.ReceiveRequest, err 
 	q.Name, q.Details = op.record.Name, *startDetails(op.record, "")
 	if op.info.Persistent {
 		q.Details.CheckDisks = nil // Its host has just confirmed the disks.
-	} else { // Nobody can eject a CD image there, so it must not block the move.
+	} else { // Without a definition in libvirt, a CD image cannot be ejected, so it must not block the move.
 		q.Details.Needs = slices.DeleteFunc(slices.Clone(q.Details.Needs), haven.Need.Optional)
 	}
 	return q, nil
 }
 
-// deliver sends a VM to the target and, while hosts refuse it, to the next best one.
+// deliver sends a VM to target. Each time a host refuses the VM, it tries the next best host. It returns
+// the host that accepted.
 func (op *vmOperation) deliver(ctx context.Context, q peer.ReceiveRequest, target recovery.HostBoot) (recovery.HostBoot, error) {
 	refused := map[haven.HostID]string{}
 	for {

@@ -107,15 +107,15 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	return ack, nil
 }
 
-// registered reports whether the ledger has this very agent. If its host was given another address, it
-// learns that from the answer to its report.
+// registered reports whether the ledger knows the agent by its host name, boot and data directory. Such an
+// agent may report from an outdated address, because it learns of the new one from the response.
 func (sv *Server) registered(id peer.Identity) (is bool) {
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { is = s.Knows(id.Host, id.Boot, id.State) })
 	return is
 }
 
-// register records a host's identity in the ledger, unless it is there already. listedIn is a
-// version of the settings that has the host.
+// register records a host's identity in the ledger, unless it is there already. listedIn is the version of
+// the settings in which the caller found the host; if newer settings lack it, the host is refused.
 func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven.Departures, listedIn uint64) error {
 	known, removed := false, false
 	var first []ledger.Command
@@ -125,10 +125,10 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 		known = s.Knows(id.Host, id.Boot, id.State) && h.Incarnation == id.Incarnation && h.Generation == s.Generation &&
 			h.Role == id.Role && h.Address == id.Address && (id.UUID == "" || h.UUID == id.UUID) &&
 			h.Version == id.Version && h.Level == max(id.Level, 1)
-		// A removal is in the ledger before this agent has saved and applied its settings.
+		// The ledger shows a removal before this agent has saved and applied the new settings.
 		removed = s.Settings != nil && s.Settings.Version > listedIn && s.Settings.Values[config.HostKey(id.Host, "address")] == ""
 		if h != nil && h.Boot != id.Boot {
-			first = recordDepartures(s, h, departed) // The new boot frees the VMs of the old one (P1).
+			first = recordDepartures(s, h, departed) // first, because a new boot makes the old boot's VMs eligible for a restart (P1)
 		}
 	})
 	if known {
@@ -159,7 +159,8 @@ func (sv *Server) register(ctx context.Context, id peer.Identity, departed haven
 // ErrOutdated is returned for a report that arrives after a newer one.
 var ErrOutdated = fmt.Errorf("a newer report came before this one: %w", haven.ErrUnavailable)
 
-// watchdogRule returns the rule for stopping watchdogs with all its facts but the ledger's state.
+// watchdogRule returns the input for deciding whether a host may stop its watchdog. The caller must still
+// set its State field.
 func (sv *Server) watchdogRule(m *consensus.Leadership) recovery.WatchdogRule {
 	rule := recovery.WatchdogRule{MasterSince: m.ReadyAt, Voters: sv.d.Consensus.Voters(), StoreVotes: sv.d.Consensus.Election.Store().ID != ""}
 	if term := sv.reconciler.CurrentTerm(); term != nil && term.LastInput() != nil {
@@ -188,8 +189,8 @@ func (sv *Server) declareWatchdog(ctx context.Context, m *consensus.Leadership, 
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[r.Host]
 		equal = h != nil && h.Boot == r.Boot && h.Watchdog.Equal(r.Watchdog)
-		// A different declaration from in between may still be in flight. The ledger must then
-		// learn that this one is newer.
+		// An equal state is not enough: the host may have declared another state in between, whose commit is still
+		// in flight. The report must then be committed, so that the ledger knows it to be the newer one.
 		same = equal && h.WatchdogAsked >= r.WatchdogSince
 	})
 	if same && !sv.d.Detector.Watchdogs.Doubt(m, r.Host) {

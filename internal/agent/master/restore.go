@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger/backup"
 )
 
-// ReplaceLedger ends this master's term and installs a backup as the next generation. It calls
-// audit at the point where only the backup's content can still fail the restore.
+// ReplaceLedger ends this master's term and replaces the ledger with a backup, under a new generation
+// number. It calls audit after verifying its leadership, and before it changes anything.
 func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state []byte, q client.Act, audit func(context.Context) error) error {
 	select { // This blocks the reconcile loop.
 	case rn.turn <- struct{}{}:
@@ -36,8 +36,8 @@ func (rn *Reconciler) ReplaceLedger(ctx context.Context, h backup.Header, state 
 	if err != nil {
 		return err
 	}
-	// The log continues at its current index, not the backup's. A master that is lost now can catch
-	// up later only if the others' log is longer than its own (P7).
+	// The Raft log continues at its current index, not at the backup's. If this master fails now, it can catch
+	// up later only if the other voters' log is longer than its own (P7).
 	index := rn.d.Consensus.LedgerIndex()
 	next, s, err := ledger.Renew(state, ledger.Renewal{
 		By: q.By, At: time.Now(), Seen: rn.d.Consensus.NewestGeneration(), Index: index, Present: present, Configured: rn.d.Hosts.Roles(),

@@ -16,8 +16,8 @@ type actionResult struct {
 	recovery.Done
 }
 
-// takeResults drains the results of finished actions. It drops those of earlier terms, because each
-// term's machine begins the actions that it needs itself.
+// takeResults drains the queue of finished actions, and returns the results that belong to term m. Results
+// of earlier terms are dropped: each term has a new recovery machine, which begins its own actions.
 func (rn *Reconciler) takeResults(m *Term) (all []recovery.Done) {
 	for {
 		select {

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// revise asks a host for a newer definition of a waiting VM, and puts it into d.
+// revise asks a host for a newer definition of a VM that waits for its restart, because the recorded one
+// may be outdated. It stores the answer in d.
 func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *recovery.Done) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 	defer cancel()
@@ -36,7 +37,9 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	return ac.takeDefinition(answer.DefinitionAnswer, d)
 }
 
-// diskCheck returns what the target of an order needs to look for newer images, or nil if it is not to.
+// diskCheck returns the details with which the target of a start order looks for disk images that are
+// newer than the recorded definition. It returns nil, which skips that check, if no checksum of the disks
+// is recorded or an operator has accepted the old disks.
 func diskCheck(vm *ledger.VM, target haven.HostID) *peer.DiskCheck {
 	source := vm.Facts.Source
 	if source.DiskSum == 0 || vm.Revision.OldAccepted {

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// writesCache holds what each definition writes to, by its digest. Readiness asks about every VM
-// every few seconds.
+// writesCache caches the storage that each VM definition writes to, by the definition's digest. It saves
+// parsing the XML for the readiness check, which visits every VM every few seconds.
 type writesCache struct {
 	mu     sync.Mutex
 	parsed map[string]libvirt.Writes

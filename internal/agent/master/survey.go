@@ -14,12 +14,12 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/hostcheck"
 )
 
-// The master checks in quiet times that other hosts have what each VM needs, so that
-// operators learn of a problem before a host fails.
+// The survey is the master's regular check that other hosts have what each VM needs, such as its disks and
+// networks. It lets operators learn of a problem before a host fails.
 
 const (
-	// surveyInterval is the minimum pause between two rounds. With many VMs it is surveyPerVM for
-	// each.
+	// surveyInterval is the minimum pause between two rounds. The pause grows to surveyPerVM times the number
+	// of VMs, if that is longer.
 	surveyInterval = 2 * time.Second
 	surveyPerVM    = 2 * time.Millisecond
 	// surveyAtOnce is how many hosts are asked concurrently.
@@ -37,8 +37,9 @@ func (sv *Surveyor) RunNeeds(ctx context.Context, m *Term) {
 	})
 }
 
-// Round sends the checks that are due, and then assesses all VMs. For the VMs of urgent hosts it
-// repeats all checks, and tests their storage.
+// Round asks the hosts for the checks that are due, and then assesses where each VM could restart. urgent
+// lists hosts for whose VMs the caller needs fresh results: all their checks are repeated, and their
+// storage is tested.
 func (sv *Surveyor) Round(ctx context.Context, m *Term, urgent []haven.HostID) {
 	in := m.LastInput()
 	if in == nil {

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// networksInterval is the minimum pause between two rounds of questions about the guests'
-	// networks. With many hosts it is networksPerHost for each.
+	// networksInterval is the minimum pause between two rounds of questions about the guests' networks. The
+	// pause grows to networksPerHost times the number of hosts, if that is longer.
 	networksInterval = 2 * time.Second
 	networksPerHost  = 5 * time.Millisecond
 	networksTimeout  = 2 * time.Second
@@ -34,7 +34,8 @@ func (m *Term) Networks() guestnet.State {
 	return guestnet.State{}
 }
 
-// hurryNetworks requests a round at once while the term is new, because restarts wait for it.
+// hurryNetworks makes RunNetworks ask the hosts at once if the term has just begun, because a new master
+// delays restarts until it knows where the guests' networks work.
 func (rn *Reconciler) hurryNetworks(m *Term) {
 	if time.Since(m.ReadyAt) < recovery.NetworksWait {
 		select {
@@ -88,7 +89,7 @@ func (sv *Surveyor) askAboutNetworks(ctx context.Context, m *Term) guestnet.Stat
 	}
 	timeout := networksTimeout
 	if time.Since(m.ReadyAt) < recovery.NetworksWait {
-		timeout = recovery.NetworksWait / 3 // A host that hangs must not hide the other answers from the first restarts.
+		timeout = recovery.NetworksWait / 3 // The first restarts need the other hosts' answers even if one host hangs.
 	}
 	var mu sync.Mutex
 	peer.AskAll(sv.d.Config.Current().Hypervisors(), networksAtOnce, func(_ int, host haven.HostID) {

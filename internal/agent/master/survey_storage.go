@@ -16,13 +16,14 @@ import (
 )
 
 const (
-	// storageInterval is the minimum pause between two tests of the VMs' storage. With many VMs it is
-	// storagePerVM for each.
+	// storageInterval is the minimum pause between two tests of the VMs' storage. The pause grows to
+	// storagePerVM times the number of VMs, if that is longer.
 	storageInterval = 3 * time.Second
 	storagePerVM    = time.Millisecond
 	// storageAtOnce is how many hosts are asked concurrently. Each answers within a second.
 	storageAtOnce = 128
-	// urgentAsks is enough questions in a row to see a running probe end, or count as hung.
+	// urgentAsks is how many times in a row a host is asked while it answers that its test is still pending.
+	// That takes long enough for the test either to finish or to be reported as hung.
 	urgentAsks = 6
 )
 
@@ -37,7 +38,9 @@ func (sv *Surveyor) RunStorage(ctx context.Context, m *Term) {
 	})
 }
 
-// testStorage asks the hosts, and reports whether any fault has appeared or ended.
+// testStorage has each connected host test its access to the VMs' disks, and reports whether any fault has
+// appeared or ended. urgent lists the hosts for whose VMs the caller needs fresh results. If there are
+// any, pending tests are awaited instead of being left to the next round.
 func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.HostID) bool {
 	var questions []hostcheck.StorageQuestion
 	sv.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
@@ -46,12 +49,12 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 	var changed atomic.Bool
 	peer.AskAll(questions, storageAtOnce, func(_ int, q hostcheck.StorageQuestion) {
 		if !m.LastInput().Hosts[q.Host].Connected {
-			return // It gets no VMs anyway.
+			return // No VM would be placed on this host anyway.
 		}
 		for range urgentAsks {
 			q.At = time.Now()
 			answer, err := sv.askStorage(ctx, m, q)
-			// The caller's deadline says nothing about the host.
+			// A call that was cut short by the caller's deadline is not the host's fault, and is not recorded.
 			if ctx.Err() == nil && m.survey.RecordStorage(q, answer.Results, err == nil) {
 				changed.Store(true)
 			}
@@ -72,13 +75,14 @@ func (sv *Surveyor) askStorage(ctx context.Context, m *Term, q hostcheck.Storage
 	}
 	ctx, cancel := context.WithTimeout(ctx, vms.ExamineTimeout)
 	defer cancel()
-	// The list is long and seldom changes, so it is sent only to a host that does not have it.
+	// The list of disks is long and seldom changes. So the first call sends only its hash, which asks the host
+	// to test the same list as before. The list itself follows if the host does not have it.
 	disks := q.Disks[:min(len(q.Disks), peer.MaxStorageDisks)]
 	answer, err := sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Repeat: q.SHA, Term: m.Term})
 	if err == nil && !answer.Repeated {
 		answer, err = sv.d.Peers.TestStorage.Call(ctx, q.Host, peer.StorageRequest{Disks: disks, Term: m.Term})
 	}
-	if err != nil && !errors.Is(err, haven.ErrNotFound) { // For an older agent, the checks of its disks decide.
+	if err != nil && !errors.Is(err, haven.ErrNotFound) { // An older agent lacks this call, and is assessed by askReadable alone.
 		sv.d.Log.Debug("host did not test its storage", "host", q.Host, "error", err)
 		return peer.StorageAnswer{}, err
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// Task is work that the master does beside the reconcile loop. It starts once the term has its
-// LastInput, and ctx ends with the term. A master can be deposed before it knows, so a task must still
-// verify leadership before it acts (P3).
+// Task is background work that the master does beside the reconcile loop. It starts after the term's first
+// reconcile pass, so m.LastInput is never nil, and ctx ends with the term. A master can lose its
+// leadership before it notices, so a task must still verify leadership before it acts (P3).
 type Task func(ctx context.Context, m *Term)
 
 // RunTasks runs each task once in every term, in a goroutine of its own, until ctx ends. A task that

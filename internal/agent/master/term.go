@@ -18,15 +18,16 @@ import (
 type Term struct {
 	*consensus.Leadership
 	machine *recovery.Machine
-	// config and devices identify what the machine's configuration was derived from.
+	// config and devices are the settings and the fence devices' change channel from which machine was last
+	// configured. followConfig compares them with the current ones.
 	config  *config.Config
 	devices <-chan struct{}
 	ready   bool // everything that earlier masters committed is applied here
-	// queued has the IDs of the messages about failures that were sent and are not recorded yet.
+	// queued has the IDs of failure notifications that were sent but are not yet recorded in the ledger.
 	queued map[string]bool
 	// input is the recovery machine's latest input.
 	input atomic.Pointer[recovery.Input]
-	// unrecorded and timers are from its latest output.
+	// unrecorded and timers are from the recovery machine's latest output.
 	unrecorded atomic.Pointer[[]recovery.Intervention]
 	timers     atomic.Pointer[[]recovery.Timer]
 	// survey holds which needs each host meets, and assessments the resulting state of each VM.
@@ -108,11 +109,13 @@ func (rn *Reconciler) endTerm() {
 	rn.Boots.forgetClaims()
 }
 
-// collectReportsFor allows for lost packets. They may have caused the election, and a new master does not
-// know yet which connections are unreliable.
+// collectReportsFor is the least time that a new master allows the hosts for their first reports. It
+// leaves room for packet loss, which may have caused the election: a new master does not know yet which
+// connections are unreliable.
 const collectReportsFor = 7 * time.Second
 
-// CollectsReports reports whether the term has just begun, and in still lacks the report of a live host.
+// CollectsReports reports whether this master is still waiting for first reports: its term has just begun,
+// and the given input has no report from some host that is alive.
 func (rn *Reconciler) CollectsReports(m *Term, in recovery.Input) bool {
 	unheard := func(id haven.HostID) bool { return !in.Hosts[id].Connected }
 	return in.Now.Sub(m.ReadyAt) < max(rn.d.Hosts.ConnectedFor(), collectReportsFor) && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
@@ -130,7 +133,8 @@ func (rn *Reconciler) CurrentTerm() *Term {
 // LastInput returns the latest input of the recovery machine, or nil before its first step.
 func (m *Term) LastInput() *recovery.Input { return m.input.Load() }
 
-// Unrecorded returns the interventions that no hold in the ledger shows. The caller must not change them.
+// Unrecorded returns the situations that need an operator but are not recorded as a hold in the ledger.
+// The caller must not change them.
 func (m *Term) Unrecorded() []recovery.Intervention {
 	if all := m.unrecorded.Load(); all != nil {
 		return *all

@@ -115,7 +115,7 @@ func (d *auditedWrite) act() ledger.Act {
 	return act
 }
 
-// begin records a request before it runs. It is for requests that may replace the ledger or end
+// begin records a request as begun, before it runs. It is for requests that may replace the ledger or end
 // this master's term, after which the result might not be recorded.
 func (au *Audit) begin(ctx context.Context) error {
 	d := auditOf(ctx)
@@ -126,7 +126,8 @@ func (au *Audit) begin(ctx context.Context) error {
 	return err
 }
 
-// enter adds the audit entry to the first batch of commands that the request causes.
+// enter returns cmds with the request's audit entry added, and sets d.entered so that later batches get
+// none. If cmds already has an audit entry, that entry is completed with the request's details.
 func (d *auditedWrite) enter(cmds []ledger.Command) []ledger.Command {
 	if d.entered {
 		return cmds
@@ -144,8 +145,8 @@ func (d *auditedWrite) enter(cmds []ledger.Command) []ledger.Command {
 	return append([]ledger.Command{ledger.RecordAct{Act: act}}, cmds...)
 }
 
-// recordEnd records the result of a request that has no audit entry for it yet. Malformed requests
-// are not recorded.
+// recordEnd writes an audit entry with a request's result. It is for requests whose result was not
+// recorded together with a ledger command. Malformed requests are not recorded.
 func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	d.entered = true
 	act := d.act()
@@ -268,8 +269,8 @@ func (au *Audit) viewActs(bool) (any, error) {
 	return out, nil
 }
 
-// commitOne commits commands for an operator. If the ledger rejects one, it returns a conflict
-// error with the reason.
+// commitOne commits commands as one batch, together with the audit entry of the request that ctx belongs
+// to. If the ledger rejects a command, it returns a conflict error with the reason.
 func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
 	cmds = auditOf(ctx).enter(cmds)
 	errs, err := au.d.Consensus.Commit(ctx, cmds...)
@@ -285,8 +286,9 @@ func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
 	return nil
 }
 
-// refusal returns the conflict error for a rejection by the ledger. If cmds had an audit entry whose
-// outcome the ledger decides, it adds the reason to that entry.
+// refusal converts the ledger's rejection of a command into a conflict error. An audit entry in cmds
+// without an outcome takes its outcome from the ledger's decision; refusal adds the reason to such an
+// entry.
 func (au *Audit) refusal(ctx context.Context, cmds []ledger.Command, rejected error) error {
 	var why string
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = plain.Names(s.VMName).In(ledger.Reason(rejected)) })

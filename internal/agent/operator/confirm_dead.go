@@ -41,8 +41,8 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		}
 	})
 	if kept {
-		// The host is already proved dead. The operator only confirms that this was unplanned, or that
-		// its VMs need not wait.
+		// The host went off during maintenance and is already confirmed off, but its VMs wait for it to return.
+		// The operator's confirmation ends that wait, so that they restart elsewhere.
 		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
@@ -78,8 +78,8 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	return cm.audit.commitOne(ctx, cmds...)
 }
 
-// checkOff returns an error while the registered machine of a host shows signs of life. If another
-// machine runs under its name, only those count that cannot come from that one.
+// checkOff returns an error while the machine that is registered as host id shows signs of life. If a
+// second machine runs under the same name, signs that could come from the second machine are ignored.
 func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
 	contested, active := cm.d.Master.Boots.Contested(id)
 	if !contested {
@@ -92,8 +92,8 @@ func (cm *Commands) checkOff(id haven.HostID, evidence []haven.Evidence) error {
 	return nil
 }
 
-// endOpenBoots returns the commands that apply an operator's confirmation to the host's boots that
-// never registered.
+// endOpenBoots returns the commands that extend an operator's confirmation to unregistered boots: those in
+// which the host was seen running, but its agent never registered with the master.
 func (cm *Commands) endOpenBoots(id haven.HostID, q client.Act, at time.Time) (cmds []ledger.Command) {
 	beats := cm.d.Detector.Latest().VMLists[id] // A master always has a detector result.
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -125,7 +125,7 @@ func (cm *Commands) CheckConfirmation(ctx context.Context, id haven.HostID, q cl
 			over, known = h.Boot != "" && h.Over(), h.Boot != "" || h.Released != ""
 		}
 	})
-	if err := requireName(q); err != nil && !known { // For any other host, the ledger wants a proof or a release.
+	if err := requireName(q); err != nil && !known { // A known host needs no name here: the ledger requires that it is confirmed off or released.
 		return err
 	}
 	if over || q.Force {
@@ -153,10 +153,10 @@ func (cm *Commands) examine(ctx context.Context, id haven.HostID, q client.Act) 
 	return nil
 }
 
-// checkSilent returns an error while the host shows any sign of life. The verdict alone is not
-// enough: it is also unknown when this master distrusts its own observations, and suspect for the
-// first seconds of the agent's silence even if the host is otherwise alive. Further verdicts
-// that the caller accepts for a silent host are in also.
+// checkSilent returns an error while the host shows any sign of life. It does not rely on the verdict
+// alone, because a live host can be "unknown" when this master distrusts its own observations, and
+// "suspect" in the first seconds of its agent's silence. The parameter also lists further verdicts to
+// treat as silent.
 func (cm *Commands) checkSilent(id haven.HostID, also ...haven.Verdict) error {
 	j, evaluated := cm.d.Detector.Latest().Host(id)
 	if evaluated {

@@ -12,8 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// enrol takes over the autostart of a VM that is not in the ledger, and returns the command that
-// tracks it as an unprotected VM. If that is never committed, the host restores the autostart.
+// enrol prepares the migration of an unprotected VM, which must be in the ledger while it moves. It checks
+// that the VM can move, has its host disable the VM's autostart, and returns the command that adds the VM
+// to the ledger. If that command is never committed, the host restores the autostart.
 func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledger.Command, error) {
 	m := cm.d.Consensus.Leading()
 	if m == nil {

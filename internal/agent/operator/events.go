@@ -33,10 +33,11 @@ func (ap *API) eventRoutes() []api.Route {
 }
 
 const (
-	// sourceGrace is how long a stream outlasts a change of its source, so that an election does
-	// not end the streams of the voters.
+	// sourceGrace is how long a stream continues after eventSource has changed. The source changes briefly
+	// during an election, which should not end the streams that voters serve.
 	sourceGrace = 5 * time.Second
-	// retryMaster is how long a listener follows the local copy if the master did not answer.
+	// retryMaster is how long events are streamed from the local ledger copy if the master did not answer. The
+	// stream then ends, and the master is tried again when the client reconnects.
 	retryMaster = 30 * time.Second
 )
 
@@ -74,7 +75,8 @@ func (ap *API) streamEvents(ctx context.Context, c *api.Call, send func([]byte) 
 	return err
 }
 
-// eventQuery returns what a call asks for, in the forms for the master and for the local log.
+// eventQuery parses a request's parameters. q is for relaying it to the master, and from is the starting
+// point in the local event log.
 func eventQuery(c *api.Call) (q client.EventQuery, from events.From, err error) {
 	if q.After = cmp.Or(c.LastEvent(), c.Query("after")); q.After != "" {
 		id, err := events.ParseID(q.After)
@@ -93,8 +95,9 @@ func eventQuery(c *api.Call) (q client.EventQuery, from events.From, err error) 
 	return q, from, nil
 }
 
-// eventSource returns the master if this agent knows it only from gossip, and so gets no log entries
-// from it. Otherwise it returns "": the local copy is the best there is.
+// eventSource returns the host whose event stream this agent should relay, or "" to use the local ledger
+// copy. It returns the master if this agent knows the master only from gossip, because the agent then
+// receives no Raft log entries.
 func (ap *API) eventSource() haven.HostID {
 	master, _ := ap.d.Consensus.Master()
 	if master == ap.d.Host || ap.d.Consensus.Election.Leader().Host != "" {

@@ -23,7 +23,8 @@ func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	return au.forward(ctx, c, q)
 }
 
-// AtMaster returns a handler that answers at the master, or here with stale set if no master answers.
+// AtMaster returns a handler that runs serve on the master, forwarding the request if necessary. If no
+// master answers, it runs serve on this agent with stale set.
 func (au *Audit) AtMaster(serve func(stale bool) (any, error)) func(context.Context, *api.Call) (any, error) {
 	return au.atMaster(serve)
 }

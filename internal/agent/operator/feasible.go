@@ -13,9 +13,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// feasible runs a check of an operator's request against the cluster as it is now, and turns
-// its error into a refusal that begins with what. With whenPossible, a request that only has to
-// wait is accepted.
+// feasible runs check against the cluster's current state. If check fails, it returns a refusal whose
+// message starts with the text in what. If whenPossible is set, recovery.ErrMustWait is not a failure,
+// because the request can be carried out later.
 func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.State, recovery.Input, recovery.Config) error) error {
 	m := cm.d.Master.CurrentTerm()
 	if m == nil {
@@ -70,14 +70,14 @@ func (cm *Commands) CheckDrain(ctx context.Context, host haven.HostID) error {
 	cm.d.Master.CheckMigrations(ctx, 0, master.OnHosts(host))
 	return cm.feasible("cannot drain "+string(host), false, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if err := recovery.CheckEvacuation(s, in, cfg, host); err != nil {
-			return errors.New(err.Error()) // A removal has no --when-possible.
+			return errors.New(err.Error()) // Drop ErrMustWait, or feasible would suggest --when-possible, which a removal lacks.
 		}
 		return nil
 	})
 }
 
-// checkMove refuses a migration that cannot be carried out. Unlisted describes a VM that the
-// ledger does not have. What the ledger itself rejects is left to it.
+// checkMove refuses a migration that cannot be carried out. unlisted stands in for the VM if it is not in
+// the ledger. Requests that the ledger will reject anyway, such as for a stopped VM, pass this check.
 func (cm *Commands) checkMove(ctx context.Context, name string, id haven.VMID, unlisted *ledger.VM, q client.Act) error {
 	cm.d.Master.CheckMigrations(ctx, 0, master.WithIDs(id))
 	return cm.feasible("cannot migrate "+name, q.WhenPossible, func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {

@@ -72,9 +72,9 @@ const (
 	maxReason = 1000
 )
 
-// signAct sets the name under which an action is recorded, and validates the name and reason. Only an
-// admin may act under another name, and is then named too. A forwarded request was signed by the
-// agent that received it.
+// signAct sets q.By, the name for the audit log, and validates the name and reason. No cryptography is
+// involved. Only an admin may supply another name, which is recorded as "NAME as ADMIN". A forwarded
+// request keeps the name that the first agent set.
 func signAct(q *client.Act, c *api.Call) error {
 	switch {
 	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
@@ -86,7 +86,7 @@ func signAct(q *client.Act, c *api.Call) error {
 		name, text string
 		limit      int
 	}{{"by", q.By, maxBy}, {"reason", q.Reason, maxReason}} {
-		// It is shown on terminals, too.
+		// Control characters are refused because the text is printed on terminals.
 		if len(w.text) > w.limit || !utf8.ValidString(w.text) || strings.ContainsFunc(w.text, unicode.IsControl) {
 			return api.BadRequest(fmt.Errorf("%s must be one line of at most %d characters", w.name, w.limit))
 		}

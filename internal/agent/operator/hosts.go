@@ -64,7 +64,7 @@ func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act
 	return cm.audit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }
 
-// releaseHost stops waiting for a host after a restore.
+// releaseHost tells the cluster to stop waiting for a host to report after the ledger was restored.
 func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {
@@ -76,8 +76,9 @@ func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) 
 	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
 }
 
-// trustPower clears the distrust of a host's fence devices. Unless the host reports and they read on, it
-// only records the request, and says so in a note (P2).
+// trustPower makes Haven trust a host's fence devices again. That takes effect at once only if the host's
+// agent reports and the devices read "on", which shows that their readings are right. Otherwise the
+// request is recorded for later, and a note in the response says so (P2).
 func (cm *Commands) trustPower(ctx context.Context, c *api.Call, q client.Act) (done client.Done, err error) {
 	id, err := cm.namedHost(c)
 	if err != nil {

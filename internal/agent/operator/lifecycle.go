@@ -22,7 +22,8 @@ func (cm *Commands) startVM(ctx context.Context, c *api.Call, q client.Act) erro
 // shutDownVM shuts a VM down or powers it off.
 func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) error {
 	err := cm.onVM(ctx, c.Path("vm"), q, cm.d.Admission.ShutDownVM)
-	// The audit entry of a protected VM is committed before its host is asked.
+	// For a protected VM, the audit entry is committed before the host is called, so a failure of that call
+	// must be added to the entry.
 	if d := auditOf(ctx); err != nil && d.entered {
 		act := d.act()
 		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.OutcomeFailed, Detail: plain.Error(err)})
@@ -30,7 +31,7 @@ func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) e
 	return err
 }
 
-// onVM carries out a request for a VM, unless that belongs to a cloud manager.
+// onVM finds the named VM and calls do for it. It refuses a VM that belongs to a cloud manager.
 func (cm *Commands) onVM(ctx context.Context, name string, q client.Act, do func(context.Context, master.VMRequest) error) error {
 	vm, err := cm.d.Views.FindVM(name)
 	switch {
@@ -44,7 +45,8 @@ func (cm *Commands) onVM(ctx context.Context, name string, q client.Act, do func
 	return do(ctx, master.VMRequest{VM: vm.VM, Name: vm.Name, Host: vm.Owner, Act: q, Commit: cm.audit.commitOne})
 }
 
-// movesStopped reports whether a request to migrate a VM is about one that is off, and is to stay so.
+// movesStopped reports whether the named VM is off and meant to stay off. A request to migrate such a VM
+// moves its definition instead.
 func (cm *Commands) movesStopped(name string) (stopped bool) {
 	vm, err := cm.d.Views.FindVM(name)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// OpenPendingActs reads the audit entries that wait for a master. The agent starts even if they are lost.
+// OpenPendingActs loads the queue of audit entries that no master has recorded yet. An error is only
+// logged, so that it does not keep the agent from starting.
 func (au *Audit) OpenPendingActs() {
 	var err error
 	if au.pendingActs, err = pending.Open(au.d.PendingActsFile); err != nil {
@@ -23,7 +24,8 @@ func (au *Audit) OpenPendingActs() {
 // RecordLater keeps an audit entry until a master has recorded it.
 func (au *Audit) RecordLater(act ledger.Act) error { return au.pendingActs.Put(act) }
 
-// Detach returns the audit entry of a request that must not wait for a master. The caller passes it to RecordLater.
+// Detach turns off the automatic auditing of the request that ctx belongs to, and returns its audit entry.
+// It is for requests that must work without a master. The caller passes the entry to RecordLater.
 func (*Audit) Detach(ctx context.Context) ledger.Act {
 	d := auditOf(ctx)
 	d.entered = true
@@ -56,9 +58,9 @@ func (au *Audit) RecordPending(ctx context.Context) {
 	}
 }
 
-// offerAct asks the master to record one entry. The power command history accepts neither a host
-// that never registered nor an entry sent to an older master; such an entry goes only into the
-// audit log.
+// offerAct asks the master to record one audit entry. An entry with an Action also goes into the history
+// of power commands, which is refused if the host never registered or the master runs an older version.
+// The entry is then sent again without its Action.
 func (au *Audit) offerAct(ctx context.Context, act ledger.Act) error {
 	ctx, cancel := context.WithTimeout(ctx, consensus.ApplyTimeout)
 	defer cancel()

@@ -79,8 +79,8 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	}
 }
 
-// deviceReadEvent returns the notification for an operator's power status query or test, for targets that
-// follow every BMC access.
+// deviceReadEvent returns the notification that an operator has read or tested a host's fence devices. It
+// is meant for notification targets that want to know of every access to a BMC.
 func deviceReadEvent(answer client.FenceAnswer, by string) notify.Event {
 	var words []string
 	for _, d := range answer.Devices {
@@ -230,7 +230,7 @@ func (cm *Commands) mayOperate(id haven.HostID, action haven.FenceAction, q clie
 		return api.Refused("%s is being fenced; try again when that has finished", id)
 	case action == haven.ActionOn && cut:
 		return api.Refused("host %s was cut off its storage and has not booted since: it may still run VMs that were started elsewhere, and would write to their disks; power-cycle it first", id)
-	case action == haven.ActionOn && guests: // During a hold, the host may be what the manager needs.
+	case action == haven.ActionOn && guests: // A recovery that is on hold does not count: the cloud manager may need this host.
 		return api.Refused("the guests of host %s are being recovered, and booting it now would interfere; try again when that has finished", id)
 	case action == haven.ActionOn:
 		return nil

@@ -17,16 +17,17 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Without a quorum an operator can still read a host's power and switch it on, which is how a
-// quorum comes back. A majority may be at work elsewhere, and this agent's ledger may be old,
-// so the command must be safe whatever has been proved of the host (P1, P2):
+// Without a quorum, an operator can still read a host's power state and switch the host on, which may be
+// the way to regain the quorum. However, a majority may be running out of this agent's reach, and may have
+// fenced the host without this agent's ledger showing it. The command must be safe even then (P1, P2):
 //
-//   - "On" goes only to a device that reads off and switches power. It begins a new boot. A proof
-//     is about the boot that ended, and the boot gate keeps the new one from starting protected VMs.
-//   - It never goes to a device that cuts storage access or waits for a poison pill to act.
-//     That would undo the fence of a boot that may still run.
+//   - "On" is sent only to a device that switches power and currently reads off, so it begins a new boot.
+//     A proof that the host was off concerns the previous boot and stays true. The boot gate keeps the new
+//     boot from starting protected VMs.
+//   - "On" is never sent to a device that cuts storage access or waits for a poison pill to act. That
+//     would undo the fencing of a host that may still be running.
 //
-// Nothing is switched off, proved or ordered (P3).
+// Without a quorum, no host is switched off or confirmed off, and no VM is started (P3).
 
 // operateElsewhere handles a power request on an agent that is not the master.
 func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.Act) (any, error) {
@@ -60,7 +61,7 @@ func (cm *Commands) operateElsewhere(ctx context.Context, c *api.Call, q client.
 
 // masterKnown reports whether there is a master to forward a request to.
 func (cm *Commands) masterKnown() bool {
-	if cm.d.Consensus.Election.Votes() { // Gossip still names a master while that master believes its followers are alive.
+	if cm.d.Consensus.Election.Votes() { // A voter relies on Raft, because gossip may still name a master that has lost its quorum.
 		return cm.d.Consensus.Election.Leader().Host != ""
 	}
 	_, known := cm.d.Consensus.Master()

@@ -10,8 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// readmit has the master restore a host's storage access, also if Haven has not cut it off. With
-// force it only ends the record of a cut. The ledger refuses both while stale copies may run.
+// readmit has the master restore a host's access to its storage, even if it was not Haven that cut the
+// access. With force, it only deletes the ledger's record of the cut, for access that was restored by
+// hand. The ledger refuses both while the host may still run old copies of VMs.
 func (cm *Commands) readmit(ctx context.Context, c *api.Call, q client.Act) error {
 	id, err := cm.namedHost(c)
 	if err != nil {

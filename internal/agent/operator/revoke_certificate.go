@@ -16,7 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// A revocation waits for the hosts' confirmations for revokeWait, and looks every revokePoll.
+// After a revocation, the master waits up to revokeWait for all hosts to confirm it, and checks their
+// reports every revokePoll.
 const revokeWait, revokePoll = 3 * time.Second, 100 * time.Millisecond
 
 func (cm *Commands) revokeCertificate(ctx context.Context, c *api.Call) (any, error) {
@@ -48,7 +49,8 @@ func (cm *Commands) revokeCertificate(ctx context.Context, c *api.Call) (any, er
 	cm.notifyActed(c, q.Act, auditOf(ctx).with)
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { answer.Unknown = q.Name != "" && !knowsName(s, q.Name) })
 	answer.Pending = cm.awaitRevocation(ctx)
-	// Certificates are dated in whole seconds. One that is issued after this answer must be valid.
+	// Certificates are dated in whole seconds. Wait for the next second, so that the revocation does not cover
+	// a certificate that is issued right after this response.
 	sleep.For(ctx, min(time.Second, time.Until(r.At.Truncate(time.Second).Add(time.Second))))
 	return client.Done{Status: "done", Revoked: answer}, nil
 }
@@ -114,7 +116,8 @@ func knowsName(s *ledger.State, name string) bool {
 		})
 }
 
-// awaitRevocation returns the hosts that do not report the master's list in time.
+// awaitRevocation waits until all hosts report the master's revocation list. It returns the hosts that
+// have not done so within revokeWait.
 func (cm *Commands) awaitRevocation(ctx context.Context) []haven.HostID {
 	ctx, cancel := context.WithTimeout(ctx, revokeWait)
 	defer cancel()

@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// revokeToken revokes a token. It also accepts one that is gone, while tokens that came from it work.
+// revokeToken revokes an API token. It also accepts the name of a token that no longer exists, as long as
+// tokens that were created with it are still valid.
 func (cm *Commands) revokeToken(ctx context.Context, c *api.Call, q client.Act) (client.Done, error) {
 	revoke := ledger.RevokeToken{Name: c.Path("name"), By: q.By, At: time.Now()}
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -29,7 +30,8 @@ func (cm *Commands) revokeToken(ctx context.Context, c *api.Call, q client.Act) 
 	return client.Done{Revoked: answer}, err
 }
 
-// revoke commits the command that ends a credential and, on request, ends its descendants too.
+// revoke commits end, the command that revokes a token or certificate. If q.Tokens is set, it also revokes
+// the tokens and invitations that were created with that credential.
 func (cm *Commands) revoke(ctx context.Context, q client.Act, from ledger.Creator, end ledger.Command) (client.Revoked, error) {
 	var answer client.Revoked
 	var cmds []ledger.Command
@@ -43,7 +45,8 @@ func (cm *Commands) revoke(ctx context.Context, q client.Act, from ledger.Creato
 	return answer, nil
 }
 
-// descendants returns the tokens that came from a creator, and the commands that would revoke them.
+// descendants returns the API tokens and host invitations that were created with the credential from, and
+// the commands that would revoke them.
 func (cm *Commands) descendants(from ledger.Creator, by string) (found client.Descendants, revoke []ledger.Command) {
 	now := time.Now()
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -60,7 +63,8 @@ func (cm *Commands) descendants(from ledger.Creator, by string) (found client.De
 	return found, revoke
 }
 
-// Origin returns the origin of a token that a request creates.
+// Origin identifies the credential of a request. It is stored with a token or invitation that the request
+// creates, so that both can be revoked together.
 func (au *Audit) Origin(c *api.Call) (o ledger.Origin) {
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { o = s.OriginOf(c.Credential.Token, c.Credential.Certificate) })
 	return o

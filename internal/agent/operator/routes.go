@@ -52,8 +52,8 @@ func viewOf(path, summary string, answer any, serve func(context.Context, *api.C
 	return r
 }
 
-// listBy marks a route as returning a list. Key is the field that identifies an entry, and only
-// lists the filter parameters.
+// listBy marks a route as returning a list. key is the field that identifies an entry. The remaining
+// arguments are the query parameters that filter the list.
 func listBy(key string, r api.Route, only ...api.Param) api.Route {
 	r.Key, r.Query = key, only
 	return r
@@ -72,7 +72,8 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 		timeout += predict.RefreshTimeout
 	}
 	answer, err := ap.audit.atMasterWithin(timeout, func(bool) (any, error) { return ap.d.Views.Status(), nil })(ctx, c)
-	// After a restart, a member has no ledger until there is a master. It still knows whom it waits for.
+	// After a restart, a member has no ledger until there is a master. Its own status is still useful, because
+	// it names the voters that are missing.
 	member := ap.d.Ledger.Generation() > 0 || ap.d.Consensus.NewestGeneration() > 0 || len(ap.d.Consensus.KnownVoters()) > 1
 	if err != nil && member {
 		return ap.d.Views.Status(), nil
@@ -85,7 +86,7 @@ func (ap *API) serveStatus(ctx context.Context, c *api.Call) (any, error) {
 	if err := json.Unmarshal(forwarded, &st); err != nil {
 		return nil, fmt.Errorf("read the master's status: %w", err)
 	}
-	if st.Stale && member { // It is no longer the master, and describes its own side.
+	if st.Stale && member { // The host that answered is no longer the master, so its view is no better than this agent's.
 		return ap.d.Views.Status(), nil
 	}
 	return ap.d.Views.AsOwn(st), nil

@@ -94,7 +94,8 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	return cm.audit.commitOne(ctx, ask)
 }
 
-// askMoveUnprotected enrols an unprotected VM and records the migration request in the same commit.
+// askMoveUnprotected adds an unprotected VM to the ledger for its migration, and records the migration
+// request in the same commit.
 func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask ledger.AskMove, q client.Act) error {
 	vm, err := cm.d.Views.FindVM(name)
 	if err != nil || ask.Cancel { // An untracked VM has no request to cancel.

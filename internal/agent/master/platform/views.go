@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// DescribeVMs gives the manager's guests in a list of VMs their names, and says what would become,
-// or has become, of each.
+// DescribeVMs completes the entries of vms that belong to the cloud manager. Each gets its name in the
+// manager, and either whether it would be recovered or, if its host is dead, how its recovery went.
 func (p *Manager) DescribeVMs(s *ledger.State, vms []client.VM) []client.VM {
 	cfg := p.d.Config.Current()
 	if cfg.Platform.Type == "" {
@@ -56,7 +56,8 @@ func describe(v *client.VM, listed map[haven.VMID]ledger.ManagedGuest) {
 	}
 }
 
-// withTakeover replaces what a dead host last reported of its guests by their results.
+// withTakeover replaces the guests that dead host h last reported with the state of their recovery through
+// the cloud manager. Guests that were recovered or deleted are left out.
 func withTakeover(s *ledger.State, h *ledger.Host, vms []client.VM) []client.VM {
 	t := h.Takeover()
 	vms = slices.DeleteFunc(vms, func(v client.VM) bool { return v.Owner == h.ID && v.Manager == t.Manager })
@@ -83,8 +84,9 @@ func phaseOf(g *ledger.ManagedGuest) string {
 	return cmp.Or(string(g.Result), "waiting")
 }
 
-// IncidentGuests returns the guests of an incident with their results. The ledger has them for
-// each host's latest failure; older ones are in the timeline.
+// IncidentGuests returns the cloud manager's guests that an incident affected, with the result of each
+// recovery. The ledger stores these only for a host's latest failure, so an older incident yields nil; its
+// results are in its timeline.
 func IncidentGuests(s *ledger.State, cfg *config.Config, in *ledger.Incident) (all []client.IncidentVM) {
 	t := s.Hosts[in.Host].Takeover()
 	if t == nil || t.Incident != in.ID {
@@ -103,8 +105,9 @@ func IncidentGuests(s *ledger.State, cfg *config.Config, in *ledger.Incident) (a
 	return all
 }
 
-// Drill reads a host and its guests from the manager, as a takeover would, and returns what would
-// become of each guest. It returns no probe for a host that the manager does not have.
+// Drill queries the cloud manager about a host and its guests, as a real recovery would. It returns the
+// result of that query, and what would happen to each guest if the host failed. Both are nil for a host
+// that is not one of the manager's.
 func (p *Manager) Drill(ctx context.Context, host haven.HostID) (asked []client.DrillProbe, vms []client.DrillVM) {
 	cfg := p.d.Config.Current()
 	name, began := cfg.PlatformName(host), time.Now()

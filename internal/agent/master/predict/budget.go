@@ -7,7 +7,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Forecasts may take a burst of budgetBurst at once, and then one part in budgetShare of the time.
+// Predictions may compute for budgetBurst without a pause. After that, they are limited to 1/budgetShare
+// of the elapsed time.
 const (
 	budgetBurst = 6 * time.Second
 	budgetShare = 10
@@ -16,13 +17,14 @@ const (
 // budgetWait is how long a request waits for budget. The dashboard gives up on an answer after 8 s.
 const budgetWait = 3 * time.Second
 
-// budget keeps viewers who ask for forecasts without a pause from occupying a core of the master.
-// It is a token bucket that holds time.
+// budget limits the time that the master spends on predictions, so that clients who request them in a loop
+// cannot occupy a CPU core. It is a token bucket whose tokens are computing time.
 type budget struct {
-	full time.Time // when all work so far is paid for
+	full time.Time // when the bucket will be full again
 }
 
-// wait reports whether there is budget left within budgetWait. It does not wait in vain.
+// wait blocks until there is budget, and then returns true. It returns false if ctx ends, or at once if
+// the wait would be longer than budgetWait.
 func (b *budget) wait(ctx context.Context) bool {
 	at := b.full.Add(-budgetBurst * budgetShare)
 	if time.Until(at) > budgetWait {

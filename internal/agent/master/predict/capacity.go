@@ -20,8 +20,8 @@ import (
 const (
 	// capacityInterval is how often the master checks whether host failures would be survived.
 	capacityInterval = 10 * time.Second
-	// These are the minimum ratios of the pause after a check to its duration. Together, the two
-	// checks use at most a tenth of one CPU.
+	// After a capacity or readiness check, its task pauses for at least this many times the duration of the
+	// check. Together, the two tasks therefore use at most a tenth of one CPU.
 	capacityIdle, readinessIdle = 30, 15
 )
 
@@ -86,8 +86,9 @@ func (pl *Planner) RunCapacity(ctx context.Context, m *master.Term) {
 	})
 }
 
-// assessedOutlook returns the current input for placement, and the assessments that restrict it. It
-// returns false before the term's first reconcile pass.
+// assessedOutlook returns the hosts and VMs as input for placement, with each VM restricted to the hosts
+// that meet its needs. It also returns the assessments from which those restrictions come. ok is false
+// before the term's first reconcile pass.
 func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all master.Assessments, ok bool) {
 	in := m.LastInput()
 	if in == nil {

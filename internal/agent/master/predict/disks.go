@@ -36,7 +36,9 @@ func (pl *Planner) watchedHosts(m *master.Term) []haven.HostID {
 	return slices.DeleteFunc(slices.Clone(pl.d.Config.Current().Hypervisors()), func(id haven.HostID) bool { return !views[id].DisksActive() })
 }
 
-// testDisks tests the disks of these hosts or, without stores, of all hosts.
+// testDisks tests whether this agent can observe writes to the VM disks of the given hosts, or of all
+// hypervisors if needsIdleDisks. It returns the reason for each host where it cannot. The previous result
+// is reused for diskTestInterval, and while VMs are starting.
 func (pl *Planner) testDisks(ctx context.Context, hosts []haven.HostID) map[haven.HostID]string {
 	if pl.needsIdleDisks() {
 		hosts = pl.d.Config.Current().Hypervisors()
@@ -53,7 +55,9 @@ func (pl *Planner) testDisks(ctx context.Context, hosts []haven.HostID) map[have
 	return test.unseen
 }
 
-// disksUnseen returns, for the hosts where it matters, why no other host could find their disks idle.
+// disksUnseen covers the hosts whose failure detection depends on the activity of their VMs' disks. For
+// each, it returns why no voter can observe that activity, or "" if no obstacle is known. others holds the
+// answers of the other voters.
 func (pl *Planner) disksUnseen(m *master.Term, others map[haven.HostID]standby) map[haven.HostID]string {
 	hosts := pl.watchedHosts(m)
 	if pl.needsIdleDisks() {

@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// askDormant asks the hosts that report an incomplete inventory, as the master does before a start.
-// Only that answer shows whether libvirt is stopped there, and which VMs have left files.
+// askDormant fetches the inventory of each host that reports an incomplete one, as the master does before
+// it starts a VM. Unlike the periodic report, the answer shows whether libvirt is stopped on the host
+// ("dormant"), and which VMs have left files there. The dormant inventories are cached.
 func (pl *Planner) askDormant(ctx context.Context, m *master.Term) {
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()

@@ -112,8 +112,8 @@ func electionAdds(ctx context.Context, s drill.Scene, cause recovery.Cause, with
 	return client.MillisOf(max(0, with.Took-without.Took)), err
 }
 
-// withGuests adds a cloud manager's guests to a drill's result. A hold that prevents the proof applies to them
-// too.
+// withGuests adds a cloud manager's guests to a drill's result. If a hold prevents the host from being
+// confirmed off, the guests would not be recovered either, so they get the same hold.
 func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
 	for _, g := range guests {
 		if g.RecoveredBy != "" && len(w.Held) > 0 {
@@ -140,7 +140,7 @@ func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) cl
 		if vm.Hold.Reason != "" {
 			v.Hold = vm.Hold.Reason + ": " + vm.Hold.Detail
 		}
-		// The plan's reasons are about its own choice.
+		// The plan explains why it chose a target, which applies only if the drill chose the same host.
 		if i := slices.IndexFunc(planned, func(p client.PlannedVM) bool { return p.VM == vm.ID && p.To == vm.To }); i >= 0 {
 			v.Why, v.Notes = planned[i].Why, planned[i].Notes
 		}

@@ -8,8 +8,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// The detector needs a store that works without a break. One that has failed on a host maxDropouts
-// times, each within dropoutWindow of the last, does not count there even while it works.
+// The detector needs a heartbeat store that works without interruption. If a store has failed on a host
+// maxDropouts times, each within dropoutWindow of the previous failure, predictions treat it as broken on
+// that host even while it works.
 const (
 	maxDropouts   = 3
 	dropoutWindow = 30 * time.Second
@@ -32,8 +33,8 @@ type dropoutRun struct {
 	failed time.Time // when it last stopped working
 }
 
-// apply records the present state of a host's stores, and marks those that keep failing. It reports
-// whether there is one.
+// apply records whether each of a host's stores works now. It sets the entries of stores that keep failing
+// to No, and reports whether it found such a store.
 func (d *dropouts) apply(now time.Time, host haven.HostID, stores map[string]haven.Tri) (flaps bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

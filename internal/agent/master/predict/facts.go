@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// guessedVote is the time from a missed Raft heartbeat timeout to a master that acts.
+	// guessedVote estimates how long it takes from the expiry of Raft's heartbeat timeout until a new master
+	// can act.
 	guessedVote = 200 * time.Millisecond
 	// voterLag is how long a voter may be silent, or lack committed entries, before its vote is not counted on.
 	voterLag = 5 * time.Second
@@ -61,7 +62,8 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { use(s, recovery.NewPredictor(s, *m.LastInput(), rc, f)) })
 }
 
-// onlyMasterMisses reports whether a host has not reported for a while, although its agent answers other hosts.
+// onlyMasterMisses reports whether only the link between a host and the master seems broken: the host has
+// not reported for a while, although its agent answers the other voters.
 func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.HostID]standby) bool {
 	for _, a := range others {
 		if slices.Contains(a.missed, id) {
@@ -71,7 +73,9 @@ func onlyMasterMisses(id haven.HostID, view recovery.HostView, others map[haven.
 	return len(others) > 0 && !view.Connected && view.Verdict == haven.VerdictHealthy && len(view.Disowned) == 0 && view.SuspectedFor > standbyValidFor
 }
 
-// mayLeadThroughStore reports whether the other one of two hosts runs, although it does not keep up with this master.
+// mayLeadThroughStore is for a cluster of two hosts, in which a heartbeat store has the third vote. It
+// reports whether host id still runs but has lost contact with this master, so that it might become the
+// master with the store's vote.
 func (pl *Planner) mayLeadThroughStore(id haven.HostID, store string, h recovery.HostFacts, view recovery.HostView) bool {
 	if view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated {
 		return true
@@ -96,7 +100,7 @@ func (pl *Planner) voterFacts(others map[haven.HostID]standby) recovery.Facts {
 			continue
 		}
 		j, _ := pl.d.Detector.Latest().Host(srv.Host)
-		// Such a host may still answer probes.
+		// A host without a running agent may still answer probes, but cannot vote.
 		agentless := j.Verdict == haven.VerdictAgentDown || j.Verdict == haven.VerdictStopped || j.Verdict == haven.VerdictShutdown
 		_, answers := others[srv.Host] // An agent runs on while its host's shutdown is stuck.
 		agentless = agentless && !srv.Self && (!answers || time.Since(others[srv.Host].at) > 2*standbyInterval)
@@ -143,7 +147,8 @@ func (pl *Planner) storesOf(id haven.HostID, now time.Time) (stores map[string]h
 	return stores, ids
 }
 
-// devicesOf returns a host's fence devices as the other hosts see them.
+// devicesOf returns a host's fence devices, by fencing level, and its storage fence devices. Each has the
+// test result that applies to the hosts which would survive its failure; see survivorsTest.
 func (pl *Planner) devicesOf(m *master.Term, id haven.HostID, now time.Time, others map[haven.HostID]standby) (levels [][]recovery.Device, storage []recovery.Device) {
 	trust, configured := pl.d.Power.LedgerTrust(id), slices.Concat(pl.d.Power.Levels(id)...)
 	for _, w := range pl.d.Power.ViewDevices(id, trust, now) {

@@ -40,7 +40,7 @@ func (pl *Planner) addHealth(m *master.Term, hosts []failover.Host) {
 			case h == nil:
 			case !p.Missing, p.Unmounted:
 				h.OtherStorage = withVM(h.OtherStorage, p.NeedCheck, vm)
-			case a.State == client.FailoverReady: // Otherwise the disk may be a local one, and the VM is reported.
+			case a.State == client.FailoverReady: // If the VM is not ready, the disk may be local, and readiness blames the VM instead.
 				h.MissingDisks = append(h.MissingDisks, vm)
 			}
 		}

@@ -16,8 +16,8 @@ const (
 	helpersPerRound = 32
 )
 
-// RunHelperChecks is the master's task that finds stopped helpers. It probes only those whose
-// heartbeats it does not see, so usually none.
+// RunHelperChecks is the master's task that finds hosts whose helper, the small service beside the agent,
+// has stopped. It probes only the helpers whose storage heartbeats it does not see, so usually none.
 func (pl *Planner) RunHelperChecks(ctx context.Context, m *master.Term) {
 	if pl.d.Helper == nil {
 		return
@@ -40,8 +40,8 @@ func (pl *Planner) RunHelperChecks(ctx context.Context, m *master.Term) {
 	}
 }
 
-// silentHelpers lists the hosts that report while their helper's heartbeats are not seen. It forgets
-// the results of the others.
+// silentHelpers returns the hosts whose agent reports but whose helper's heartbeats are not seen. It
+// removes all other hosts from helpersDown.
 func (pl *Planner) silentHelpers(m *master.Term) (hosts []haven.HostID) {
 	alive := map[haven.HostID]bool{}
 	for _, snap := range pl.d.Heartbeats.Snapshots() {

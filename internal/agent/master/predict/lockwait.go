@@ -17,12 +17,13 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/lockrelease"
 )
 
-// askPlacesTimeout bounds the question to one host about its mounts, for which it takes up to a second.
+// askPlacesTimeout bounds the request for one host's mounts. The host needs up to a second to answer.
 const askPlacesTimeout = 1500 * time.Millisecond
 
 var errNoLedger = errors.New("only a voter knows the disks of protected VMs")
 
-// LockWaits returns how long the locks of these hosts would outlive them.
+// LockWaits returns how long shared storage would keep the disk locks of these hosts' VMs after the hosts
+// failed. A VM cannot start elsewhere until its locks are gone.
 func (pl *Planner) LockWaits(ctx context.Context, failed []haven.HostID) []client.LockWait {
 	if !pl.d.HasMounts {
 		return nil // a simulated host has no mounts
@@ -36,8 +37,9 @@ func (pl *Planner) LockWaits(ctx context.Context, failed []haven.HostID) []clien
 	return slices.Concat(waits...)
 }
 
-// lockWaitsOf asks a host about its mounts. If it does not answer, is too old or has no ledger, the
-// mounts of another hypervisor stand in for them.
+// lockWaitsOf is LockWaits for one host, which it asks for the mounts that hold its VMs' locks. If the
+// host does not answer, runs too old an agent or has no copy of the ledger, the mounts of another
+// hypervisor are used instead.
 func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []client.LockWait) {
 	var vms []haven.VMID
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -85,7 +87,8 @@ func (pl *Planner) askLockPlaces(ctx context.Context, asked, of haven.HostID) (p
 	return pl.d.Peers.LockPlaces.Call(ctx, asked, of)
 }
 
-// drillLocks returns the waits that a drill can play: those of unknown length are left out.
+// drillLocks converts lock waits into input for a drill. Waits of unknown length cannot be simulated, and
+// are left out.
 func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
 	for _, w := range waits {
 		if w.End == client.LockEndNever || w.Wait > 0 {
@@ -97,7 +100,8 @@ func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
 	return locks
 }
 
-// AddOutlooks adds to a host's places whether their releases can be counted on.
+// AddOutlooks adds to each mount in places whether Haven expects to be able to release the host's locks
+// there, by its built-in NFS release or by a configured lock_release step.
 func (pl *Planner) AddOutlooks(host haven.HostID, places []doctor.LockPlace) {
 	settings := lockrelease.SettingsOf(pl.d.Config.Current())
 	master, _ := pl.d.Consensus.Master()

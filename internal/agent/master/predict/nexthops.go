@@ -11,16 +11,18 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// hopsValidFor is how long a reading of the kernel's tables is reused.
+// hopsValidFor is how long the next hops from the kernel's routing and neighbour tables are cached.
 const hopsValidFor = 30 * time.Second
 
-// ownHops is this host's latest reading. It is immutable.
+// ownHops caches this host's next hops. It is immutable.
 type ownHops struct {
 	at   time.Time
 	hops []peer.NextHop
 }
 
-// nextHops returns this host's next hops to all that a failover needs, or nil if it cannot tell.
+// nextHops returns the MAC addresses of this host's next hops towards the stores, voters and fence
+// devices, or nil if they are unknown. They reveal whether a failover depends on a router that is itself a
+// VM. fresh bypasses the cache.
 func (pl *Planner) nextHops(fresh bool) []peer.NextHop {
 	if pl.d.NextHops == nil {
 		return nil

@@ -81,10 +81,10 @@ type Planner struct {
 	dropouts      dropouts
 	standbys      standbys
 
-	// Each of these holds a token while an expensive request of its kind is served.
+	// Each of these is a semaphore of size one, held while an expensive request of its kind is served.
 	planning, drilling, refreshing chan struct{}
-	budget                         budget    // owned by the holder of the planning token
-	surveyed                       time.Time // by the last refresh; owned by the holder of the refreshing token
+	budget                         budget    // guarded by planning
+	surveyed                       time.Time // when Refresh last checked the needs of all VMs; guarded by refreshing
 }
 
 // New returns the part without starting it. It does no I/O.

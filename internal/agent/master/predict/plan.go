@@ -18,7 +18,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// planSurveyTimeout is how long a plan waits for fresh answers. A forwarded request has peer.OperatorTimeout.
+// planSurveyTimeout is how long a plan waits for hosts to check the VMs' needs again. It must fit into
+// peer.OperatorTimeout, the usual limit of a request that is forwarded to the master.
 const planSurveyTimeout = 1200 * time.Millisecond
 
 // HypervisorsNamed parses a comma-separated list of hypervisors, and drops duplicates.
@@ -54,8 +55,9 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 	return f.Plan(how), nil
 }
 
-// Fail predicts the failure of these hosts. It contacts no fence device. With recheck, or if answers
-// are missing, it first asks the other hosts about the needs of the VMs, unless the master is busy.
+// Fail predicts what would happen if these hosts failed now. It contacts no fence device. If recheck is
+// set or some of their VMs are still unchecked, it first asks the other hosts whether they can run those
+// VMs. That is skipped if another prediction was running, or VMs are starting.
 func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
 	m := pl.readyTerm()
 	for m != nil && pl.d.Master.CollectsReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {

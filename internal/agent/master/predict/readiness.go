@@ -42,7 +42,8 @@ func (pl *Planner) RunReadiness(ctx context.Context, m *master.Term) {
 	})
 }
 
-// PlannedWork returns the hosts in maintenance, and whether a running roll has one of them.
+// PlannedWork returns the hosts in maintenance, and whether one of them is in maintenance for a roll (a
+// rolling update of the hosts) that is running.
 func (pl *Planner) PlannedWork() (maintenance []haven.HostID, rolling bool) {
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.HostIDs() {
@@ -67,7 +68,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 	for i, vm := range o.VMs {
 		if assessed[vm.ID].State == client.FailoverUnchecked {
 			p.unchecked[vm.Last]++
-			o.VMs[i].Priority = haven.PriorityOff // It is not planned for, but its groups still bind others.
+			o.VMs[i].Priority = haven.PriorityOff // The VM is not placed, but its placement groups still restrict other VMs.
 		}
 	}
 	last := pl.placementsOf(m)
@@ -81,7 +82,7 @@ func (pl *Planner) planEachFailure(ctx context.Context, m *master.Term) time.Dur
 	p.stranded = failover.Stranded(o, unplaced, func(id haven.HostID) []client.LockWait { return p.locks[id].Waits })
 	changed := !reflect.DeepEqual(last.stranded, p.stranded) || !maps.Equal(last.unchecked, p.unchecked)
 	if changed && pl.CapacityCache.Latest(m) != nil && len(o.Hosts) <= refreshHosts {
-		pl.checkCapacity(m) // The status shows both, and they should agree.
+		pl.checkCapacity(m) // The status shows capacity beside readiness, and the two should agree.
 	}
 	if ctx.Err() == nil { // Otherwise hosts had no time to report their locks.
 		pl.placements.Store(p)
@@ -154,7 +155,8 @@ func (pl *Planner) addReportedFacts(h *failover.Host, now time.Time) {
 	h.LostAutostarts = rep.LostAutostarts
 	var managed bool
 	h.SettingsProblem, managed = pl.d.Settings.Lag(h.ID, rep.Settings, now)
-	// Another version has other keys and defaults, so its fingerprint says nothing.
+	// Fingerprints are comparable only between agents of the same version, because keys and defaults change
+	// between versions.
 	h.ConfigDiffers = !managed && rep.ConfigSHA != "" && rep.ConfigSHA != pl.d.Hosts.ConfigFingerprint() &&
 		pl.d.Consensus.Gossip.Member(h.ID).Meta.Version == pl.d.Version
 	h.StoreWorks, h.StoreWhy = failover.StoreWorks(rep.Observer.Stores)

@@ -58,8 +58,9 @@ func (pl *Planner) addOtherMasters(hosts []failover.Host) {
 	}
 }
 
-// addDataDisk adds the state of a host's data disk. A master that cannot write its log exits at
-// once, and the next master has no report from it; gossip still has the earlier warning.
+// addDataDisk adds whether the disk with a host's data directory is low on space or full. A master that
+// cannot write its Raft log exits at once, so the next master has no report from it. In that case, the
+// low-space warning that it had published by gossip is used.
 func (pl *Planner) addDataDisk(h *failover.Host, now time.Time) {
 	var disk *peer.DataDisk
 	switch rep, m := pl.d.Evidence.ReportOf(h.ID), pl.d.Consensus.Gossip.Member(h.ID); {

@@ -18,12 +18,12 @@ const (
 	locksAtOnce = 8
 )
 
-// hostLocks is how long the locks of a host's VMs would outlive it.
+// hostLocks caches how long the storage would keep the disk locks of a host's VMs after the host failed.
 type hostLocks struct {
 	vms   []haven.VMID
 	Waits []client.LockWait
 	asked time.Time
-	tests uint64 // the log index of the newest test of lock release, on any host, when it was asked
+	tests uint64 // the log index of the cluster's newest lock release test at the time of asking
 }
 
 // refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.

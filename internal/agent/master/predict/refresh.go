@@ -37,7 +37,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 	if m == nil || running {
 		return
 	}
-	// The devices of a host in trouble are left to the recovery.
+	// Only the fence devices of connected hosts are tested, because a recovery may need the others.
 	up := slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return !m.LastInput().Hosts[id].Connected })
 	var wg sync.WaitGroup
 	wg.Go(func() { pl.d.Power.Refresh(ctx, up) })
@@ -52,7 +52,7 @@ func (pl *Planner) Refresh(ctx context.Context) {
 	}
 	wg.Wait()
 	if len(hosts) <= refreshHosts && len(pl.d.Config.Current().LockRelease) > 0 {
-		pl.planEachFailure(ctx, m) // with the new tests of those steps
+		pl.planEachFailure(ctx, m) // again, to include the lock release tests that have just finished
 	}
 }
 
@@ -67,8 +67,9 @@ func (pl *Planner) startingVMs() (starting bool) {
 	return starting
 }
 
-// RunDeviceRetests notices early when an unreachable fence device answers again. Otherwise the status
-// would blame it until its next regular test. For the master's devices, the other voters' tests count.
+// RunDeviceRetests tests unreachable fence devices more often than usual. Otherwise the status would
+// report a repaired device as faulty until its next regular test. The master retests the devices of all
+// hosts. The other voters retest the master's, because they would have to fence it.
 func (pl *Planner) RunDeviceRetests(ctx context.Context) {
 	master.Repeat(ctx, 10*time.Second, func() time.Duration {
 		if leader, known := pl.d.Consensus.Master(); pl.d.Consensus.IsMaster() {

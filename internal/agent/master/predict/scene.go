@@ -22,7 +22,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/failover/drill"
 )
 
-// newScene returns the part of a scene that follows from the settings.
+// newScene begins a scene, which is the input of a drill's simulation. It fills in what follows from the
+// settings; capture adds the cluster's present state.
 func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) drill.Scene {
 	cfg := pl.d.Config.Current()
 	return drill.Scene{
@@ -39,7 +40,8 @@ func (pl *Planner) newScene(m *master.Term, host haven.HostID, q *probeLog) dril
 	}
 }
 
-// examiner asks hosts which disks they can read. The plays of one scene share its answers.
+// examiner returns a function that asks a host which disks it can read. The function caches the answers,
+// because a drill simulates the same scene several times.
 func (pl *Planner) examiner(m *master.Term, q *probeLog) func(context.Context, haven.HostID, []string) ([]haven.Tri, time.Duration, error) {
 	type answer struct {
 		recovery.Done
@@ -81,8 +83,8 @@ func (pl *Planner) capture(ctx context.Context, m *master.Term, s *drill.Scene) 
 	return nil
 }
 
-// successor returns a host that could be the next master. Which voter wins makes no difference to
-// a play, and without a majority none does.
+// successor returns a host that could become the master after s.Host fails. The choice does not affect the
+// simulation: any voter gives the same result, and without a majority none is elected.
 func (pl *Planner) successor(s *drill.Scene) haven.HostID {
 	cfg := pl.d.Config.Current()
 	others := slices.DeleteFunc(slices.Concat(pl.d.Consensus.KnownVoters(), cfg.Hypervisors()), func(id haven.HostID) bool { return id == s.Host })
@@ -101,7 +103,8 @@ func (pl *Planner) drillDevice(host haven.HostID, w *client.DeviceWord) drill.De
 	return b
 }
 
-// addTimes fills in the durations of a fence, a start, the watchdog and the watch on disks.
+// addTimes fills in the expected durations: of fencing, of a VM's start, of the wait for the host's
+// watchdog, and of the wait until its disks count as idle.
 func (pl *Planner) addTimes(s *drill.Scene) {
 	pl.d.Ledger.View(func(st *ledger.State, _ ledger.Position) {
 		if h := st.Hosts[s.Host]; h != nil && s.View.Hosts[s.Host].WatchdogArmed(h) {
@@ -120,8 +123,9 @@ func (pl *Planner) addTimes(s *drill.Scene) {
 	}
 }
 
-// asPredicted corrects a play by the prediction. A play has only the master's view, and assumes that
-// every start succeeds.
+// asPredicted corrects the result of a drill's simulation where the prediction knows of an obstacle. The
+// simulation has only the master's view of the cluster, and assumes that every start succeeds. first is
+// the predicted route to confirming the host off, and plan the prediction for each VM.
 func asPredicted(played drill.Result, first recovery.Route, plan client.FailurePlan) drill.Result {
 	holdOf := func(o recovery.Obstacle) haven.Hold {
 		if o.Hold.Reason != haven.HoldNoQuorum {

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/failover"
 )
 
-// Quorum returns the facts from which [recovery.Facts.NoQuorum] tells whether hosts can be spared.
+// Quorum returns the state of the voters, from which [recovery.Facts.NoQuorum] works out whether the
+// cluster would keep its quorum without certain hosts.
 func (pl *Planner) Quorum() recovery.Facts {
 	return pl.voterFacts(pl.standbys.current(pl.d.Master.CurrentTerm(), time.Now()))
 }

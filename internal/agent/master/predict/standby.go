@@ -19,11 +19,13 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// The master's own tests do not show what the cluster could do without it, so it asks the other voters.
+// A standby is a voter other than the master, and would take over if the master failed. The master's own
+// tests do not show what the cluster could do without it, so it asks each standby which voters and fence
+// devices that standby reaches.
 
 const (
 	standbyInterval = 5 * time.Second
-	// greetTimeout is how long a voter waits for another one.
+	// greetTimeout is how long a standby waits for another voter to answer a Hello call.
 	greetTimeout = time.Second
 	// standbyValidFor is how long a voter's answer counts. It is also how long a new master lets its
 	// own tests stand in for missing answers.
@@ -42,8 +44,8 @@ type standby struct {
 	at time.Time
 	// tooOld is set for an agent that does not know the request.
 	tooOld bool
-	// missed are the voters that it failed to reach in this round. Unreachable has those that it
-	// missed twice, so that one lost packet changes nothing.
+	// missed lists the voters that the standby failed to reach in this round. Unreachable is reduced to those
+	// that it missed in two rounds in a row, so that one lost packet changes nothing.
 	missed []haven.HostID
 }
 
@@ -79,7 +81,9 @@ func (pl *Planner) RunStandby(ctx context.Context, m *master.Term) {
 	}
 }
 
-// askStandbys asks about this host's fence devices, and about those that it cannot reach itself.
+// askStandbys asks the other voters for their tests of the master's fence devices, and of the devices that
+// the master cannot reach. With fresh, they repeat the tests first. Meanwhile it updates the master's own
+// facts about disks, stopped libvirt daemons and next hops.
 func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) {
 	q := peer.StandbyRequest{Hosts: []haven.HostID{pl.d.Host}, Fresh: fresh}
 	for _, id := range pl.d.Hosts.All() {
@@ -112,8 +116,9 @@ func (pl *Planner) askStandbys(ctx context.Context, m *master.Term, fresh bool) 
 	wg.Wait()
 }
 
-// refusalIsOutdated reports whether a device of this host was repaired after it refused a voter,
-// which would not try again for a long time.
+// refusalIsOutdated reports whether one of this host's fence devices refused a voter's login, and has
+// since begun to work for the master. The voter must then be asked to test again, because after a refused
+// login it waits for a long time.
 func (pl *Planner) refusalIsOutdated(m *master.Term, voter haven.HostID) bool {
 	now := time.Now()
 	return slices.ContainsFunc(pl.d.Power.ViewDevices(pl.d.Host, ledger.PowerTrust{}, now), func(own client.DeviceWord) bool {
@@ -167,11 +172,15 @@ func (pl *Planner) ServeStandby(ctx context.Context, from haven.HostID, q peer.S
 	return a, nil
 }
 
-// survivorsTest returns the test of a host's device that counts after that host has failed, given
-// the master's own.
-//   - One survivor that reaches the device is enough, because it relays for the others.
-//   - A login that is refused is not relayed, and any survivor may become the master. refusedOn names such a one.
-//   - A passed test no longer counts once the device has begun to fail for the master, or repeatedly for a survivor.
+// survivorsTest returns the test result that best predicts whether a host's fence device would work after
+// that host failed. own is the master's result, and others has those of the other voters. found is false
+// if no result applies.
+//   - It is enough that one surviving voter reaches the device, because it can relay commands for the
+//     others.
+//   - A command is not relayed after a refused login, and any survivor may become the master. So one
+//     refusal decides the result, and refusedOn names the voter that was refused.
+//   - A passed test no longer counts once the device has begun to fail for the master, or has failed
+//     repeatedly for a survivor.
 func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, others map[haven.HostID]standby) (test client.DeviceWord, refusedOn haven.HostID, found bool) {
 	if own.Failed != "" && !unreachable(own) {
 		return own, "", true
@@ -211,7 +220,8 @@ func survivorsTest(now time.Time, host haven.HostID, own client.DeviceWord, othe
 	return test, "", true
 }
 
-// testOf returns a voter's test of the device that own is about.
+// testOf returns this voter's test result for the same device as own, and whether the voter has tested it.
+// For an agent that is too old to answer, own is returned in its place.
 func (a standby) testOf(now time.Time, host haven.HostID, own client.DeviceWord) (client.DeviceWord, bool) {
 	for _, w := range a.Devices[host] {
 		if w.Device == own.Device && w.Level == own.Level {

@@ -19,12 +19,13 @@ import (
 
 const aloneTimeout = 40 * time.Second
 
-// Alone is a host whose agent does not answer.
+// Alone collects a bug report on a host whose agent does not answer.
 type Alone struct {
 	Host    haven.HostID
 	Version string
 	Config  *config.Config // nil if it cannot be loaded
-	// Salvaged has the secrets that were found although Config is nil.
+	// Salvaged has the secrets that could be extracted from a configuration that does not load, so that they
+	// are still removed from the report.
 	Salvaged   []string
 	Machine    *diagnose.Machine
 	Logs       Logs

@@ -22,8 +22,9 @@ var errNoRoom = errors.New("the size limit was reached")
 // Limits of the list of omissions.
 const maxOmitted, maxOmittedLength = 20, 300
 
-// bundle is a directory of the archive. Every file passes through the scrubber on its way in. One
-// goroutine adds files, and another may call contents meanwhile.
+// bundle collects the files of one directory of the report's archive, up to limit bytes. The scrubber
+// removes secrets from every file before it is stored. One goroutine adds files, and another may call
+// contents meanwhile.
 type bundle struct {
 	dir      string
 	limit    int
@@ -76,7 +77,8 @@ func (b *bundle) addJSON(name string, v any) {
 	b.noteOmission(name, err)
 }
 
-// addLog adds the newest lines of scrubbed text that fit into half of the room, which leaves the rest for recordings.
+// addLog adds a log that is already scrubbed. It drops the oldest lines until the log fits into half of
+// the remaining space, which leaves the other half for incident recordings.
 func (b *bundle) addLog(name, text string) {
 	err := b.store(name, []byte(text), b.room()/2)
 	b.noteOmission("the older lines of "+name, err)

@@ -44,7 +44,8 @@ func (co *Collector) addCluster(ctx context.Context, b *bundle, c *api.Call, mas
 	}
 }
 
-// viewSource asks the master until it fails to answer, and then this agent's copy of the ledger.
+// viewSource says where addView gets its documents: from the master or, after the master has once failed
+// to answer, from this agent's copy of the ledger.
 type viewSource struct {
 	d      *Deps
 	to     *bundle

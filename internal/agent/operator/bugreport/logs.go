@@ -53,7 +53,8 @@ func (b *bundle) addJournal(ctx context.Context, name string, read func(context.
 	b.addLog(name, text)
 }
 
-// addVMLogs adds the ends of the logs that changed last. It leaves half of the room for recordings.
+// addVMLogs adds the tail of each VM's log, the most recently modified first. It leaves half of the
+// remaining space for incident recordings.
 func (b *bundle) addVMLogs(ctx context.Context, dir string) {
 	entries, err := os.ReadDir(dir)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -111,5 +112,6 @@ var (
 // confidential as the definition, and the output of a guest's console, which may be in the same directory.
 func vmMessages(log string) string { return strings.Join(vmMessage.FindAllString(log, -1), "") }
 
-// withoutGuestData removes the data for a guest from messages that quote an argument of QEMU.
+// withoutGuestData redacts the values that QEMU arguments pass to a guest, which may be secrets, from
+// messages that quote such an argument.
 func withoutGuestData(log string) string { return guestData.ReplaceAllString(log, "${1}"+redact.Blot) }

@@ -56,9 +56,10 @@ func (co *Collector) serveCluster(ctx context.Context, c *api.Call) (any, error)
 	return part, nil
 }
 
-// askHost fetches a host's part. That the host does not answer is part of the report, and no error.
+// askHost fetches a host's part of the report. If the host does not answer, the returned part says why,
+// and the error is nil.
 func (co *Collector) askHost(ctx context.Context, c *api.Call) (any, error) {
-	co.d.Audit.Skip(ctx) // The cluster's part has the report's one entry.
+	co.d.Audit.Skip(ctx) // serveCluster writes one audit entry for the whole report.
 	host := haven.HostID(c.Path("host"))
 	if _, ok := co.d.Config.Current().Host(host); !ok {
 		return nil, fmt.Errorf("host %q: %w", host, haven.ErrNotFound)
@@ -96,7 +97,8 @@ func (co *Collector) ServeHost(ctx context.Context, _ haven.HostID, q peer.BugRe
 	return co.collect(ctx, "hosts/"+string(co.d.Host), min(q.MaxBytes, client.MaxBugReportBytes), co.scrubber, func(b *bundle) { co.addHost(ctx, b) }), nil
 }
 
-// collect has fill add files to a directory of the archive. When ctx ends, it returns those added so far.
+// collect calls fill to add files to directory dir of the archive, and returns them. If ctx ends first, it
+// returns the files that were added so far.
 func (co *Collector) collect(ctx context.Context, dir string, limit int, scrubber func(context.Context) *redact.Scrubber, fill func(*bundle)) client.BugReportPart {
 	part := client.BugReportPart{Host: co.d.Host, Version: co.d.Version}
 	select {

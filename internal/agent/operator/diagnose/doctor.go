@@ -177,8 +177,9 @@ func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []docto
 	return all
 }
 
-// compareClock estimates how far another host's clock is ahead of this one, given that the host
-// read it between request and response. It returns an error only if the host did not answer at all.
+// compareClock estimates how far another host's clock is ahead of this host's. It assumes that the other
+// host read its clock halfway through the call. It returns an error only if the host did not answer at
+// all.
 func (dr *Doctor) compareClock(ctx context.Context, id haven.HostID) (best *doctor.Offset, err error) {
 	ctx, cancel := context.WithTimeout(ctx, greetTimeout)
 	defer cancel()

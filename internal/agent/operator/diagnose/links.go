@@ -17,7 +17,7 @@ const maxLinkDepth = 8
 // subnets holds the addresses of each network interface, by name.
 type subnets map[string][]netip.Prefix
 
-// readSubnets leaves out what it cannot read, so those links are unknown.
+// readSubnets returns the addresses of this host's interfaces. It skips interfaces that it cannot read.
 func readSubnets() subnets {
 	all := subnets{}
 	interfaces, _ := net.Interfaces()

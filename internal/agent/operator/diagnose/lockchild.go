@@ -22,9 +22,10 @@ const (
 	lockProbePrefix = ".haven-lock-test-"
 	// lockProbeLife is the longest time for which a child holds its lock.
 	lockProbeLife = 15 * time.Second
-	// QEMU takes shared locks on single bytes from 100 and 200 on, and tests for those of
-	// other processes with F_OFD_GETLK. The holder locks lockTestPeers bytes from lockedByte on.
-	// Each peer tries one of them, and one from freeByte on, which the holder does not lock.
+	// The test imitates QEMU, which takes shared locks on single bytes starting at offsets 100 and 200, and
+	// looks for other processes' locks with F_OFD_GETLK. One host, the holder, locks lockTestPeers bytes
+	// starting at lockedByte. Each other host tries to lock one of those bytes, which should fail, and one
+	// byte of the range starting at freeByte, which should succeed.
 	lockedByte = 200
 	freeByte   = 300
 )
@@ -33,8 +34,8 @@ const (
 type lockJob struct {
 	// Resolve lists paths whose symbolic links are to be followed.
 	Resolve []string `json:"resolve,omitempty"`
-	// Hold lists directories. A probe file is made and locked in the first that allows it,
-	// and removed when the child's input ends. Owner is part of its name.
+	// Hold lists directories. The child creates and locks a probe file in the first one that is writable, and
+	// removes the file when its standard input closes. Owner, the host's name, is part of the file's name.
 	Hold  []string `json:"hold,omitempty"`
 	Owner string   `json:"owner,omitempty"`
 	// Try is another host's probe file, and Slot selects this host's bytes of it.
@@ -82,7 +83,7 @@ func LockChildMain(in io.Reader, out io.Writer) error {
 	return nil
 }
 
-// resolvePaths leaves out the paths that it cannot resolve.
+// resolvePaths follows the symbolic links in paths. It leaves out the paths that it cannot resolve.
 func resolvePaths(paths []string) peer.LockAnswer {
 	a := peer.LockAnswer{Resolved: map[string]string{}}
 	for _, path := range paths {
@@ -116,7 +117,8 @@ func createProbeFile(dirs []string, owner string) (*os.File, error) {
 		strings.Join(failures, "; "))
 }
 
-// tryProbeFile asks for the holder's lock in both ways.
+// tryProbeFile tests whether another host's lock on a probe file takes effect on this host. It both
+// queries the lock (F_OFD_GETLK) and tries to take it (F_OFD_SETLK).
 func tryProbeFile(path string, slot int64) peer.LockAnswer {
 	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -126,7 +128,7 @@ func tryProbeFile(path string, slot int64) peer.LockAnswer {
 		return peer.LockAnswer{Outcome: doctor.LockUntested, Detail: fmt.Sprintf("the probe file cannot be opened: %v", errors.Unwrap(err))}
 	}
 	defer f.Close() //nolint:errcheck // nothing was written
-	// A refusal means something only if a free byte can be locked.
+	// First check that locking works at all, on a byte that nobody has locked.
 	if _, err := lockBytes(f, unix.F_OFD_SETLK, unix.F_WRLCK, freeByte+slot, 1); err != nil {
 		return peer.LockAnswer{Outcome: doctor.LockBroken, Detail: err.Error()}
 	}
@@ -152,7 +154,8 @@ func lockOutcome(reported bool, set error) peer.LockAnswer {
 	}
 }
 
-// lockBytes returns the lock type that the kernel leaves in the request.
+// lockBytes runs an fcntl lock command on a range of bytes. For F_OFD_GETLK, the result is the type of the
+// conflicting lock, or F_UNLCK if there is none.
 func lockBytes(f *os.File, command int, kind int16, offset, length int64) (int16, error) {
 	lock := unix.Flock_t{Type: kind, Start: offset, Len: length}
 	for {

@@ -29,8 +29,8 @@ type LockPlace struct {
 	dir string
 }
 
-// lockingVMs returns the protected VMs of a host, or of all hosts if it is empty. CD and
-// floppy images are left out: hosts can share them.
+// lockingVMs returns the protected VMs of a host, or of all hosts if host is "", with their disks. CD and
+// floppy images are left out, because hosts can share them.
 func (dr *Doctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
@@ -106,8 +106,9 @@ func mountCache(mountinfo string) func(file string) doctor.Mount {
 
 func isDevice(path string) bool { return strings.HasPrefix(path, "/dev/") }
 
-// lockedFiles replaces the VMs' disks by the files that are locked for them. QEMU's lock
-// on a block device stays on its host. virtlockd may lock files in directories of its own.
+// lockedFiles returns a copy of vms whose paths are the files that are really locked. Block devices are
+// dropped, because QEMU's lock on one is not visible to other hosts. If the lock manager is virtlockd, its
+// lockspace directories are added.
 func (m *Machine) lockedFiles(manager string, vms []lockingVM) []lockingVM {
 	lockd := ""
 	if manager == "lockd" {
@@ -167,7 +168,8 @@ func addLocker(places []LockPlace, p LockPlace, vm lockingVM) []LockPlace {
 	return places
 }
 
-// lockPlacesOf returns where the VMs of a host hold locks, by this host's mounts.
+// lockPlacesOf returns the mounts on which the VMs of the given host hold locks. It looks their paths up
+// in the local mount table, even for another host.
 func (dr *Doctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.LockPlace {
 	all := []doctor.LockPlace{}
 	if dr.d.Machine != nil {
@@ -178,8 +180,8 @@ func (dr *Doctor) lockPlacesOf(ctx context.Context, host haven.HostID) []doctor.
 	return all
 }
 
-// LockPlacesFromDisks is the best guess from facts that list no lock places: those of an
-// older agent, or of a host without one.
+// LockPlacesFromDisks guesses the mounts that hold locks from the mounts that hold disks. It is for hosts
+// that do not list their locks, because their agent is too old or is not running.
 func LockPlacesFromDisks(cfg *config.Config, disks []doctor.DiskDir) (all []doctor.LockPlace) {
 	for _, d := range disks {
 		if step, _ := cfg.LockReleaseFor(d.Mount.Point); !d.Mount.Local() {

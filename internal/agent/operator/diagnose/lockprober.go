@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/api/peer"
 )
 
-// LockProber touches shared storage for the lock checks, through child processes. It
-// runs one child for each key at a time, so hung storage costs one process for each key
-// however often it is asked.
+// LockProber runs the lock checks in child processes, because access to shared storage can hang. Each job
+// has a key, such as the operation and its mount point, and only one child runs per key. Repeated checks
+// of hung storage therefore do not pile up processes.
 type LockProber struct {
 	command []string
 

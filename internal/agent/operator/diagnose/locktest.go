@@ -16,8 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-// Bounds of a lock test. Each is longer than the one that it contains, and all are shorter
-// than lockProbeLife.
+// Limits of a lock test. The timeouts are nested: a test includes holding the lock, which includes the
+// other hosts' attempts to take it. All are shorter than lockProbeLife.
 const (
 	lockTryTimeout  = 2 * time.Second
 	lockHoldTimeout = 4 * time.Second
@@ -25,8 +25,9 @@ const (
 	lockTestPeers   = 32 // hosts that try one lock
 )
 
-// testLocks tests each shared mount on which the examined hosts' VMs hold locks. A result is
-// about the host that tries the lock, so when hosts are named, another one holds it.
+// testLocks tests whether file locks work between hosts, on each shared mount where the examined hosts'
+// VMs hold locks. One host holds a lock, and the others try to take it. A result describes the host that
+// tries, so if the operator has named hosts to examine, the holder is chosen from the rest.
 func (dr *Doctor) testLocks(ctx context.Context, facts []doctor.Facts, named []haven.HostID) []doctor.LockTest {
 	ctx, cancel := context.WithTimeout(ctx, lockTestTimeout)
 	defer cancel()
@@ -115,8 +116,8 @@ func (dr *Doctor) ServeHoldLock(ctx context.Context, _ haven.HostID, q peer.Lock
 	return tests, nil
 }
 
-// askPeersToTry asks all peers at once. Each has its own bytes of the file, or they would
-// meet each other's locks.
+// askPeersToTry has all peers try the lock concurrently. Each gets its own bytes of the file, so that the
+// peers do not conflict with each other.
 func (dr *Doctor) askPeersToTry(ctx context.Context, q peer.LockRequest, peers []haven.HostID) []doctor.LockTest {
 	tests := make([]doctor.LockTest, len(peers))
 	var wg sync.WaitGroup

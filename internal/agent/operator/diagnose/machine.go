@@ -58,7 +58,8 @@ func MountsOnly(root fs.FS) *Machine { return &Machine{mounts: root} }
 // MachineFacts are the results of [Machine.Examine].
 type MachineFacts struct {
 	doctor.Facts
-	// Next is the configuration now in the file, or nil if it is invalid.
+	// Next is the configuration that the agent would load from its file at the next start, or nil if the file
+	// is invalid.
 	Next   *config.Config
 	Mounts string // the text of /proc/self/mountinfo
 	locks  string // lock_manager in qemu.conf
@@ -219,8 +220,9 @@ func (m *Machine) unitEnabled(unit string) haven.Tri {
 	return haven.No
 }
 
-// unguardedDir returns the agent's data directory if the boot gate checks a different one, or is
-// skipped because a different one is missing. Otherwise it returns "".
+// unguardedDir returns dataDir if the boot gate's systemd unit is set up for a different data directory,
+// in ExecStart or in ConditionPathExists. The gate would then not hold back this agent's VMs. Otherwise it
+// returns "".
 func (m *Machine) unguardedDir(dataDir string) string {
 	const unit = "systemd/system/haven-gate.service"
 	text := cmp.Or(m.text("etc/"+unit), m.text("usr/lib/"+unit), m.text("lib/"+unit))
@@ -253,7 +255,8 @@ func (m *Machine) unguardedDir(dataDir string) string {
 	return dataDir
 }
 
-// systemdFeedsWatchdog asks systemd briefly. The agent asks again before it arms the watchdog.
+// systemdFeedsWatchdog reports whether systemd uses the hardware watchdog itself. A short timeout is
+// enough, because the agent checks again before it arms the watchdog.
 func (m *Machine) systemdFeedsWatchdog() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), MachineTimeout/4)
 	defer cancel()
@@ -271,7 +274,7 @@ func (m *Machine) watchdogs() (devices, users []string) {
 	}
 	own := fmt.Sprint(os.Getpid())
 	open, _ := filepath.Glob(m.path("proc/[0-9]*/fd/*")) // likewise
-	ours := map[string]bool{}                            // A device opens only once, so whoever else has one of these keeps it open for Haven.
+	ours := map[string]bool{}                            // the devices that Haven has open; each opens only once, so other holders share Haven's descriptor
 	others := map[string][]string{}
 	for _, fd := range open {
 		to, err := os.Readlink(fd)

@@ -14,7 +14,8 @@ import (
 // MountTable returns the text of /proc/self/mountinfo.
 func (m *Machine) MountTable() string { return m.text("proc/self/mountinfo") }
 
-// Source returns this host's address on the route to another, with the length of its network.
+// Source returns the local address from which this host reaches the given address, with the prefix length
+// of its subnet.
 func (m *Machine) Source(ctx context.Context, to netip.Addr) (netip.Prefix, error) {
 	const anyPort = 2049 // Connecting a UDP socket sends nothing.
 	conn, err := netx.Real{}.DialContext(ctx, "udp", netip.AddrPortFrom(to, anyPort).String())

@@ -87,8 +87,9 @@ func (m *Machine) kdump(cfg *config.Config, host haven.HostID) *doctor.Kdump {
 	return k
 }
 
-// noCephConf returns the devices that need Ceph's default configuration file, if it is missing.
-// The configuration check covers a file that a device names, and another program may bring its own.
+// noCephConf returns the Ceph fence devices that need /etc/ceph/ceph.conf, if that file is missing. It
+// skips devices that name their own file, which the configuration check covers, and devices with a custom
+// program, which may not need the file.
 func (m *Machine) noCephConf(cfg *config.Config) (devices []string) {
 	if m.text("etc/ceph/ceph.conf") != "" {
 		return nil

@@ -46,8 +46,9 @@ func (dr *Doctor) needsOf(ctx context.Context, id haven.VMID, xml []byte) (needs
 	return needs
 }
 
-// cutOff reports whether one of a host's devices cuts it off from a target. A storage device in a
-// level counts for all targets.
+// cutOff reports whether fencing can block a host's writes to storage t. That needs either a device in
+// fencing.storage that covers t, or a fencing level made only of devices that cut storage access. Such a
+// level is taken to cover all storage.
 func cutOff(f config.HostFencing, t haven.WriteTarget) bool {
 	return slices.ContainsFunc(f.Storage, func(name string) bool { return f.Devices[name].Covers.Includes(t) }) ||
 		slices.ContainsFunc(f.Levels, func(level []string) bool {

@@ -68,7 +68,8 @@ func (q *Queue) All() []ledger.Act {
 	return slices.Clone(q.acts)
 }
 
-// Recorded removes an entry, unless it has got another outcome meanwhile.
+// Recorded removes an entry that a master has recorded. If the queued entry's outcome has changed
+// meanwhile, it stays, so that the new outcome is recorded too.
 func (q *Queue) Recorded(act ledger.Act) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
