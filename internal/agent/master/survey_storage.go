@@ -63,6 +63,7 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 			}
 		}
 		if len(urgent) > 0 {
+			// If the test still has no result, stop assuming that this host's storage works.
 			m.survey.DoubtStorage(q.Host)
 		}
 	})

@@ -18,9 +18,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// BootGate keeps libvirt and libvirt-guests from starting the VMs that Haven starts. It runs before
-// them at each boot. It needs no configuration, network or agent, and reads only what the agent
-// wrote to its data directory.
+// BootGate keeps libvirt and libvirt-guests from starting protected VMs, which may have been restarted on
+// another host while this one was down. It runs before those services at each boot. It needs no
+// configuration, network or agent: it reads only the list of VMs whose autostart the agent has taken over,
+// from the data directory.
 func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	store := vms.TakenFile(filepath.Join(dataDir, vms.TakenName))
 	all, err := store.Load()
@@ -37,7 +38,8 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 		if !taken || was.Lost {
 			continue
 		}
-		// Autostart was switched on again. Remember that too, to restore it later.
+		// Someone has switched autostart on again. Record that, so that it is restored when the VM's protection
+		// ends.
 		if !was.Autostart {
 			was.Autostart = true
 			all[id] = was
@@ -56,8 +58,9 @@ func BootGate(dataDir string, files libvirt.BootFiles, out io.Writer) error {
 	return errors.Join(append(errs, err)...)
 }
 
-// HeldBack reports whether the boot gate keeps a VM from starting here, or cannot read its list. A host
-// that is drained and removed takes the VMs that stay with it off that list.
+// HeldBack reports whether the boot gate keeps a VM from starting on this host. It also returns true if
+// the gate's list of VMs cannot be read. After a host is drained and removed, the VMs that stay on it are
+// no longer held back.
 func HeldBack(dataDir string, id haven.VMID) bool {
 	all, err := vms.TakenFile(filepath.Join(dataDir, vms.TakenName)).Load()
 	was, taken := all[id]

@@ -63,7 +63,7 @@ func (r Real) Check() error {
 	if err != nil {
 		return fmt.Errorf("make a temporary directory for the check (TMPDIR names another place): %w", err)
 	}
-	defer func() { _ = os.RemoveAll(scratch) }() // The report matters more than a leftover.
+	defer func() { _ = os.RemoveAll(scratch) }() // A leftover directory is no reason to fail the check.
 	if err := copyState(cfg.DataDir, scratch); err != nil {
 		return fmt.Errorf("copy the data directory for the check: %w", err)
 	}
@@ -101,8 +101,8 @@ func (r Real) checkConfigFile() error {
 	return r.loadKeys(&agent.Deps{})
 }
 
-// copyState copies the files that a start reads. The Raft log of an agent that runs is left
-// out: a copy would be inconsistent, and that agent has loaded it.
+// copyState copies the files that the agent reads at start-up. If an agent is running, its Raft log is
+// left out: a copy would be inconsistent, and that agent has already shown that the log loads.
 func copyState(from, to string) error {
 	for _, name := range []string{identityName, ordersName, vms.TakenName, config.CachePath("")} {
 		data, err := os.ReadFile(filepath.Join(from, name))
@@ -120,9 +120,9 @@ func copyState(from, to string) error {
 	return os.CopyFS(filepath.Join(to, raftName), os.DirFS(raft))
 }
 
-// isLocked reads the kernel's table of locks. Taking the lock, however briefly, could fail
-// an agent that starts at that moment. Only the inode is compared: on Btrfs, the table
-// names another device than stat does.
+// isLocked reports whether a process holds an flock on the file. It reads /proc/locks, because taking the
+// lock, however briefly, could make an agent fail that starts at that moment. Only the inode is compared:
+// on Btrfs, /proc/locks names a different device than stat does.
 func isLocked(path string) bool {
 	var st unix.Stat_t
 	table, err := os.ReadFile("/proc/locks")
@@ -137,7 +137,7 @@ func isLocked(path string) bool {
 	return false
 }
 
-// What a first start needs of the file system of its data directory, with a margin.
+// The free space and inodes that the agent's first start needs in its data directory, with a margin.
 const (
 	startBytes  = 256 << 10
 	startInodes = 16

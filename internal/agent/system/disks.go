@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// realDisks reads libvirt's definitions, and files through this host's mounts.
+// realDisks finds a VM's disks in its libvirt definition, and reads them through this host's mounts.
 type realDisks struct{ *diskwatch.Reader }
 
 func (r Real) openDisks(timeout func() time.Duration, closers *[]func() error) (realDisks, error) {

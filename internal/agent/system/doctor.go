@@ -25,13 +25,15 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// See collects the doctor's facts while no agent on this host answers. It opens what it needs
-// itself, takes no lock and changes nothing. It reads the configuration from file and ignores
-// r.Config.
+// See collects the facts for "haven doctor" when no agent on this host answers. It makes its own
+// connections to libvirt, the stores and the fence devices, takes no lock and changes nothing. It reads
+// the configuration from file and ignores r.Config.
 func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	s := doctor.Seen{By: r.Host, Now: time.Now(), Alone: true}
 	f := doctor.Facts{Host: r.Host, Version: r.Version}
-	reading, end := context.WithTimeout(ctx, 2*diagnose.MachineTimeout) // No peer waits, and a busy host must still be able to join.
+	// Allow twice the time that an agent does. No other agent is waiting for this result, and a timeout
+	// would keep a host that is merely busy from passing the checks of "haven join".
+	reading, end := context.WithTimeout(ctx, 2*diagnose.MachineTimeout)
 	m, err := diagnose.NewMachine("/", r.ConfigOptions...).Examine(reading, file, nil, r.Host)
 	end()
 	if err != nil {
@@ -41,7 +43,7 @@ func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	}
 	f = m.Facts
 	f.Host, f.Version = r.Host, r.Version
-	if r.Config = m.Next; r.Config != nil {
+	if r.Config = m.Next; r.Config != nil { // m.Next is the configuration in the file, or nil if that is invalid.
 		r.look(ctx, &f, &s, m)
 	}
 	s.Facts = []doctor.Facts{f}
@@ -82,6 +84,7 @@ func (r Real) askLibvirt(ctx context.Context, m diagnose.MachineFacts) (*doctor.
 	if err != nil {
 		return &doctor.VMManager{Error: "cannot read the list of VMs whose autostart Haven manages: " + err.Error()}, nil
 	}
+	// Haven takes over the autostart of each protected VM. Lost marks a VM that is no longer protected.
 	protected := func(id haven.VMID) bool { was, is := taken[id]; return is && !was.Lost }
 	return diagnose.VMFacts(ctx, libvirt.Hypervisor{Client: virt}, protected, m)
 }
@@ -173,13 +176,14 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	return all
 }
 
+// testFence tests one fence device of host id, and writes the result into w.
 func (r Real) testFence(ctx context.Context, id haven.HostID, dev power.Device, w *client.DeviceWord) {
 	ctx, cancel := context.WithTimeout(ctx, min(dev.SessionLimit(), power.OperatorWait))
 	defer cancel()
 	t := fencing.TestDevice(ctx, fencing.Device{Host: id, Key: dev.Key, Driver: dev.Driver}, true)
 	err := t.Err
 	if err == nil {
-		err = t.Weak
+		err = t.Weak // any reason why the device, although readable, would not switch the power
 	}
 	w.Tested, w.Power, w.GUID, w.Restore = time.Now(), t.Reading.State, string(t.Reading.GUID), string(t.Reading.Restore)
 	w.Took = client.MillisOf(t.Reading.Finish.Sub(t.Reading.Start))

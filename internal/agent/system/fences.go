@@ -111,7 +111,7 @@ func ipmiDevice(name string, d config.Device, password func() (string, error), k
 	if err != nil {
 		return power.Device{}, err
 	}
-	// A slow BMC is given more time than its timeout.
+	// The driver gives a slow BMC more time than d.Timeout, so Session allows for the driver's maximum.
 	return power.Device{Name: name, Key: addr, Address: addr, Driver: driver, Sessions: driver, Session: ipmi.SessionMax + time.Second}, nil
 }
 
@@ -128,7 +128,7 @@ func bmcKey(f *config.SecretFile) ([]byte, error) {
 	}
 	key, err := hex.DecodeString(digits)
 	if err != nil {
-		return nil, errors.New("the key after 0x is not hexadecimal") // The cause quotes it.
+		return nil, errors.New("the key after 0x is not hexadecimal") // err is dropped because it quotes part of the key.
 	}
 	return key, nil
 }

@@ -25,7 +25,8 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 	return firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, err
 }
 
-// openVMParts sets up what follows a VM to another host. d.Hypervisor.Probe must be set.
+// openVMParts sets up the parts that let a VM start on another host: the checks of its needs, its firmware
+// state, its snapshot metadata and the start itself. d.Hypervisor.Probe must be set.
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	store := &firmware.Store{Files: files}
 	d.Hypervisor.Unmounted = mountpoint.NewFinder("/").Unmounted
@@ -36,7 +37,8 @@ func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.
 	d.Hypervisor.Histories = hyp
 }
 
-// liveHost checks and starts VMs with the restart.shared_paths that are in force.
+// liveHost checks and starts VMs. It reads restart.shared_paths for each call, so that a change of that
+// setting takes effect without a restart.
 type liveHost struct {
 	config *config.Live
 	needs  libvirt.Needs

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// openGuard connects the start guard to libvirt's hook. d.Hypervisor.Firmware must be set. The agent starts
-// even if the socket cannot be opened.
+// openGuard sets up the start guard, which libvirt's hook asks over a socket before a protected VM starts.
+// d.Hypervisor.Firmware must be set. The agent starts even if the socket cannot be opened.
 func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() error) {
 	files, store := hook.System(r.Config.File(), r.Config.DataDir), d.Hypervisor.Firmware
 	socket := hook.SocketOf(r.Config)
@@ -26,16 +26,16 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	if deaf == nil {
 		*closers = append(*closers, listener.Close)
 	}
-	saved, _ := files.Load() // If it is lost, the master sends the list again.
+	saved, _ := files.Load() // If the saved list of protected VMs is lost, the master sends it again.
 	var warnOnce sync.Once
 	test := &hookTest{virt: virt, deaf: deaf}
 	d.Hypervisor.Guard = &startguard.Host{
 		Saved: saved, Listener: listener, Drain: files.Drain, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
 		Save: func(s hook.Saved) error {
 			if s.Socket = socket; deaf != nil {
-				s.Mode = config.GuardOff // Otherwise the hook would refuse failovers.
+				s.Mode = config.GuardOff // A hook that cannot reach the agent would refuse even Haven's own starts.
 			}
-			last, _ := files.Load() // The clock covers a file that is unreadable now, and returns later.
+			last, _ := files.Load() // If a file is unreadable for now, the clock still gives a higher serial than the file has.
 			s.Serial = max(last.Serial+1, time.Now().UnixMilli())
 			if err := files.SaveCopy(s); err != nil {
 				warnOnce.Do(func() {
@@ -57,7 +57,8 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	}
 }
 
-// Each test leaves an error in libvirt's log, so it is seldom repeated.
+// How long the result of a passed or failed hook test is cached. Each test leaves an error in libvirt's
+// log, so it is seldom repeated.
 const (
 	retestPassed = 24 * time.Hour
 	retestFailed = time.Minute

@@ -50,8 +50,9 @@ func newHelperClient(live *config.Live, stack netx.Stack, roots func() *x509.Cer
 	return &http.Client{Transport: netx.WithConnectTimeout(transport), CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-// othersWithVMs returns the other hosts whose helpers list a running or paused VM. It needs no agent.
-// A host that gives no list is left out, as it must be when the whole cluster starts.
+// othersWithVMs returns the other hosts whose helpers list a running or paused VM. It needs no agent. A
+// host whose helper does not answer counts as having none, because that is normal while the whole cluster
+// starts.
 func (r Real) othersWithVMs(ctx context.Context) (hosts []string, err error) {
 	cfg := r.Config
 	if cfg.Helper.Port == 0 {
@@ -86,7 +87,8 @@ func (r Real) othersWithVMs(ctx context.Context) (hosts []string, err error) {
 	return hosts, nil
 }
 
-// dialHelper connects to a host's first address by any of its paths.
+// dialHelper returns a dialer that, given a host's primary address, connects to any of that host's
+// addresses.
 func dialHelper(live *config.Live, stack netx.Stack) pki.Dial {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		cfg := live.Current()
@@ -100,9 +102,9 @@ func dialHelper(live *config.Live, stack netx.Stack) pki.Dial {
 	}
 }
 
-// askHelper reports whether a helper answers, and the state of the agent's systemd unit. An error
-// response, as when libvirt hangs, still shows that the host is alive. Both requests are sent at
-// once, because the one about the unit is answered even while libvirt hangs.
+// askHelper reports whether a host's helper answers, and describes the state of the agent's systemd unit
+// there. An error response, as when libvirt hangs, still shows that the host is alive. It requests the
+// list of VMs and the unit's state concurrently, because the latter is answered even while libvirt hangs.
 func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password *config.SecretFile, id haven.HostID) (haven.Tri, string) {
 	host, ok := cfg.Host(id)
 	if !ok || host.Role == haven.RoleWitness {
@@ -145,7 +147,7 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	if err != nil {
 		return reply{value: haven.Unknown, words: err.Error()}
 	}
-	req.Close = len(host.OtherAddresses) > 0 // A kept connection would test only one path.
+	req.Close = len(host.OtherAddresses) > 0 // A reused connection would test only one of the host's addresses.
 	if cfg.Helper.Username != "" {
 		text, err := password.Text()
 		if err != nil {
@@ -157,10 +159,10 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	if err != nil {
 		return reply{value: detect.AnswerOf(err), words: err.Error()}
 	}
-	defer func() { _ = resp.Body.Close() }() // read to its end or not, it is done with
+	defer func() { _ = resp.Body.Close() }() // The body was only read.
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHelperAnswer))
 	if err != nil {
-		return reply{value: haven.Unknown, words: err.Error()} // it began to answer
+		return reply{value: haven.Unknown, words: err.Error()} // The helper began to answer, so it may be alive.
 	}
 	if resp.StatusCode == http.StatusUnauthorized && cfg.Helper.Username != "" {
 		password.Refused()

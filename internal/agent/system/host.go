@@ -46,23 +46,25 @@ import (
 type Real struct {
 	Config *config.Config
 	Host   haven.HostID
-	// BootIDFile names this boot; empty means the kernel's own.
+	// BootIDFile is the file that holds the ID of this boot. If it is empty, the kernel's boot ID is used.
 	BootIDFile string
-	// StoreChild starts the child process of a store; see storagebeat.ChildMain.
+	// StoreChild is the command line of the child process that does a store's I/O; see storagebeat.ChildMain.
 	StoreChild []string
-	// LockChild starts the child process of doctor's lock test; see [diagnose.LockChildMain].
+	// LockChild is the command line of the child process for the doctor's lock test; see
+	// [diagnose.LockChildMain].
 	LockChild []string
 	// Images tests and takes locks on VM images, in child processes.
 	Images libvirt.ImageLocks
 	// FenceLauncher starts the programs of fence devices; see command.Launch.
 	FenceLauncher []string
 	Version       string
-	// ConfigOptions are how the program reads its configuration, to look at it again.
+	// ConfigOptions are the options with which Config was loaded. They are needed to load the file again.
 	ConfigOptions []config.Option
 	Log           *slog.Logger
 }
 
-// Names in the data directory. The one for migrations is beside the local socket, if there is one.
+// Names of files and directories in the data directory. The exception is migrateName, which is in the
+// directory of the local API socket if one is configured.
 const (
 	identityName = service.IdentityName
 	lockName     = "lock"
@@ -117,7 +119,7 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 	}
 	d.CheckFile = r.checkConfigFile
 	d.Fences = r.BuildFences
-	// This also names the devices' secrets, which are read below.
+	// Building the fence devices also registers their secrets with d.Secrets, which reads them below.
 	fences, storage, err := d.Fences.All(cfg, d.Secrets)
 	if err != nil {
 		return d, nil, err
@@ -145,8 +147,8 @@ func (r Real) Open() (d agent.Deps, _ func(), err error) {
 		return d, nil, err
 	}
 	d.Helper = NewHelperProbe(d.Live, netx.Real{}, d.Secrets, d.Credentials)
-	// Read all secrets now, so that a later disk failure cannot prevent fencing. A missing one
-	// must not leave the other hosts unprotected.
+	// Read all secrets now, so that a later disk failure cannot prevent fencing. An unreadable secret is only
+	// logged, because the agent must still start and protect the other hosts.
 	for _, f := range d.Secrets.Reload() {
 		if f.Err != nil {
 			r.Log.Error("a secret cannot be read", "file", f.Path, "error", f.Err)

@@ -20,9 +20,9 @@ type identityFile struct {
 	Incarnation haven.Incarnation `json:"incarnation"`
 }
 
-// OpenIdentity reads the identity of this data directory and increments its incarnation, which is on
-// disk when it returns. A directory without an identity gets a new one, which other hosts do not
-// know.
+// OpenIdentity returns the random ID of this data directory and its incarnation, which counts the agent's
+// starts. It increments the incarnation and writes it to disk before it returns. A directory without an ID
+// gets a new one, which other hosts do not know.
 func OpenIdentity(dir string) (haven.StateID, haven.Incarnation, error) {
 	path := filepath.Join(dir, identityName)
 	var id identityFile
@@ -53,6 +53,7 @@ func lockDir(dir string) (func() error, error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock data directory %s: another agent is using it: %w", dir, err), f.Close())
 	}
-	// A child process that is just being started has the descriptor too, and would keep the lock.
+	// Unlock explicitly. Closing is not enough, because a child process that is just being started shares the
+	// descriptor, and would keep the lock.
 	return func() error { return errors.Join(unix.Flock(int(f.Fd()), unix.LOCK_UN), f.Close()) }, nil
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// nfsDevice returns the device that has a Linux NFS server deny a host.
+// nfsDevice returns a fence device that makes a Linux NFS server deny host id access to its exports.
 func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secretText) (power.Device, error) {
 	host, timeout := r.Config.Hosts[id], d.NFS.RunTimeout()
 	server, target, err := r.nfsServer(name, d.NFS, host.CheckedNFSDirs(name), key)
@@ -37,7 +37,7 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secre
 	if err != nil {
 		return power.Device{}, err
 	}
-	if host.AwaitsNFSCheck(name) { // A denial could miss some of its mounts, so it must not count (P2).
+	if host.AwaitsNFSCheck(name) { // Fencing could miss mounts that were not checked, so the device must fail until then (P2).
 		server = func(context.Context, ...string) (string, error) {
 			return "", fmt.Errorf("the mounts of %s have not passed their check yet; if this lasts, 'haven nfs enable --dry-run' shows why", id)
 		}
@@ -60,7 +60,8 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secre
 	if err != nil {
 		return power.Device{}, err
 	}
-	// The address must differ between hosts, or the device counts as shared. Letting a host back in takes two runs.
+	// Address includes the host's address, because a device with the same Address on several hosts counts as
+	// shared. Session allows for two commands, which restoring a host's access needs.
 	dev := power.Device{
 		Name: name, Key: string(id) + "/" + name, Address: target + " " + host.Address.String(),
 		Driver: driver, Storage: true, Refreshes: true, Session: 2*timeout + 5*time.Second,
@@ -71,8 +72,8 @@ func (r Real) nfsDevice(id haven.HostID, name string, d config.Device, key secre
 	return dev, nil
 }
 
-// nfsServer returns a function that runs "haven nfs fence" on the server, and a text that names the server.
-// mounted are the server's directories that a denial must cover.
+// nfsServer returns a function that runs "haven nfs fence" on the NFS server, and a text that names the
+// server. mounted lists the server's directories that the host mounts, all of which fencing must block.
 func (r Real) nfsServer(name string, n config.NFS, mounted []string, key secretText) (run func(context.Context, ...string) (string, error), target string, _ error) {
 	if !n.Address.IsValid() {
 		program, err := command.NewProgram(r.FenceLauncher, n.Command, n.RunTimeout())

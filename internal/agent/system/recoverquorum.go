@@ -30,9 +30,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// QuorumRecovery makes one host, whose agent does not run, the only voter of a cluster
-// that lost most of its voters permanently. Its copy of the ledger becomes the next
-// generation.
+// QuorumRecovery restores the quorum of a cluster that has permanently lost most of its voters. It runs on
+// a surviving host while the agent is stopped, and makes that host the only voter. The host's copy of the
+// ledger gets a higher generation number, so that it replaces all other copies.
 type QuorumRecovery struct {
 	Config  *config.Config
 	Host    haven.HostID
@@ -161,8 +161,9 @@ func (q QuorumRecovery) say(format string, args ...any) { fmt.Fprintf(q.Out, for
 // recoveryHello bounds the check whether another agent is running.
 const recoveryHello = 5 * time.Second
 
-// askOthers returns the agents that are running, and raises seen to the newest generation that any
-// of them knows.
+// askOthers returns the other hosts whose agents are running, and raises *seen to the newest ledger
+// generation that any of them knows. It returns an error if an agent or a store shows that there is a
+// master.
 func (q QuorumRecovery) askOthers(ctx context.Context, seen *uint64) (running []haven.HostID, err error) {
 	ctx, cancel := context.WithTimeout(ctx, recoveryHello)
 	defer cancel()

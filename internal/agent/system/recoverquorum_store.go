@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// masterOnStore returns an error if a store shows that another host is the master. Of two hosts, one
-// leads with the store's vote while the other cannot reach it.
+// masterOnStore returns an error if the heartbeats on a store show that another host is the master. In a
+// cluster of two hosts, a store has the third vote, so the other host can be the master although this one
+// cannot reach it over the network.
 func (q QuorumRecovery) masterOnStore(ctx context.Context) error {
 	for _, s := range q.Config.Heartbeat.Stores {
 		if q.OpenStore == nil {
@@ -39,7 +40,8 @@ func (q QuorumRecovery) masterOnStore(ctx context.Context) error {
 	return nil
 }
 
-// masterBeats returns the sequence numbers of the other hosts that call themselves the master. A store that fails shows none.
+// masterBeats returns the heartbeat sequence number of each other host that claims on this store to be the
+// master. The result is empty if the store cannot be read.
 func (q QuorumRecovery) masterBeats(ctx context.Context, dev storagebeat.Device) map[string]uint64 {
 	ctx, cancel := context.WithTimeout(ctx, q.Config.Heartbeat.IOTimeout)
 	defer cancel()

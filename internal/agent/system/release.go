@@ -50,8 +50,9 @@ func ReleaseVMs(ctx context.Context, which handover.Release, configPath string, 
 	return releaseVMs(ctx, which, all, boot, virt.SetAutostart, out)
 }
 
-// releaseVMs restores the autostart of this host's own VMs. It switches that of the others off once
-// more, because the boot gate will no longer do so (P1).
+// releaseVMs restores the autostart of the VMs that this host owns. For the other VMs it switches
+// autostart off once more, because the boot gate will no longer do so (P1). With handover.ReleaseCheck it
+// changes nothing, and returns an error if this host owns protected VMs.
 func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]vms.Taken, boot haven.BootID,
 	set func(context.Context, haven.VMID, bool) error, out io.Writer,
 ) error {

@@ -15,9 +15,10 @@ import (
 const endClusterAdvice = `To end the whole cluster instead, and leave each VM running where it is, first run
 'systemctl stop havend' on every host, and then 'haven reset --force' on each`
 
-// Removable returns an error for the operator while Haven must stay installed. A member needs its
-// agent to leave the cluster, which would otherwise keep counting on its vote. Without the boot gate,
-// protected VMs would start after a boot even if they run elsewhere by then, or not start at all.
+// Removable returns an error for the operator if Haven's package must not be uninstalled yet. A member
+// must first leave the cluster, which needs its agent; otherwise the cluster would keep counting on its
+// vote. Protected VMs must first be handed back to libvirt; otherwise, after a reboot, they would either
+// not start at all, or start although they run elsewhere by then.
 func Removable(configPath string) error {
 	dataDir, err := config.DataDir(configPath)
 	if err != nil {

@@ -7,8 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// verifyReservations wraps the driver of fence_scsi or fence_mpath, whose own status is no
-// proof. It returns any other driver as it is.
+// verifyReservations wraps the driver of fence_scsi or fence_mpath, so that Haven reads the SCSI
+// reservations itself. The status that those agents report does not prove that a host is cut off. Any
+// other driver is returned unchanged.
 func (r Real) verifyReservations(c config.Command, agent fencing.Driver) (fencing.Driver, error) {
 	reservation, ok := c.Reservation()
 	if !ok {

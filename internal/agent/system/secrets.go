@@ -20,12 +20,13 @@ type rereading struct {
 	secrets []*config.SecretFile
 }
 
-// do makes a call, and repeats it once if the password has changed. Devices may share a file, so
-// another device may already have read it again.
+// do runs call. If the credentials are refused, it reloads the files, and runs call once more if they have
+// changed. It compares change counters, because another device that shares a file may already have
+// reloaded it.
 func (d rereading) do(ctx context.Context, call func() error) error {
 	var before []uint64
 	for _, f := range d.secrets {
-		_, _ = f.Text() // Reading it for the first time is no change; its error comes with the call.
+		_, _ = f.Text() // Load it now, so that the first read does not count as a change. call reports any error.
 		before = append(before, f.Changes())
 	}
 	err := call()
@@ -54,7 +55,8 @@ func (d rereading) Set(ctx context.Context, action haven.FenceAction, permit fen
 	return d.do(ctx, func() error { return d.Driver.Set(ctx, action, permit) })
 }
 
-// Light times a light or puts it out. The permit is asked for each attempt (P3).
+// Light switches the identify light on for the given time, or off. The permit is asked for each attempt
+// (P3).
 func (d rereading) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	return d.do(ctx, func() error { return fencing.Light(ctx, d.Driver, length, permit) })
 }
@@ -106,7 +108,7 @@ func (d rereadingCommand) Examine(ctx context.Context) error {
 	return err
 }
 
-// Light times a light or puts it out.
+// Light switches the identify light on for the given time, or off.
 func (d rereadingCommand) Light(ctx context.Context, length time.Duration, permit fencing.Permit) error {
 	err := fencing.Light(ctx, d.Driver, length, permit)
 	d.after(err)

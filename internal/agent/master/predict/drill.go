@@ -124,6 +124,7 @@ func withGuests(w client.DrillWalk, guests []client.DrillVM) client.DrillWalk {
 	return w
 }
 
+// walkOf converts the result of simulating one cause of failure into its form in the API.
 func walkOf(cause recovery.Cause, r drill.Result, planned []client.PlannedVM) client.DrillWalk {
 	w := client.DrillWalk{
 		Cause: string(cause), Held: r.Held, Total: client.MillisOf(r.Took), Steps: []client.DrillStep{}, VMs: []client.DrillVM{},

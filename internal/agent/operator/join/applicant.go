@@ -17,10 +17,12 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// repeatWindow is how long after a join the same key can fetch the answer again, or withdraw.
+// repeatWindow is how long after its join a host can still use its token, with the same key, to fetch the
+// response again or to withdraw the join.
 const repeatWindow = 24 * time.Hour
 
-// applicant is a request whose token is valid for it.
+// applicant is the request of a host that wants to join, together with the invitation that its token
+// matches.
 type applicant struct {
 	enroll.Application
 	secret  enroll.Secret

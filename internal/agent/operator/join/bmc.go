@@ -34,7 +34,7 @@ type deviceError struct {
 
 func (e *deviceError) Error() string { return e.Unwrap().Error() }
 
-// Unwrap returns the API's answer.
+// Unwrap returns the refusal that the API sends to the operator, with advice that fits the failure.
 func (e *deviceError) Unwrap() error {
 	switch {
 	case fencing.PresentedPin(e.test.Err) != "":
@@ -49,8 +49,10 @@ func (e *deviceError) silent() bool {
 	return errors.Is(e.test.Err, fencing.ErrUnreachable) || errors.Is(e.test.Err, context.DeadlineExceeded)
 }
 
-// offerRedfish returns the answer to an invitation that failed. It has the BMC's key if a pin would
-// help: IPMI does not answer, or the settings are valid only for Redfish, as with an https address.
+// offerRedfish returns the error to report for a failed invitation, which is normally failure itself.
+// Redfish may help if the BMC does not answer IPMI, or if the settings are valid only for Redfish, as with
+// an https address. It then reads the BMC's TLS public key, and returns an error that offers the key's
+// fingerprint (the pin) for the operator to confirm.
 func (sv *Server) offerRedfish(ctx context.Context, q client.InviteAct, secret enroll.Secret, failure error) error {
 	name, err := bmcDevice(sv.d.Config.Current().Fencing)
 	device, tested := errors.AsType[*deviceError](failure)

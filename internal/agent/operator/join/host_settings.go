@@ -21,10 +21,11 @@ import (
 
 const (
 	addressKey = "address"
-	noBMC      = "none" // in place of its address
+	noBMC      = "none" // given as the BMC's address for a host that has no BMC
 )
 
-// newInvitation turns a request into the settings of the host. It does not set the times.
+// newInvitation builds an invitation, which holds the new host's settings, from an operator's request. The
+// caller sets its creation and expiry times.
 func newInvitation(cfg *config.Config, q client.InviteAct, secret enroll.Secret) (ledger.Invitation, error) {
 	inv := ledger.Invitation{Host: q.Host, Hash: secret.Hash(), By: q.By, Untested: q.Force}
 	values, err := bmcValues(cfg, q)
@@ -138,8 +139,9 @@ func invitedAddress(inv ledger.Invitation) (netip.Addr, bool) {
 	return netip.Addr{}, false
 }
 
-// standInAddress returns an unused address of the same kind as the hosts have. It takes the place of a new
-// host's address while its other settings are validated, and is never contacted.
+// standInAddress returns an unused address of the same kind (loopback, IPv4 or IPv6) as the hosts have. It
+// is a placeholder for validating the settings of a new host whose address is not known yet, and is never
+// contacted.
 func standInAddress(cfg *config.Config) (addr netip.Addr) {
 	taken := map[netip.Addr]bool{}
 	for _, h := range cfg.Hosts {
@@ -205,7 +207,8 @@ func (sv *Server) prepare(ctx context.Context, inv ledger.Invitation, secret enr
 	return sv.d.Settings.Prepare(ctx, q)
 }
 
-// memberAddress returns a host's address from the ledger's settings, which are never behind a commit.
+// memberAddress returns a host's address, or the zero address if the host is not a member. It reads the
+// settings in the ledger, because the agent's own configuration may lag behind the latest commit.
 func (sv *Server) memberAddress(host haven.HostID) (addr netip.Addr) {
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if s.Settings != nil {

@@ -25,7 +25,8 @@ const (
 	maxTTL     = 30 * 24 * time.Hour
 )
 
-// tokenAddresses is how many agents a token names, so that it survives the loss of some.
+// tokenAddresses is how many agents' addresses a join token contains, so that the token still works if
+// some of them are down.
 const tokenAddresses = 3
 
 func (sv *Server) invite(ctx context.Context, c *api.Call) (any, error) {
@@ -87,8 +88,8 @@ func (sv *Server) inviteHere(ctx context.Context, q client.InviteAct, origin led
 	return answer, nil
 }
 
-// mayInvite refuses a name that is in use. A second machine under a member's name would look like a
-// reboot of the first, and free VMs that still run.
+// mayInvite refuses a host name that is in use. A second machine under a member's name would look like a
+// reboot of the first, and Haven would restart VMs that are still running there.
 func (sv *Server) mayInvite(host haven.HostID) error {
 	if err := sv.ready(); err != nil {
 		return err

@@ -1,5 +1,6 @@
-// Package join admits new hosts and renews host certificates. It serves invitations, the protocol
-// of package enroll and the signer. Decision record 0039 has the threat model.
+// Package join admits new hosts and renews host certificates. It serves operators' invitations and the
+// join protocol of package enroll, and manages the signer: the intermediate CA with which the master
+// issues host certificates. Decision record 0039 has the threat model.
 package join
 
 import (

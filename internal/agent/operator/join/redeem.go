@@ -56,7 +56,8 @@ func (sv *Server) testDevices(ctx context.Context, p *settings.Proposal, host ha
 	return tests
 }
 
-// redeem admits a host. Whatever can fail comes before the commit, so that a refusal costs no token.
+// redeem uses a join token to add a host, and returns the host's certificate, keys and settings. All
+// checks come before the commit, so that a refused request does not use up the token.
 func (sv *Server) redeem(ctx context.Context, a *applicant) (any, error) {
 	if a.request.KeyID == "" {
 		return nil, api.BadRequest(errors.New("the request has no certificate signing request"))
@@ -171,7 +172,7 @@ func (sv *Server) registered(host haven.HostID) (is bool) {
 func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	done := client.Done{Status: "done"}
 	if !a.joined() {
-		return done, nil // It has withdrawn already, or its redemption never arrived.
+		return done, nil // The host has withdrawn already, or its request to join never arrived.
 	}
 	if sv.registered(a.Host) {
 		return nil, api.Refused("the agent of %s has registered; remove the host with 'haven host remove %s'", a.Host, a.Host)

@@ -19,7 +19,8 @@ import (
 const (
 	firstCheck = time.Minute // after the start, and after a check without a master
 	checkEvery = time.Hour
-	// addressCheck applies up to maxHurried times while the certificate lacks one of the host's addresses.
+	// While the certificate lacks one of the host's addresses, it is checked every addressCheck, at most
+	// maxHurried times after each change of the settings.
 	addressCheck, maxHurried = 2 * time.Second, 10
 )
 

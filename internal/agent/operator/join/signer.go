@@ -22,8 +22,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-// signerSecret is the name under which the signer's key is sealed. No secret of the settings can have
-// a slash in its name, so none opens it.
+// signerSecret is the name under which the signer's private key is encrypted. Secrets in the settings
+// cannot have a slash in their names, so no setting can be used to decrypt this key.
 const signerSecret = "signer/key" //nolint:gosec // A name, not a credential.
 
 // signerEndsSoon is how long before the signer expires the master starts to warn.
@@ -34,7 +34,8 @@ func (sv *Server) storedSigner() (stored *ledger.Signer) {
 	return stored
 }
 
-// signer opens the ledger's signer. The key is not kept in memory between uses.
+// signer decrypts and returns the signer that is stored in the ledger. Its key is not kept in memory
+// between uses.
 func (sv *Server) signer() (*pki.Signer, error) {
 	stored := sv.storedSigner()
 	if stored == nil {
@@ -69,7 +70,8 @@ func (sv *Server) sealSigner(signer *pki.Signer, by string, at time.Time) (ledge
 	return ledger.SetSigner{Signer: ledger.Signer{Chain: string(signer.Chain()), Sealed: sealed, By: by, At: at}}, err
 }
 
-// SealedUnder reports whether this host is the master, and needs a gossip key to open the signer.
+// SealedUnder reports whether this host is the master and decrypts the signer's key with the gossip key
+// keyID. Reseal must then be called before that gossip key is removed.
 func (sv *Server) SealedUnder(keyID string) bool {
 	stored := sv.storedSigner()
 	if stored == nil || seal.KeyIDOf(stored.Sealed) != keyID || !sv.d.Consensus.IsMaster() {
@@ -79,7 +81,8 @@ func (sv *Server) SealedUnder(keyID string) bool {
 	return err == nil
 }
 
-// Reseal seals the signer under the primary gossip key, if it is sealed under one that is to be removed.
+// Reseal encrypts the signer's key with the primary gossip key, if it is now encrypted with keyID, a
+// gossip key that is about to be removed.
 func (sv *Server) Reseal(ctx context.Context, keyID string) error {
 	unlock, err := sv.lockSigner(ctx)
 	if err != nil {
@@ -190,8 +193,9 @@ func (sv *Server) installSigner(ctx context.Context, c *api.Call) (any, error) {
 	return sv.viewSigner(false)
 }
 
-// checkTrust shows every host a certificate from the signer, for a key that is thrown away. A host that
-// refused such certificates would lose each peer that renews.
+// checkTrust verifies that every host accepts certificates from a new signer, by sending each a sample
+// certificate for a throwaway key. A host that refused them would lose contact with each peer that renews
+// its certificate. With skipSilent, hosts that do not answer are ignored.
 func (sv *Server) checkTrust(ctx context.Context, signer *pki.Signer, skipSilent bool) error {
 	cfg := sv.d.Config.Current()
 	_, request, err := sv.newRequest()

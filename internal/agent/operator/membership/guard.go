@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Guard refuses a change of the settings that changes the host list in a wrong way. If it is only
-// too early, the error wraps [haven.ErrUnavailable].
+// Guard validates what a proposed change of the settings does to the host list. If the change is valid but
+// must wait until the hosts have caught up, the error wraps [haven.ErrUnavailable].
 func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
 	change, err := members.CheckChange(p.Old, p.New, p.Origin)
 	if err != nil {
@@ -38,7 +38,8 @@ func (k *Keeper) Guard(_ context.Context, p *settings.Proposal) error {
 	return nil
 }
 
-// checkLedger keeps the ledger's hosts among the listed ones.
+// checkLedger refuses a change that would make the host list disagree with the ledger: adding a name that
+// the ledger still has, or removing a host from the settings while it stays in the ledger.
 func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error {
 	leavesLedger := slices.ContainsFunc(p.With, func(cmd ledger.Command) bool {
 		r, ok := cmd.(ledger.RemoveHost)
@@ -53,7 +54,8 @@ func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error 
 	return nil
 }
 
-// standings describes the listed hosts as the master sees them.
+// standings returns for each host whether it is registered and connected, and which version of the
+// settings it runs.
 func (k *Keeper) standings(hosts []haven.HostID) []members.Standing {
 	runs := map[haven.HostID]uint64{}
 	for _, h := range k.d.Settings.Hosts() {
@@ -75,7 +77,8 @@ func (k *Keeper) standings(hosts []haven.HostID) []members.Standing {
 	return all
 }
 
-// listedSince returns a version from which on the settings have had their present host list.
+// listedSince returns the version of the settings in which the host list last changed. If the history does
+// not go back that far, it returns the oldest version in the history.
 func listedSince(s *ledger.Settings) uint64 {
 	if s == nil {
 		return 0

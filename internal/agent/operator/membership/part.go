@@ -44,7 +44,7 @@ type Deps struct {
 	GiveBack func(ctx context.Context)
 }
 
-// Keeper keeps the host list.
+// Keeper validates changes of the host list, carries out removals and notices this host's own removal.
 type Keeper struct {
 	d *Deps
 

@@ -43,7 +43,7 @@ type step struct {
 	boot    haven.BootID
 }
 
-// facts is what the master knows about that host besides the ledger.
+// facts is what the master knows, besides the ledger, about the host that is being removed.
 type facts struct {
 	report    *evidence.HostReport // nil unless it is fresh
 	leads     bool
@@ -91,8 +91,9 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	return then(finish, "it is being taken out of the settings")
 }
 
-// keepsCopies returns why a host may still run, or start by itself, a VM that stays in the cluster.
-// Nobody asks it about that VM after its removal (P1).
+// keepsCopies returns why a host may still run or autostart a VM that stays in the cluster, or "". The
+// removal must wait, because afterwards the master no longer asks this host before it starts the VM
+// elsewhere (P1).
 func keepsCopies(s *ledger.State, host haven.HostID, f facts) string {
 	inv := f.report.LastInventory
 	if s.Hosts[host].Role == haven.RoleWitness {

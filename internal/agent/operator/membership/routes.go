@@ -58,8 +58,9 @@ func (k *Keeper) serveRemove(ctx context.Context, c *api.Call) (any, error) {
 	return done, nil
 }
 
-// leftBehind names the unprotected VMs, such as templates, that are shut off on a host and defined on no
-// other. No drain moves them. It returns "" if the master knows of none.
+// leftBehind returns a note about the VMs that would leave the cluster with a host: unprotected VMs, such
+// as templates, that are shut off there and defined nowhere else. Draining does not move them. It returns
+// "" if the master knows of none.
 func (k *Keeper) leftBehind(id haven.HostID) string {
 	rep := k.d.Evidence.ReportOf(id)
 	if rep == nil {
@@ -85,7 +86,8 @@ func (k *Keeper) leftBehind(id haven.HostID) string {
 		"To keep them, copy their definitions from /etc/libvirt/qemu there.", id, plain.JoinSome(slices.Sorted(slices.Values(names)), 20))
 }
 
-// refuseForVMs refuses the removal of a host that has protected VMs, and says what else it would lose.
+// refuseForVMs returns the error for the removal of a host that has protected VMs. The message includes
+// the note from leftBehind.
 func (k *Keeper) refuseForVMs(id haven.HostID, state string, names []string, advice string) error {
 	return api.Refused("protected VMs %s on %s: %s. %s Nothing was changed",
 		state, id, plain.JoinSome(slices.Sorted(slices.Values(names)), 5), strings.TrimSpace(advice+" "+k.leftBehind(id)))
@@ -108,7 +110,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	alive := h.ID != "" && !h.Over() && k.freshReport(id) != nil
 	switch {
 	case h.ID == "" && !listed && gone && !q.Cancel:
-		return false, nil // The command is repeated.
+		return false, nil // The host has already been removed.
 	case h.ID == "" && !listed:
 		return false, fmt.Errorf("host %q: %w", id, haven.ErrNotFound)
 	case q.Cancel && h.Removal == nil:
@@ -149,7 +151,8 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	return false, k.d.Audit.Commit(ctx, cmd)
 }
 
-// begin records the removal of a host that is alive, unless it is clear that it cannot end.
+// begin records the start of a running host's removal, which RunRemovals then carries out. It refuses a
+// removal that clearly could not finish.
 func (k *Keeper) begin(ctx context.Context, id haven.HostID, q client.Act, c *api.Call, alive bool) (err error) {
 	if err := k.unlist(ctx, id, q.By, q.Reason, true); err != nil {
 		return err

@@ -18,9 +18,10 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// A host that the master does not answer may have an old host list: it may have been removed, or may
-// not know the master, which joined while it was away. It asks the hosts that it knows. This has a
-// protocol of its own, the only one for which a removed host's certificate is accepted.
+// If a host gets no answer from the master, its host list may be outdated: the host may have been removed,
+// or the master may be a host that joined while it was away. It therefore asks the hosts that it knows for
+// its standing, that is, whether it is still a member. This query has a protocol of its own, the only one
+// that accepts the certificate of a removed host.
 
 // ErrRemoved is returned by Agent.Run on a host that was removed from the cluster.
 var ErrRemoved = errors.New("this host was removed from the cluster")
@@ -29,12 +30,13 @@ const (
 	// askAfter is how long the master must have been silent before other hosts are asked, and
 	// askEvery the time between two questions.
 	askAfter, askEvery = 2 * time.Second, time.Second
-	// fileAskEvery replaces both on a host whose settings come from its own file, because its cluster may have none in
-	// the ledger.
+	// fileAskEvery replaces askAfter and askEvery on a host that reads its settings from its own file. It is
+	// longer because the cluster may have no settings in the ledger to fetch.
 	fileAskEvery = 10 * time.Second
 	askTimeout   = 2 * time.Second
 	maxAnswers   = 16 // concurrent answers
-	// linger is how long a removed agent still answers, for a command that waits on this host.
+	// linger is how long the agent keeps serving after its removal, so that a command which is waiting on this
+	// host can see the result.
 	linger       = 5 * time.Second
 	leaveTimeout = 10 * time.Second
 	// drainedFor is how long the master's last list of this host's VMs is relied on. A host that was cut
@@ -71,14 +73,14 @@ func (k *Keeper) ServeStandings(context.Context) {
 			_, named := cfg.Host(from)
 			replaced := named && k.revokedByRemoval(conn)
 			_ = conn.SetDeadline(time.Now().Add(askTimeout))
-			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: named && !replaced, Replaced: replaced}) // The host asks again.
+			_ = json.NewEncoder(conn).Encode(standing{Settings: stamp, Listed: named && !replaced, Replaced: replaced}) // After an error, the host asks again.
 		})
 	}
 }
 
-// revokedByRemoval reports whether the caller's certificate is that of a removed host. One that an
-// operator revoked may belong to a member, which must not leave. Only a removal revokes the host
-// certificates of a name without giving a key.
+// revokedByRemoval reports whether the caller's certificate was revoked because its host was removed. A
+// certificate that an operator revoked does not count: it may belong to a member, which must not leave. A
+// removal's revocation is the only kind that has HostOnly set and names no key.
 func (k *Keeper) revokedByRemoval(conn net.Conn) bool {
 	secured, ok := conn.(*tls.Conn)
 	if !ok {
@@ -104,7 +106,7 @@ func (k *Keeper) WatchStanding(ctx context.Context) error {
 		if last = k.hostAfter(last); last == "" {
 			continue
 		}
-		if !managed { // It may have lost its cache after an adoption.
+		if !managed { // The settings may have moved into the ledger, and this host may have lost its cached copy.
 			k.pull(ctx, last)
 			quiet = time.Now()
 			continue
@@ -113,7 +115,8 @@ func (k *Keeper) WatchStanding(ctx context.Context) error {
 		switch {
 		case err != nil || !answer.Settings.After(k.stamp()):
 		case answer.Replaced:
-			// It ends at once and announces nothing, because gossip and heartbeats would do so in the member's name.
+			// Stop at once and announce nothing: a departure in gossip or in a heartbeat would be attributed to the
+			// new host of this name.
 			k.d.Log.Warn("this host was removed from the cluster, and another host has joined under its name", "told_by", last)
 			k.removed.Store(true)
 			return ErrRemoved

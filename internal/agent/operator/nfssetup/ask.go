@@ -20,7 +20,8 @@ import (
 )
 
 const (
-	// hostsAtOnce stays below the ten unfinished logins from which sshd drops connections.
+	// hostsAtOnce is how many hosts are asked concurrently. Each may log in to the NFS server, whose sshd by
+	// default begins to drop connections at ten unfinished logins.
 	hostsAtOnce = 8
 	sshTimeout  = 10 * time.Second
 	// maxProblems bounds the different problems that one error lists.
@@ -61,7 +62,8 @@ func callError(err error) error {
 	}
 }
 
-// survey asks hosts for their mounts. A witness is asked only to see that it is upgraded.
+// survey asks hosts for their NFS mounts. A witness's mounts are ignored; it is asked only to verify that
+// its version supports NFS fencing.
 func (su *Setup) survey(ctx context.Context, cfg *config.Config, hosts []haven.HostID) (survey, error) {
 	disks := map[haven.HostID][]string{}
 	su.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -85,7 +87,7 @@ func (su *Setup) survey(ctx context.Context, cfg *config.Config, hosts []haven.H
 	return found, err
 }
 
-// inspect has a host call the server.
+// inspect has host id connect to the NFS server over SSH, and returns what it found.
 func (su *Setup) inspect(ctx context.Context, id haven.HostID, q peer.NFSInspectRequest) (peer.NFSInspection, error) {
 	ctx, cancel := context.WithTimeout(ctx, sshTimeout+time.Second)
 	defer cancel()
@@ -99,12 +101,14 @@ func (su *Setup) inspect(ctx context.Context, id haven.HostID, q peer.NFSInspect
 	return found, callError(err)
 }
 
-// question asks about all addresses that a denial of a host would name.
+// question returns a request that asks the NFS server about all addresses that fencing host id would
+// block.
 func (p *plan) question(id haven.HostID, hostKey string) peer.NFSInspectRequest {
 	return peer.NFSInspectRequest{Server: p.server, HostKey: hostKey, Addresses: append(p.storageAddresses(id), p.cfg.Hosts[id].Address)}
 }
 
-// verify has each host of a plan log in to the server, and checks what that reports about the host.
+// verify has each host of a plan log in to the NFS server, and checks the server's view of that host with
+// checkView.
 func (su *Setup) verify(ctx context.Context, p *plan, hostKey string) error {
 	return eachHost(p.hosts, func(_ int, id haven.HostID) error {
 		found, err := su.inspect(ctx, id, p.question(id, hostKey))
@@ -115,7 +119,8 @@ func (su *Setup) verify(ctx context.Context, p *plan, hostKey string) error {
 	})
 }
 
-// verifyWitnesses has each witness log in. It waits only briefly, because many have no storage network.
+// verifyWitnesses has each witness log in to the NFS server, as it would have to as the master. The
+// timeout is short, because many witnesses have no route to the storage network.
 func (su *Setup) verifyWitnesses(ctx context.Context, p *plan, hostKey string) error {
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()

@@ -46,7 +46,8 @@ func (su *Setup) ServeMounts(ctx context.Context, _ haven.HostID, q peer.NFSMoun
 	return found, nil
 }
 
-// ServeInspect logs in to an NFS server from this host, and returns what it knows of some addresses.
+// ServeInspect logs in to an NFS server from this host, and returns what the server knows about the client
+// addresses in q. If q has no host key, it only reads the server's SSH host key.
 func (su *Setup) ServeInspect(ctx context.Context, _ haven.HostID, q peer.NFSInspectRequest) (found peer.NFSInspection, err error) {
 	if su.d.Machine == nil {
 		return found, api.Refused("a simulated host has no NFS server")
@@ -74,7 +75,7 @@ func (su *Setup) ServeInspect(ctx context.Context, _ haven.HostID, q peer.NFSIns
 	return found, nil
 }
 
-// mountTable lists the mounts that no later one hides.
+// mountTable lists the visible mounts. Of several on the same mount point, it has only the last.
 type mountTable []mountinfo.Mount
 
 func visibleMounts(text string) (table mountTable) {

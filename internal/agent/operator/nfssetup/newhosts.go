@@ -16,7 +16,7 @@ const (
 	maxPause = time.Minute
 )
 
-// RunNewHosts checks the hosts that join after the set-up. It is a task of the master.
+// RunNewHosts is the master's task that extends NFS fencing to hosts that join after it was enabled.
 func (su *Setup) RunNewHosts(ctx context.Context) {
 	for pause := pollInterval; su.d.Machine != nil && sleep.For(ctx, pause); {
 		next := pollInterval
@@ -59,7 +59,7 @@ func (su *Setup) addHost(ctx context.Context, id haven.HostID, name string) erro
 			return fmt.Errorf("%s is not mounted from %s", path, device.NFS.Address)
 		}
 	}
-	// The key need not cover the host's other mounts from this server.
+	// Ignore the host's mounts from this server that the fence device does not cover.
 	p.paths = slices.DeleteFunc(p.paths, func(point string) bool {
 		return !slices.ContainsFunc(device.Covers.Paths, func(path string) bool { return within(path, point) })
 	})

@@ -1,5 +1,6 @@
-// Package nfssetup sets up NFS fencing: it makes the cluster's SSH key, compares the hosts' mounts with
-// what the server sees, and adds the fence device to the settings. It never denies a host.
+// Package nfssetup sets up NFS fencing, in which the master logs in to the NFS server and has it deny a
+// failed host's access (a "denial"). The package creates the cluster's SSH key, compares the hosts' mounts
+// with what the server sees, and adds the fence device to the settings. It never fences a host itself.
 package nfssetup
 
 import (
@@ -22,7 +23,8 @@ type Machine struct {
 	Net netx.Stack
 	// MountTable returns the text of /proc/self/mountinfo.
 	MountTable func() string
-	// Source returns the host's address on the route to another, with the length of its network.
+	// Source returns the local address from which the host reaches the given address, with the prefix length
+	// of its subnet.
 	Source func(ctx context.Context, to netip.Addr) (netip.Prefix, error)
 	// HasAddress reports whether an interface of the host has an address.
 	HasAddress func(netip.Addr) bool
@@ -47,7 +49,7 @@ type Deps struct {
 	Settings  *settings.Store
 }
 
-// Setup serves the operator at the master, and the master on each host.
+// Setup handles operators' requests on the master, and the master's calls on each host.
 type Setup struct{ d *Deps }
 
 // New returns the part without starting it. It does no I/O.

@@ -23,12 +23,14 @@ const maxNamed = 5
 // survey has the mounts of each hypervisor.
 type survey map[haven.HostID]peer.NFSMounts
 
-// plan is the fencing of some hypervisors at one server. Making and checking it does no I/O.
+// plan describes how NFS fencing would be set up for some hypervisors at one NFS server. To fence a host,
+// the server denies access from the host's addresses. A path is covered if that denial stops the host's
+// writes to it. Making and checking a plan does no I/O.
 type plan struct {
 	cfg      *config.Config
-	server   netip.AddrPort // of SSH
+	server   netip.AddrPort // the NFS server's SSH address
 	hosts    []haven.HostID
-	mounts   map[haven.HostID][]peer.NFSMount // from this server; at least one
+	mounts   map[haven.HostID][]peer.NFSMount // each host's mounts from this server; at least one
 	paths    []string
 	networks []netip.Prefix
 	warnings []string
@@ -58,7 +60,7 @@ func (s survey) chooseServer(given netip.Addr) (netip.Addr, error) {
 	return servers[0], nil
 }
 
-// newPlan covers the mount points that all surveyed hosts have from a server.
+// newPlan returns a plan that covers the mount points which all surveyed hosts mount from the server.
 func newPlan(cfg *config.Config, s survey, server netip.AddrPort) (*plan, error) {
 	p := &plan{cfg: cfg, server: server, hosts: slices.Sorted(maps.Keys(s)), mounts: map[haven.HostID][]peer.NFSMount{}}
 	p.checked = make([][]config.NFSMount, len(p.hosts))
@@ -146,7 +148,8 @@ func (p *plan) checkStillCovered() error {
 	return nil
 }
 
-// checkLinks refuses a covered disk whose real path is not covered: nothing checks the export of that path.
+// checkLinks refuses a disk under a covered path that is a symbolic link to a path that is not covered.
+// Nothing verifies that fencing would block writes to the link's target.
 func (p *plan) checkLinks(covered []string) error {
 	for _, id := range p.hosts {
 		for _, m := range p.mounts[id] {
@@ -234,12 +237,13 @@ func serverDir(m peer.NFSMount, exports []client.NFSExport) string {
 	return path.Clean(m.Export)
 }
 
-// storageAddresses returns a host's storage_addresses with the one that was found.
+// storageAddresses returns a host's configured storage_addresses, and the address from which it actually
+// reaches the server.
 func (p *plan) storageAddresses(id haven.HostID) []netip.Addr {
 	h := p.cfg.Hosts[id]
 	known := h.StorageAddresses
 	if len(p.cfg.LockRelease) > 0 {
-		known = h.StorageAddrs() // The steps may rely on the default.
+		known = h.StorageAddrs() // Include the default address, on which lock_release steps may rely.
 	}
 	return append(slices.Clone(known), p.source(id))
 }

@@ -18,7 +18,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// level is the ledger level from which no host can return to a version that refuses the device's keys.
+// level is the ledger level that the set-up requires. From this level on, no host can be downgraded to a
+// version that would reject the new fence device's settings.
 const level = 6
 
 // Routes returns the operator routes.
@@ -39,8 +40,8 @@ func (su *Setup) Routes() []api.Route {
 type request struct {
 	client.NFSAct
 	plan   *plan
-	shown  string           // the fingerprint of the key that the server showed
-	change settings.Request // still empty
+	shown  string           // the fingerprint of the SSH host key that the server presented
+	change settings.Request // the change of the settings, which the step fills in
 }
 
 // step carries out a request, and reports whether it changed the settings.
@@ -104,8 +105,9 @@ func (su *Setup) prepare(ctx context.Context, act client.NFSAct) (q request, err
 	return q, nil
 }
 
-// newChange must be called before the settings are read. The change skips the master's own test of
-// the device, because verify runs that test from each host.
+// newChange returns an empty change that is based on the current version of the settings. Call it before
+// reading the settings, so that a concurrent change is detected. Force skips the master's own test of the
+// device, because verify runs that test from each host.
 func (su *Setup) newChange(by, reason string) settings.Request {
 	return settings.Request{Base: su.d.Settings.Version(), By: by, Reason: reason, Admin: true, Force: true}
 }

@@ -22,7 +22,7 @@ type mapFacts struct {
 	hosts  []client.Host
 	vms    []client.VM
 	stores []string
-	// access has each host's paths to the stores, in their order.
+	// access has the state of each host's access to each store, in the order of stores.
 	access map[haven.HostID][]client.MapPath
 	// off holds the hosts that are confirmed off.
 	off map[haven.HostID]bool
@@ -136,7 +136,8 @@ func hostState(h *client.Host, off bool) client.HostState {
 	return client.HostUnknown
 }
 
-// placeVMs puts each VM on one host. One that several hosts have defined goes where it runs.
+// placeVMs assigns each VM to exactly one host on the map. A VM that is defined on several hosts is shown
+// where it runs.
 func placeVMs(hosts []client.MapHost, f mapFacts) {
 	byName := make(map[haven.HostID]*client.MapHost, len(hosts))
 	for i := range hosts {
@@ -188,7 +189,8 @@ func mapVM(vm *client.VM, on *client.MapHost, f mapFacts) client.MapVM {
 	return t
 }
 
-// runState never returns running for a VM whose host shows no sign of life. wasStopped is from that host's last report.
+// runState returns the state in which the map shows a VM. That is never "running" if its host shows no
+// sign of life. wasStopped says whether such a host's last report listed the VM as stopped.
 func runState(vm *client.VM, host client.HostState, wasStopped bool) client.RunState {
 	wanted := vm.Desired == string(ledger.DesiredRunning)
 	switch {

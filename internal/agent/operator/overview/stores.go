@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// stores returns each host's access to each store: as the host reports it or, if it is silent, as
-// its heartbeat shows it here.
+// stores returns the state of each host's access to each heartbeat store. It uses the host's own report if
+// that is recent, and otherwise the host's heartbeats as this agent reads them from the store.
 func (o *Overview) stores() []client.Store {
 	cfg, snaps := o.d.Config.Current(), o.d.Heartbeats.Snapshots()
 	hosts := slices.SortedFunc(slices.Values(o.d.Hosts.All()), func(a, b haven.HostID) int { return natural.Compare(string(a), string(b)) })

@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// The loop's pause without and during a run.
+	// idleInterval is the loop's pause while no rebalance is running, and runInterval its minimum pause during
+	// one.
 	idleInterval, runInterval = 5 * time.Second, time.Second
-	// proposeInterval is the least time between two proposals that nobody asked for. The pause is also
-	// at least proposeIdle times as long as the work.
+	// proposeInterval is the least time between two proposals that are computed in the background. The
+	// interval is also at least proposeIdle times as long as the last computation took.
 	proposeInterval = 15 * time.Second
 	proposeIdle     = 50
 )

@@ -1,5 +1,7 @@
-// Package rebalance keeps the master's proposal of migrations up to date, serves it, and takes a
-// run from one move to the next. vmrestart.Rebalance chooses the moves, and the reconcile loop makes them.
+// Package rebalance improves the placement of VMs by live migration. The master keeps a proposal, which is
+// a list of migrations, up to date and serves it. A run carries out a proposal, one move at a time.
+// vmrestart.Rebalance chooses the moves, this package approves each in turn, and the reconcile loop
+// performs them.
 package rebalance
 
 import (

@@ -24,7 +24,8 @@ const reuseFactor = 5
 // checkBudget bounds the migration checks for one proposal. Each VM is checked again before it moves.
 const checkBudget = 4 * time.Second
 
-// proposal is immutable.
+// proposal is a list of migrations that would improve the placement of VMs, with the input from which it
+// was computed. It is immutable once it is published.
 type proposal struct {
 	term      *master.Term
 	after     int // the number of the latest run
@@ -37,7 +38,8 @@ type proposal struct {
 	remaining []string
 }
 
-// gather returns a proposal that has its input, or is blocked.
+// gather returns a proposal without moves. It has either the input for planning or, in blocked, the reason
+// why nothing can be planned now.
 func (b *Balancer) gather(m *master.Term) *proposal {
 	p := &proposal{term: m}
 	// Until a host has reported, it would seem to have no room for a failover.
@@ -83,7 +85,8 @@ func (b *Balancer) propose(ctx context.Context, m *master.Term) (*proposal, erro
 	}
 	p := b.search(m, last)
 	cost := time.Since(begun)
-	// Only the VMs that would move are checked. One that cannot may be replaced by another.
+	// Ask the hosts whether the proposed VMs can migrate. New answers may rule out a move, so search again
+	// until all proposed VMs have been checked.
 	ctx, cancel := context.WithTimeout(ctx, checkBudget)
 	defer cancel()
 	for b.d.Master.CheckMigrations(ctx, recovery.MigrationCheckLasts, p.movesVM) > 0 {

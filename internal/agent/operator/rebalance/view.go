@@ -24,7 +24,8 @@ func (b *Balancer) Summary() string {
 	return ""
 }
 
-// view needs a proposal unless the run is still going.
+// view returns the API's view of the latest run and the proposal. p may be nil only while the run is in
+// progress.
 func (b *Balancer) view(run *ledger.Rebalance, p *proposal) client.Rebalance {
 	v := client.Rebalance{Mode: string(b.mode()), Run: viewRun(run)}
 	switch next := run.Next(); {

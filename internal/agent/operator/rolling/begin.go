@@ -23,13 +23,15 @@ import (
 )
 
 const (
-	// planBudget bounds the planning for one request. Each host is checked again in its turn.
+	// planBudget bounds the planning for one request. Hosts may be left unplanned, because each is checked
+	// again when the roll reaches it.
 	planBudget  = 3 * time.Second
 	maxTimeout  = 24 * time.Hour
 	maxProblems = 5 // in a refusal
 )
 
-// timeout returns a request's duration, or its default.
+// timeout validates a timeout from a request, which must lie between least and maxTimeout. It returns
+// usual if the request gives none.
 func timeout(name string, ms client.Millis, least, usual time.Duration) (time.Duration, error) {
 	if ms != 0 && (ms < client.MillisOf(least) || ms > client.MillisOf(maxTimeout)) {
 		return 0, api.BadRequest(fmt.Errorf("the %s must be between %s and %s", name, plain.Duration(least), plain.Duration(maxTimeout)))
@@ -129,7 +131,7 @@ func (dr *Driver) planRoll(ctx context.Context, q *client.RollRequest, spec *led
 			row.Risks = []string{"not planned for lack of time; plan it with --hosts"}
 			continue
 		}
-		err = dr.withFacts(func(s *ledger.State, f *rollout.Facts) error { // Commits go on between two hosts.
+		err = dr.withFacts(func(s *ledger.State, f *rollout.Facts) error { // The ledger is locked per host, so that commits can proceed.
 			host, problems := rollout.PlanHost(s, f, row.Host, spec.Stop)
 			row.Moves, row.Risks, plan.Problems = host.Moves, host.Risks, append(plan.Problems, problems...)
 			return nil
@@ -146,7 +148,8 @@ func (dr *Driver) askHosts(ctx context.Context, hosts []haven.HostID, programs [
 	})
 }
 
-// serveShutdown refuses nothing for the cluster's state, because the power may be about to fail.
+// serveShutdown starts or plans a shutdown of the whole cluster. Problems in the cluster cause warnings
+// instead of a refusal, because the power may be about to fail.
 func (dr *Driver) serveShutdown(ctx context.Context, c *api.Call) (any, error) {
 	var q client.ShutdownRequest
 	return dr.atMaster(ctx, c, &q, &q.Act, func() (_ any, err error) {

@@ -98,8 +98,9 @@ func (dr *Driver) step(ctx context.Context, m *master.Term) {
 	dr.last.Store(&last)
 }
 
-// problemsFor returns the readiness problems, for the steps that wait for them. A host that is back is
-// tested again first, because the last results may be from before its update.
+// problemsFor returns the readiness problems if the roll's current step waits until they are resolved.
+// first is set on the first evaluation of a step. The checks are then repeated if a host has just
+// returned, because the last results may be from before its update.
 func (dr *Driver) problemsFor(ctx context.Context, at ledger.RollProgress, first bool) []client.ReadinessProblem {
 	if at.State != ledger.RollRunning {
 		return nil
@@ -174,7 +175,7 @@ func (dr *Driver) act(ctx context.Context, m *master.Term, d rollout.Decision, p
 			if err := dr.d.Consensus.Election.Transfer(ctx, ""); err != nil {
 				return plain.Error(err)
 			}
-		case rollout.RunJob: // on one host
+		case rollout.RunJob: // d.Boots has only one host, so only one goroutine sets job.
 			job, err = dr.d.Peers.RunJob.Call(ctx, host, peer.JobRequest{Boot: d.Boots[host], Term: m.Term, Unit: d.Unit, Argv: d.Argv})
 		default:
 			_, err = dr.d.Peers.Halt.Call(ctx, host, peer.HaltRequest{Boot: d.Boots[host], Term: m.Term, PowerOff: d.Action == rollout.PowerOff})

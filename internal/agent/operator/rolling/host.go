@@ -96,7 +96,7 @@ func (dr *Driver) ServeHalt(ctx context.Context, from haven.HostID, q peer.HaltR
 	return none, refused(dr.d.Services.Reboot(ctx))
 }
 
-// refused makes an error one whose text the caller gets.
+// refused converts err into an API refusal, so that its text reaches the caller. It returns nil for nil.
 func refused(err error) error {
 	if err == nil {
 		return nil

@@ -1,5 +1,7 @@
-// Package rolling carries out rolls and cluster shutdowns, as package rollout decides them. On the
-// master it commits the steps and calls the hosts. On each host it runs programs and ends the boot.
+// Package rolling carries out rolls and cluster shutdowns. A roll is a rolling update: it drains one host
+// after another, and runs a program there or reboots it. Package rollout decides on each step. On the
+// master, this package commits the steps and calls the hosts. On each host, it runs the programs, and
+// reboots or powers off.
 package rolling
 
 import (

@@ -72,7 +72,8 @@ func serveView[V any](dr *Driver, view func() V) handler {
 	})
 }
 
-// atMaster decodes and signs a request, which contains act. It serves it here or at the master.
+// atMaster decodes the body into request, and sets the operator's name in act, which must point into
+// request. On the master it then calls serve. Any other agent forwards the request to the master.
 func (dr *Driver) atMaster(ctx context.Context, c *api.Call, request any, act *client.Act, serve func() (any, error)) (any, error) {
 	if err := c.Decode(request); err != nil {
 		return nil, err

@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/rollout"
 )
 
-// observed returns the best knowledge of a VM's state: from a proof, its host's report, or its
-// host's storage heartbeat. The status, the list of VMs and the map all use it.
+// observed returns a VM's state from the best available source: the confirmation that its host is off, the
+// host's report, or the host's storage heartbeat. The status, the list of VMs and the map all use it.
 func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
@@ -26,8 +26,9 @@ func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
 	return vw.byHeartbeat(vm.Owner, vm.ID)
 }
 
-// byHeartbeat returns the state of a VM whose host does not report. A heartbeat lists paused VMs
-// too, so a VM that was last reported as paused stays unknown.
+// byHeartbeat returns the state of a VM whose host does not report, from the list of VMs in the host's
+// storage heartbeat. That list does not distinguish running from paused VMs, so the state is unknown if
+// the VM was last reported as paused or crashed.
 func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 	unknown := haven.VMInfo{State: haven.VMUnknown}
 	j := vw.d.Detector.Latest()
@@ -50,7 +51,8 @@ func (vw *Views) byHeartbeat(host haven.HostID, id haven.VMID) haven.VMInfo {
 	return haven.VMInfo{State: haven.VMRunning, Reason: client.ReasonHeartbeat}
 }
 
-// protectedVMs returns the protected VMs that should run, by the host on which they last did.
+// protectedVMs returns the protected VMs that should be running, grouped by the host on which they last
+// ran.
 func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 	if r.protected != nil {
 		return r.protected

@@ -18,8 +18,8 @@ func (vw *Views) FailingVMs(s *ledger.State) []recovery.FailingVM {
 	return recovery.FailingVMs(s, term.LastInput())
 }
 
-// addDiskFaults marks the VMs whose disk requests fail. The result of a failed storage test stays,
-// because it names the cause.
+// addDiskFaults sets StorageProblem for the VMs whose disk requests fail. It does not overwrite a problem
+// from a failed storage test, because that one names the cause.
 func addDiskFaults(all []client.VM, failing []recovery.FailingVM) {
 	for _, f := range failing {
 		for i := range all {

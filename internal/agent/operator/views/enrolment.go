@@ -12,8 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// untrackedVM describes a VM that is on a host in maintenance and not in the ledger. If the result
-// gives no reason why it stays, the VM is about to be enrolled.
+// untrackedVM describes an unprotected VM that is on a host in maintenance and not in the ledger. To be
+// moved, such a VM must first be enrolled, that is, added to the ledger temporarily. The result's Why says
+// why the VM stays on the host, and is empty if the VM is about to be enrolled.
 func (vw *Views) untrackedVM(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
 	why := recovery.WhyNoPassenger(s, info)
 	switch {

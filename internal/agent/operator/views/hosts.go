@@ -50,7 +50,8 @@ func (r *reading) describedHost(id haven.HostID, newest *ledger.Incident) client
 	return v
 }
 
-// DescribeDevices adds the texts in plain words to devices, and returns them.
+// DescribeDevices fills in the display fields DetailText and WhyText of each device, and returns the same
+// slice.
 func DescribeDevices(devices []client.DeviceWord) []client.DeviceWord {
 	for i := range devices {
 		d := &devices[i]
@@ -96,7 +97,8 @@ func (r *reading) host(id haven.HostID) client.Host {
 			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
 			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
 			if rep.Boot == h.Boot && !h.Over() {
-				// A host that is silent on every path cannot have finished its withdrawal.
+				// A host that is silent on every path cannot have finished disarming its watchdog, so its last report of a
+				// running watchdog still applies.
 				silent := v.Verdict == haven.VerdictSuspect || v.Verdict == haven.VerdictFailed
 				v.WatchdogMayRun, v.WatchdogStandby = rep.WatchdogRuns && (v.Connected || silent), rep.WatchdogStandby
 			}
@@ -159,7 +161,8 @@ func (vw *Views) addRestrictions(v *client.Host, s *ledger.State, h *ledger.Host
 	}
 }
 
-// viewPaths adds the state of each evidence path to a host's view.
+// viewPaths adds to a host's view what each source of evidence shows: the network, the storage heartbeats
+// of its agent and its helper, and its fence devices.
 func (vw *Views) viewPaths(v *client.Host, m cluster.Member, snaps []storagebeat.Snapshot, distrust string, now time.Time) {
 	v.Network = client.PathView{State: string(m.State), Age: client.MillisOf(m.Age), Why: "by gossip"}
 	if rep := vw.d.Evidence.ReportOf(v.Host); rep != nil {
@@ -268,7 +271,8 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 		return v
 	}
 	if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
-		// Its last report is no longer current, unless the host went off.
+		// The last report is too old to show that the host runs no VMs. The host counts as empty only if it is
+		// confirmed off or has announced its shutdown.
 		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
 		return v
 	}

@@ -75,7 +75,7 @@ func (r *reading) described(v client.Incident) client.Incident {
 	return v
 }
 
-// bareIncident returns an incident's view as it is stored.
+// bareIncident returns an incident's view without the summary and the display texts that described adds.
 func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 	v := client.Incident{
 		ID: in.ID, Host: in.Host, Boot: in.Boot, Step: in.Step, Verdict: in.Verdict, Hold: recovery.IncidentHold(in),
@@ -104,7 +104,8 @@ func (r *reading) bareIncident(in *ledger.Incident) client.Incident {
 	return v
 }
 
-// incidentVMs returns the VMs that an incident has freed or that wait for its proof, sorted by name.
+// incidentVMs returns an incident's VMs, sorted by name: those that it has freed (released from their host
+// for a restart), those that wait until the host is confirmed off, and the cloud manager's guests.
 func (r *reading) incidentVMs(in *ledger.Incident) []client.IncidentVM {
 	all := platform.IncidentGuests(r.s, r.vw.d.Config.Current(), in)
 	for _, vm := range freedBy(r.s, in) {
@@ -142,7 +143,8 @@ func freedVM(vm *ledger.VM, id haven.IncidentID) client.IncidentVM {
 	return v
 }
 
-// freedBy returns the VMs that an incident's proofs have freed, and those that its response has stopped.
+// freedBy returns the VMs that an incident has released for a restart: because their host was confirmed
+// off or cut off, or because Haven stopped them in response to the incident.
 func freedBy(s *ledger.State, in *ledger.Incident) (all []*ledger.VM) {
 	for _, id := range in.VMs {
 		if vm := s.VMs[id]; vm != nil {
@@ -189,7 +191,8 @@ func IncidentsOf(all []client.Incident, host haven.HostID, state string) (any, e
 	}), nil
 }
 
-// poweredOffBy returns the operator whose power-off was the last power command shortly before an incident's proof.
+// poweredOffBy returns the operator who powered off an incident's host in the two minutes before it was
+// confirmed off. It returns "" if nobody did, or if a power-on followed in that time.
 func poweredOffBy(s *ledger.State, in *ledger.Incident) (by string) {
 	if in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff {
 		return ""

@@ -62,8 +62,8 @@ func withOutage(v client.IncidentVM, o ledger.Outage) client.IncidentVM {
 	return v
 }
 
-// lastHostFailure returns the failure that last took a VM down with its host, or nil. A reboot that was
-// too quick for an incident has no ID.
+// lastHostFailure returns the latest host failure that took a VM down, or nil. If the host rebooted before
+// an incident could be opened, the result is a made-up incident without an ID.
 func (r *reading) lastHostFailure(vm *ledger.VM) *client.Incident {
 	for _, o := range slices.Backward(vm.Outages) {
 		switch c := outage.Cause(r.s, o); {

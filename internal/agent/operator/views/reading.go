@@ -65,7 +65,8 @@ func (vw *Views) read(f func(*reading)) {
 	})
 }
 
-// otherStore returns the name of a store that works for a host, but has another ID there than here, or "".
+// otherStore detects that a host and this agent use different storage under the same store name. It
+// returns the name of a store that works on that host but has another ID there, or "".
 func (r *reading) otherStore(id haven.HostID) string {
 	rep := r.vw.d.Evidence.ReportOf(id)
 	if rep == nil {
@@ -120,8 +121,8 @@ func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	return slices.SortedFunc(slices.Values(r.protectedOn(id)), natural.Compare), unprotected
 }
 
-// newestIncidents returns each host's newest incident. An open one goes before closed ones, and a
-// recent failure before the lesser trouble that followed it.
+// newestIncidents returns the most relevant incident of each host, which is usually the newest. An open
+// incident is preferred to a closed one, and a recent host failure to a later, minor incident.
 func (r *reading) newestIncidents() map[haven.HostID]*ledger.Incident {
 	newest := map[haven.HostID]*ledger.Incident{}
 	for _, in := range r.s.Incidents {
@@ -212,8 +213,8 @@ func holdText(s *ledger.State, h haven.Hold) string {
 	return plain.Hold(h, s.VMName)
 }
 
-// EachVM calls visit with every VM of the ledger, and the condition by which the status counts it if it is
-// protected and should run. The ledger is locked meanwhile.
+// EachVM calls visit for every VM in the ledger, with the ledger locked. The third argument is the VM's
+// condition as the status counts it, which is meaningful only for a protected VM that should be running.
 func (vw *Views) EachVM(visit func(*ledger.State, *ledger.VM, summary.VMCondition)) {
 	vw.read(func(r *reading) {
 		for _, vm := range r.s.VMs {

@@ -109,7 +109,8 @@ func (r *reading) countVMs(st *client.Status) {
 	}
 }
 
-// addProblem adds a sentence, unless it is empty, to the headline. It replaces that of a healthy cluster.
+// addProblem adds a sentence about a problem to the status's headline, and marks the status as unhealthy.
+// A headline that called the cluster healthy is replaced. An empty sentence changes nothing.
 func addProblem(st *client.Status, sentence string) {
 	switch {
 	case sentence == "":
@@ -120,7 +121,8 @@ func addProblem(st *client.Status, sentence string) {
 	}
 }
 
-// addWatchdogProblem adds what is wrong with the answering host's watchdog. A coming reset goes first.
+// addWatchdogProblem adds any problem with this host's watchdog to the headline. If the watchdog is about
+// to reset the host, that sentence comes first.
 func addWatchdogProblem(st *client.Status) {
 	problem := detect.WatchdogProblem(st.Self, st.Local.Watchdog)
 	if problem != "" && st.Local.Watchdog.ResetsIn > 0 && !st.Healthy {
@@ -132,7 +134,7 @@ func addWatchdogProblem(st *client.Status) {
 
 // AsOwn adds this host's own state to the master's status.
 func (vw *Views) AsOwn(st client.Status) client.Status {
-	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // from an older master
+	st.Sentence = strings.NewReplacer("This host, ", "The master, ", "this host, ", "the master, ").Replace(st.Sentence) // An older master calls itself "this host".
 	st.Self, st.Version, st.Local = vw.d.Host, vw.d.Version, vw.d.SelfCheck.ViewSelf()
 	addWatchdogProblem(&st)
 	return st

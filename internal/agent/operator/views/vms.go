@@ -191,7 +191,8 @@ func (vw *Views) lastListed(host haven.HostID) []haven.VMInfo {
 	return nil
 }
 
-// copyRank is higher the more likely a VM runs on the host of this view.
+// copyRank ranks the views of a VM that is defined on several hosts: 2 if the VM is active on v's host, 1
+// if that is unknown, and 0 if it is not.
 func copyRank(v client.VM, lastListed []haven.VMInfo) int {
 	last, listed := haven.Inventory{VMs: lastListed}.Find(v.VM)
 	switch {
@@ -254,7 +255,8 @@ func (vw *Views) unprotected(s *ledger.State) []client.VM {
 	return out
 }
 
-// trackedVMView returns the view of a tracked unprotected VM, including its migration.
+// trackedVMView returns the view of an unprotected VM that is in the ledger only in order to be moved. The
+// view includes its migration.
 func (vw *Views) trackedVMView(s *ledger.State, vm *ledger.VM) client.VM {
 	info := vw.InfoOf(vm)
 	v := client.VM{

@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
-// addTrouble adds to a VM's view what neither its state nor a hold shows: recent crashes, and a save
-// that its host did not outlive.
+// addTrouble adds two problems to a VM's view that neither its state nor a hold shows: that it crashed
+// recently, and that its host failed while the VM was saved (suspended to disk).
 func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
 	if v.Crashes = crashesSince(vm, now.Add(-summary.Recent)); v.Crashes != nil {
 		v.CrashesText = summary.Facts{Now: now}.Crashed(*v.Crashes)
