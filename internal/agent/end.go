@@ -10,14 +10,15 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/selffence"
 )
 
-// awaitEnd returns when ctx ends, or with the error that ends the agent. resign stops its Raft server.
+// awaitEnd blocks until ctx ends or a part of the agent reports a fatal error. After a fatal error it calls
+// resign, which stops the agent's Raft server, then disarms the watchdog and returns the error.
 func (a *Agent) awaitEnd(ctx context.Context, resign func()) error {
 	select {
 	case <-ctx.Done():
 		return nil
 	case err := <-a.fatal:
-		resign() // It must not lead while it waits for the watchdog (P3).
-		// The log comes second, because it blocks if the system disk hangs.
+		resign() // The agent must not remain the master while it waits for the watchdog to be disarmed (P3).
+		// Disarm before logging, because logging blocks if the system disk hangs.
 		if armed := a.disarmBeforeEnd(ctx); armed != nil {
 			a.log.Error("could not stop the watchdog before the agent ends", "error", armed)
 		}
@@ -28,9 +29,12 @@ func (a *Agent) awaitEnd(ctx context.Context, resign func()) error {
 	}
 }
 
-// disarmBeforeEnd stops the watchdog of an agent that ends by itself, while its reports and heartbeats
-// can still announce that. Nothing is written to the data directory. If the next agent could not start
-// and take the device over, this one keeps trying until the host would be reset anyway (P12).
+// disarmBeforeEnd disarms the watchdog before the agent exits on a fatal error, and returns an error if the
+// watchdog is still armed. It runs while reports and heartbeats can still announce the disarming to other
+// hosts, and does not need a writable data directory.
+//
+// If disarming fails, a restarted agent normally takes the watchdog over. If a restart would fail, this agent
+// keeps trying until the watchdog would reset the host anyway (P12).
 func (a *Agent) disarmBeforeEnd(ctx context.Context) error {
 	w := a.selffence.Watchdog
 	w.DisarmForGood()
@@ -41,7 +45,8 @@ func (a *Agent) disarmBeforeEnd(ctx context.Context) error {
 	return err
 }
 
-// canStartAgain reports whether the configuration is valid and the data directory takes a write.
+// canStartAgain reports whether a new agent process could start: the configuration file is valid, and a test
+// write to the data directory succeeds within a second.
 func (a *Agent) canStartAgain() bool {
 	written := make(chan error, 1)
 	return a.settings.State().BadFile == "" && within(time.Second, func() { written <- a.d.Room() }) && <-written == nil

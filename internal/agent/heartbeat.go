@@ -11,16 +11,16 @@ import (
 func (a *Agent) beat() storagebeat.Beat {
 	starting := a.vms.Orders.Starting(0)
 	vms, complete := a.watch.Running()
-	departed, missed := a.watch.Departed() // Read second, so that it covers every VM that the list lacks.
+	departed, missed := a.watch.Departed() // Read after Running, so that a VM that migrates away in between is in one of the lists.
 	for _, id := range starting {
 		departed = departed.Without(id)
 		if !slices.Contains(vms, id) {
-			vms = append(vms, id) // It may run before anybody reads this (P1).
+			vms = append(vms, id) // A starting VM may be running by the time another host reads this heartbeat (P1).
 		}
 	}
 	releasing := a.vms.Responses.StoppingVMs()
 	if releasing && a.heartbeat.HungStore() != "" {
-		complete = false // A VM that is not in the list may have a write under way (P1).
+		complete = false // While storage hangs, a VM that was already stopped may still have a write in flight (P1).
 	}
 	master, _ := a.consensus.Master()
 	return storagebeat.Beat{
@@ -33,8 +33,9 @@ func (a *Agent) beat() storagebeat.Beat {
 	}
 }
 
-// watchedBeats returns the functions that make one store's heartbeats and that are called after each
-// write. The watchdog's deadline counts from a time before the write began.
+// watchedBeats returns two callbacks for the heartbeat writer of one store. content builds a heartbeat. wrote
+// reports the finished write to the watchdog, whose deadline counts from when that heartbeat was built.
+// wrote is nil if the host has no watchdog.
 func (a *Agent) watchedBeats() (content func() storagebeat.Beat, wrote func(storagebeat.Beat)) {
 	if a.selffence.Watchdog == nil {
 		return a.beat, nil

@@ -7,10 +7,13 @@ import (
 	"slices"
 )
 
-// Journal describes the log entries that a server has stored, from after Base to Record.Last. They
-// let the other server catch up if this one dies. Safety does not depend on them.
+// Journal describes the Raft log entries that a server has copied to the shared storage: those that follow
+// Base, up to and including Record.Last. They let the other server catch up if this one dies. Safety does
+// not depend on them.
 //
-// Whole chunks are written once, into a ring of blocks. The rest is in the record, so most commits take one write.
+// Each of the two servers (seat 0 and seat 1) has a ring of blocks. The encoded entries are cut into chunks,
+// and each full chunk is written once, to the next block of the ring. The remaining bytes, called the tail,
+// share a block with the server's Record, so most commits take one write.
 type Journal struct {
 	Base  Position
 	Start uint32 // the first block in the ring
@@ -24,7 +27,8 @@ const (
 	JournalSize = journalBlocks * chunkSize
 )
 
-// Entries are encoded log entries, from after After to Last.
+// Entries is a range of encoded log entries. After is the entry that precedes the range, and Last is the
+// final entry in the range.
 type Entries struct {
 	After, Last Position
 	Data        []byte
@@ -39,8 +43,9 @@ func chain(sum [sha256.Size]byte, chunk []byte) [sha256.Size]byte {
 
 func journalAt(seat, block int) int { return journalsAt + seat*journalBlocks + block%journalBlocks }
 
-// extend writes the whole chunks of e, and returns the record that refers to them. It begins a new
-// journal if e does not follow the old one, or does not fit into it.
+// extend appends e to the journal of record s. It writes the full chunks to the ring, and returns the updated
+// record, which the caller must write. It begins a new journal if e does not continue the old journal, or
+// does not fit into it.
 func (m *medium) extend(ctx context.Context, seat int, s stored, e Entries) (stored, error) {
 	if len(e.Data) > JournalSize {
 		e = Entries{After: e.Last, Last: e.Last}

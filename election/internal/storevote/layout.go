@@ -1,8 +1,9 @@
 // Package storevote lets shared storage vote in a Raft cluster of two servers.
 //
-// Each server has a seat with one record, which only it writes: its highest term, and the last log
-// entry that it stored. A server writes its own record and then reads the other's, as in Disk Paxos.
-// Of two that do so at once, at least one sees the other. That needs no lock and no clock.
+// The data that makes a device such a voter is called a vote. A vote has a unique name and two seats,
+// one for each server. A seat holds one record, which only its server writes: the server's highest term,
+// and the last log entry that it stored. A server writes its own record and then reads the other's, as in
+// Disk Paxos. If both servers do so at once, at least one sees the other's write. This needs no lock and no clock.
 //
 // The models in test/search/model check the protocol. The storage must not lose an acknowledged write.
 package storevote
@@ -72,7 +73,8 @@ func derive(key []byte, purpose string) []byte {
 	return mac.Sum(nil)
 }
 
-// medium is the device of one vote. All blocks but the header are encrypted, and bound to their vote and place.
+// medium is a Device that has been opened for one vote, with that vote's key. All blocks but the header are
+// encrypted, and can be decrypted only for the same vote and block number.
 type medium struct {
 	dev    Device
 	key    []byte
@@ -99,7 +101,8 @@ func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*m
 	return nil, ErrGone
 }
 
-// check makes sure that everything read so far belongs to this vote.
+// check reads the header again, and returns ErrGone if the vote was replaced. Otherwise, everything read
+// before the call belongs to this vote.
 func (m *medium) check(ctx context.Context) error {
 	found, err := m.dev.ReadBlocks(ctx, 0, 1)
 	if err == nil && !bytes.Equal(found, m.header) {

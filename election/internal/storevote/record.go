@@ -19,7 +19,7 @@ func (p Position) Before(q Position) bool {
 
 // Record is what one server has stored. On the device, the fields are little-endian and in this order.
 type Record struct {
-	// Lane and Sequence order the writes.
+	// Lane and Sequence order the writes: the record with the highest pair is the newest. See writer for lanes.
 	Lane, Sequence uint64
 	// Pulse is a counter that advances while the server campaigns or leads with the store's vote.
 	Pulse   uint64
@@ -28,7 +28,8 @@ type Record struct {
 	Journal Journal
 }
 
-// stored is a record with the end of its journal, which follows it in the block.
+// stored is the content of a record's block: the record, followed by the last bytes of its journal that do
+// not fill a chunk.
 type stored struct {
 	Record
 	tail []byte
@@ -38,7 +39,7 @@ type stored struct {
 type reader struct {
 	m       *medium
 	first   int
-	raw     [recordBlocks][]byte // of the previous pass
+	raw     [recordBlocks][]byte // the blocks as the previous pass read them
 	decoded [recordBlocks]*stored
 }
 

@@ -11,7 +11,8 @@ type Options struct {
 	Keys [][]byte
 	Name string
 	Seat int // 0 or 1
-	// NextLane returns the next number above the given one and all that it returned before, also across crashes.
+	// NextLane allocates a lane number (see writer). The result must exceed both the argument and every
+	// earlier result, even those from before a crash.
 	NextLane func(above uint64) (uint64, error)
 }
 
@@ -66,8 +67,8 @@ func (s *Seat) State() State { return State{s.writer.own.Record, s.other.Record}
 // Key returns the key that the vote was created with.
 func (s *Seat) Key() []byte { return s.m.key }
 
-// Read reads the other server's record. If State's term is then not above this leader's, no
-// newer leader had the store's vote when Read was called.
+// Read reads the other server's record. A leader uses it to verify its leadership: if State().Term() is
+// at most the leader's term afterwards, no newer leader had the store's vote when Read was called.
 func (s *Seat) Read(ctx context.Context) error {
 	other, _, err := s.reader.read(ctx)
 	if s.checked = err == nil; s.checked {
@@ -85,8 +86,8 @@ func (s *Seat) Vote(ctx context.Context, term uint64, last Position) (granted bo
 	return err == nil && s.State().grants(term, last), err
 }
 
-// Append stores the entries of the leader of a term, and shows that it is alive. There may be no entries.
-// The store has acknowledged them if State's term is then not above the leader's.
+// Append stores a leader's entries, which may be empty, and advances its Pulse to show that it is alive.
+// The store has acknowledged the entries if Append succeeds and State().Term() is at most term afterwards.
 func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
 	next := s.writer.own
 	if len(next.tail)+len(e.Data) >= chunkSize {
@@ -103,8 +104,9 @@ func (s *Seat) Append(ctx context.Context, term uint64, e Entries) (err error) {
 	return s.exchange(ctx, term, next)
 }
 
-// checkBeforeWrite checks the header, unless the last read did. So a vote that was replaced gets at most
-// one more record, which is no different from a write that arrives late.
+// checkBeforeWrite checks that the vote has not been replaced, unless a read has checked this since the last
+// write. At most one record is therefore written after a replacement. That is as harmless as an earlier
+// write that reaches the storage late.
 func (s *Seat) checkBeforeWrite(ctx context.Context) error {
 	if s.checked {
 		s.checked = false

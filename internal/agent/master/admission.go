@@ -13,13 +13,13 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// admitWithin is how long a start waits for the planner. After that it is admitted.
+// admitWithin is how long a start waits for the check of failover capacity. After that, the start is allowed.
 const admitWithin = 500 * time.Millisecond
 
 const makeRoom = "Stop another VM, add a host, or set restart.admission to warn. For details, run: haven capacity"
 
-// AdmitStart applies admission control to "haven vm start", and calls commit if the start passes.
-// No other start is decided meanwhile, so two cannot both take the last room.
+// AdmitStart checks that "haven vm start" leaves enough spare capacity for failovers, and calls commit if the start
+// is allowed. Starts are decided one at a time, so that two cannot both count on the same spare capacity.
 func (sv *Server) AdmitStart(ctx context.Context, id haven.VMID, name string, commit func() error) error {
 	m := sv.reconciler.CurrentTerm()
 	if m == nil {

@@ -18,7 +18,8 @@ import (
 // firstReportsWithin is how long a new master waits for all hosts' reports before it allows a start.
 const firstReportsWithin = time.Second
 
-// ServeClaim decides on a start by hand, and records it before it is allowed.
+// ServeClaim answers a claim, which is a host's request for permission to start a VM that a user is starting
+// through libvirt. It records the claim in the ledger before it allows the start.
 func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.ClaimRequest) (peer.ClaimAnswer, error) {
 	m := sv.reconciler.CurrentTerm()
 	if m == nil {
@@ -43,7 +44,7 @@ func (sv *Server) ServeClaim(ctx context.Context, from haven.HostID, q peer.Clai
 	return answer, nil
 }
 
-// acquire takes a lock that is a channel with one place.
+// acquire takes a lock that is a channel with capacity 1. It returns false if ctx ends first.
 func acquire(ctx context.Context, lock chan struct{}) bool {
 	select {
 	case lock <- struct{}{}:
@@ -53,15 +54,16 @@ func acquire(ctx context.Context, lock chan struct{}) bool {
 	}
 }
 
-// claim commits a claim, or returns why not. Claims are decided one at a time, so that each counts
-// the earlier ones. Recovery waits for the conflict check and the commit, but not for the planner.
+// claim commits a claim, or returns why it is refused. Claims are decided one at a time, so that each decision sees
+// the earlier claims. The reconcile loop is paused during the conflict check and the commit, but not during the
+// slower capacity check.
 func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refusal string, inUse bool, err error) {
 	if !acquire(ctx, sv.claiming) {
 		return "", false, ctx.Err()
 	}
 	defer func() { <-sv.claiming }()
 	var shortage recovery.Shortage
-	if !q.Claim.Firmware { // A claim with Firmware repeats an admitted one.
+	if !q.Claim.Firmware { // With Firmware set, the host only confirms a restore for a claim that was already admitted.
 		shortage = sv.shortage(ctx, m, func(s *ledger.State, in recovery.Input, cfg recovery.Config) recovery.Admission {
 			return recovery.Admit(s, in, cfg, q.Claim)
 		})
@@ -78,7 +80,7 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 			c.Writes = vm.Facts.Needs.Writes
 		}
 		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.Departed); {
-		case conflict != nil && !q.Override: // This comes first, because an error lets some starts pass.
+		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
 			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
 		case !s.Boots(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
@@ -128,7 +130,8 @@ func needsFirmware(vm *ledger.VM, host haven.HostID) bool {
 	return vm != nil && vm.Facts.Needs.FirmwareState && (vm.LastHost != host || vm.RestoresFirmware())
 }
 
-// firmwareFor returns the state that a claimant must restore, with the guest's last changes.
+// firmwareFor returns the encrypted firmware state that the claiming host must restore, or nil. It first fetches
+// the guest's latest changes from the VM's last host.
 func (sv *Server) firmwareFor(ctx context.Context, m *Term, c ledger.Claim) ([]byte, error) {
 	read := func() (vm ledger.VM) {
 		sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

@@ -52,7 +52,7 @@ func (rn *Reconciler) RecoveryConfig() recovery.Config {
 		ProtectAll: cfg.Restart.Protect == "all", ManagerOf: managerOf,
 		Storage: rn.storageDevices(), WriteTargets: rn.writes.targets, DeviceRevisions: rn.d.Power.Revisions(),
 
-		// More would wait for a libvirt connection on the source, and use up their timeout there.
+		// Migrations beyond MostMigrations would spend their timeout waiting for a libvirt connection on the source.
 		MovesPerHost: min(cfg.Migration.PerHost, libvirt.MostMigrations),
 		MovesTotal:   cfg.Migration.Total, Failback: cfg.Migration.Failback,
 

@@ -8,8 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery/outage"
 )
 
-// recordFailures sends the messages about failures that are due, and returns the commands that keep their
-// record. A message is recorded once it has left the queues, so that the next master sends what this one could not.
+// recordFailures sends the outage notifications that are due, and returns the commands that update the ledger's
+// record of outages. A notification is recorded as sent only after it has left the notifier's queues. If this
+// master fails before then, the next master sends it.
 func (rn *Reconciler) recordFailures(m *Term) (cmds []ledger.Command) {
 	if rn.d.Ledger.Level() < ledger.FailuresLevel {
 		return nil

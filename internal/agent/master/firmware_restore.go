@@ -18,8 +18,9 @@ func (ac *Actions) FirmwareDigest(vm haven.VMID, sealed []byte) (string, error) 
 	return keys.Digest(vm, state), nil
 }
 
-// ServeRestoreFirmware records a host's report on a restored state, or returns the state that it is
-// to write. The host overwrites its files on this answer, so only a verified master gives it.
+// ServeRestoreFirmware serves a host after an operator has restored an earlier firmware state of one of its VMs.
+// If q.N is 0, it returns the state that the host must write, and the number of that restore. It verifies its
+// leadership first, because the host will overwrite its files. Otherwise it records the host's result of restore q.N.
 func (ac *Actions) ServeRestoreFirmware(ctx context.Context, from haven.HostID, q peer.FirmwareRestoreReport) (pending peer.PendingFirmware, err error) {
 	leading := ac.d.Consensus.Leading()
 	if leading == nil {

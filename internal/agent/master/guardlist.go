@@ -36,7 +36,8 @@ func (sv *Server) ServeGuard(ctx context.Context, from haven.HostID, q peer.Guar
 	return list, err
 }
 
-// guardSum changes whenever hosts should call ServeGuard again.
+// guardSum returns a checksum of the list of protected VMs and of the ledger's generation and level. Hosts call
+// ServeGuard again when it changes. Passengers, which are VMs that the ledger tracks but does not protect, are left out.
 func guardSum(s *ledger.State) string {
 	sum, h := uint64(0), fnv.New64a()
 	var buf []byte
@@ -61,7 +62,7 @@ type guardLists struct {
 	changes   []guardChange // oldest first
 }
 
-// guardChange has the VMs that were added to or removed from the list with a checksum.
+// guardChange is one change of the list: the list's checksum before the change, and the VMs added or removed.
 type guardChange struct {
 	from string
 	vms  []haven.VMID

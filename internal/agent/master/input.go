@@ -33,7 +33,7 @@ func (rn *Reconciler) addWatchdog(v *recovery.HostView, host haven.HostID, now t
 func (rn *Reconciler) recoveryInput(m *Term) (recovery.Input, map[haven.HostID]*evidence.HostReport) {
 	in, reports := rn.CurrentInput(m)
 	in.Done = rn.takeResults(m)
-	in.MigrationChecks = m.migrationChecks.load() // again, to have the result of each check in Done
+	in.MigrationChecks = m.migrationChecks.load() // Load again, so that every check that in.Done lists as finished has its result.
 	return in, reports
 }
 

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-// lastRun returns what a claimant must compare its start with (P10), or nil for an unprotected VM.
+// lastRun describes where a VM last ran, and with which disks. A host on which a user is starting the VM uses this to
+// detect an outdated definition or managed-save image (P10). It returns nil for an unprotected VM.
 func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	vm := s.VMs[c.VM]
 	if vm == nil || vm.Passenger {
@@ -19,9 +20,10 @@ func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	}
 	r, source := vm.Revision, vm.Facts.Source
 	last := &peer.LastRun{Host: cmp.Or(r.Seen.Host, vm.LastHost, vm.Owner)}
-	// The target of an order may have run the VM, and changed its disks, without a report.
+	// A host that was ordered to start the VM may have run it, and changed its disks, without reporting that.
 	ordered := vm.Phase != ledger.PhaseOwned && vm.Order != nil && vm.Order.Epoch == vm.Epoch && vm.Order.Status != haven.OrderStarted
-	// A user may have copied the latest image to a host on which the VM has left nothing.
+	// If the VM never left a definition on the starting host, a managed-save image there is no leftover: a user may
+	// have copied the latest image to that host.
 	copied := vm.Saved() && !s.LeftDefinition(vm, c.Host)
 	last.MemoryOutdated = last.Host != c.Host && !copied || ordered && vm.Owner != c.Host
 	if source.DiskSum == 0 {

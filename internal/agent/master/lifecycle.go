@@ -43,7 +43,8 @@ type vmOperation struct {
 	verb string
 	// record is a copy of the VM's record in the ledger, or nil.
 	record *ledger.VM
-	// inventory is a fresh one of the VM's host, and info its entry. Both are empty if the host is off.
+	// inventory is a fresh list of the VMs on the VM's host, and info is this VM's entry. Both are empty if the
+	// host is off.
 	inventory haven.Inventory
 	info      haven.VMInfo
 	// stateUnknown is set if the host answered without the VM's state.
@@ -183,9 +184,9 @@ func (op *vmOperation) fetch(ctx context.Context) (d recovery.Done, err error) {
 	return d, nil
 }
 
-// StartVM starts a stopped VM. A protected one is freed, and recovery then orders its start.
-// For a VM that still runs after a request to shut it down, it withdraws that request and still
-// fails, because the guest may be shutting down.
+// StartVM starts a stopped VM. A protected VM is normally marked in the ledger as waiting for a start, and the
+// recovery machine then chooses a host. If the VM is still running after a request to shut it down, StartVM
+// withdraws that request. It returns an error nevertheless, because the guest may already be shutting down.
 func (sv *Server) StartVM(ctx context.Context, q VMRequest) error {
 	return sv.operate(ctx, q, "start", func(op *vmOperation, ctx context.Context) error {
 		if op.active() && op.record != nil && op.record.StopRequested() {
@@ -213,7 +214,7 @@ func (op *vmOperation) start(ctx context.Context) error {
 	}
 	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if !s.VMs[op.VM].IsStopped() {
-			return nil // The ledger answers these.
+			return nil // For a VM in any other state, the ledger accepts or rejects the command below.
 		}
 		return recovery.CheckStart(s, in, cfg, s.VMs[op.VM])
 	})
@@ -225,8 +226,8 @@ func (op *vmOperation) start(ctx context.Context) error {
 	})
 }
 
-// startInPlace has libvirt on the VM's host start it. It checks for a second writer first, which the
-// start guard then repeats if it is on.
+// startInPlace has libvirt start the VM on the host where it is defined. It first checks that no other VM writes to
+// the same disks. The host's start guard, if enabled, repeats that check.
 func (op *vmOperation) startInPlace(ctx context.Context) error {
 	d, err := op.fetch(ctx)
 	if d.Err != nil {
@@ -290,7 +291,8 @@ func (op *vmOperation) shutDown(ctx context.Context) error {
 		return err
 	}
 	_, err = op.sv.d.Peers.ShutDown.Call(ctx, op.Host, q)
-	// The guest may still be following an earlier request, which then stays in force.
+	// If the host refused, withdraw the stop from the ledger, unless an earlier request was already pending: the
+	// guest may still be shutting down because of that one.
 	if hostRefusal(err) != "" && op.record != nil && !op.record.StopRequested() {
 		if failed := op.Commit(ctx, ledger.WithdrawStop{VM: op.VM, At: stop.At}); failed != nil {
 			return op.refuse("%s: %s. The request could not be withdrawn (%s), so the VM stays off if it fails in the next five minutes", op.Host, hostRefusal(err), plain.Error(failed))

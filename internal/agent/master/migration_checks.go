@@ -36,9 +36,9 @@ func WithIDs(vms ...haven.VMID) Selection {
 	return func(_ *ledger.State, _ haven.HostID, vm haven.VMID) bool { return slices.Contains(vms, vm) }
 }
 
-// CheckMigrations asks the hosts where the selected VMs could migrate, unless a VM's last check is
-// younger than maxAge. Later inputs have the results. It returns how many VMs it has checked: those
-// with the oldest results first, as many as its time allows, and none if this agent is not the master.
+// CheckMigrations asks the hosts where the selected VMs could migrate, and stores the results for the recovery
+// machine. It skips VMs that were checked within maxAge, starts with those checked longest ago, and stops at its time
+// limit. It returns the number of VMs checked, which is 0 if this agent is not the master.
 func (rn *Reconciler) CheckMigrations(ctx context.Context, maxAge time.Duration, selected Selection) int {
 	m := rn.CurrentTerm()
 	if m == nil {

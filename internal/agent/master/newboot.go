@@ -31,12 +31,14 @@ const (
 	contestedReads = 100 * time.Millisecond
 )
 
-// BootCheck distinguishes the reboot of a host from another machine that uses its name, and reports the latter.
+// BootCheck examines each new boot ID that appears under the name of a registered host. In this file, such a boot is
+// called a claim (see bootClaim). BootCheck decides whether the host has rebooted or another machine is using its
+// name, and notifies operators of the latter.
 type BootCheck struct {
 	d *Deps
 
 	mu     sync.Mutex
-	claims map[haven.HostID][]openClaim // the latest last
+	claims map[haven.HostID][]openClaim // ordered by when they were last seen
 }
 
 // openClaim is a claim and the latest decision about it.
@@ -44,7 +46,8 @@ type openClaim struct {
 	bootClaim
 	bootResult
 	against haven.BootID
-	// first and last are when it was seen, and overlap since when the registered boot has been active too.
+	// first and last are when the claim was first and last seen. overlap is the time since which the registered boot
+	// has been active as well.
 	first, last, overlap time.Time
 	notified             bool
 }
@@ -146,7 +149,7 @@ func (bc *BootCheck) update(h *ledger.Host, claim bootClaim, old oldBoot) (c ope
 		c.overlap = now
 	}
 	old.overlap = now.Sub(c.overlap)
-	if claim.origin != "" || c.origin == "" { // An agent knows more about its machine than a helper.
+	if claim.origin != "" || c.origin == "" { // Prefer the identity in an agent's report to that in a heartbeat.
 		c.bootClaim = claim
 	}
 	c.bootResult, c.against, c.last = evaluateBoot(h, c.bootClaim, old, now.Sub(c.first), bc.quiet()), h.Boot, now

@@ -58,8 +58,8 @@ func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
 	})
 }
 
-// unrecordedDepartures reports whether the last heartbeats of a host's registered boot show the
-// migration of a VM that the ledger has there and not migrating.
+// unrecordedDepartures reports whether the last heartbeats of a host's registered boot show that a VM migrated away,
+// while the ledger still lists that VM as running on the host.
 func unrecordedDepartures(s *ledger.State, h *ledger.Host, snaps []storagebeat.Snapshot) bool {
 	return slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return len(recordDepartures(s, h, v.Beat.Departed)) > 0 })
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// bootClaim is a boot that uses the name of a host whose registered boot is not known to be over.
+// bootClaim is a new boot ID that appears under a host's name, while the boot that the ledger has for that host is
+// not known to have ended. Either the host has rebooted, or another machine is using its name.
 type bootClaim struct {
 	host    haven.HostID
 	boot    haven.BootID
@@ -40,7 +41,8 @@ func (r bootResult) accepted() bool { return r == bootResult{} }
 // delayed writes of a boot that has ended stop sooner.
 const concurrentAfter = 3
 
-// evaluateBoot decides whether a claim that has been waiting for some time is a reboot of h (P2).
+// evaluateBoot decides whether a claim is a reboot of h (P2). waiting is the time since the claim was first seen.
+// quiet is the quiet period: how long the registered boot must be silent before it counts as ended.
 func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.Duration) bootResult {
 	same, hasVMs := c.machine.Same(storagebeat.MachineOf(h.UUID, h.State)), h.Role != haven.RoleWitness
 	switch {
@@ -51,6 +53,7 @@ func evaluateBoot(h *ledger.Host, c bootClaim, old oldBoot, waiting, quiet time.
 	case old.overlap >= concurrentAfter*quiet, hasVMs && h.Refused(ledger.Impostor{Boot: c.boot, Concurrent: true}):
 		return bootResult{refused: "it was running at the same time as the registered machine", concurrent: true}
 	}
-	// Recovery records a departure only while the VM still belongs to the old boot (P1).
+	// Also wait briefly if a VM has migrated away and the ledger does not know yet. Recovery can record that migration
+	// only while the VM still belongs to the old boot (P1).
 	return bootResult{wait: old.active || old.departures && waiting < quiet}
 }

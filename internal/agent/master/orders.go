@@ -79,8 +79,8 @@ func (ac *Actions) collectFirmware(ctx context.Context, m *Term, vm *ledger.VM, 
 	return ac.saveFirmware(ctx, vm.LastHost, u)
 }
 
-// startDetails is nil for a VM that the ledger has from before level 3: older agents refuse an
-// order with fields that they do not know.
+// startDetails returns what the target must check and restore before it starts a VM. It returns nil if the VM's
+// record predates ledger level 3, because older agents refuse an order with fields that they do not know.
 func startDetails(vm *ledger.VM, target haven.HostID) *peer.StartDetails {
 	if vm.LastHost == "" {
 		return nil

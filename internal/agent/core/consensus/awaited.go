@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// AwaitFor is how long an entry is awaited after its commit began.
+	// AwaitFor is how long after the start of a commit the agent still watches for its log entry to be applied.
 	AwaitFor = time.Hour
 	// maxAwaited bounds the awaited entries. The oldest is dropped first.
 	maxAwaited = 1024

@@ -18,16 +18,18 @@ func (nd *Node) RunBootstrap(ctx context.Context) error {
 }
 
 // mustRememberMaster reports whether this host knows a master, and must stay out of later bootstraps.
-// A cluster with settings does not need that, because there all hosts must agree to a bootstrap.
+// A cluster whose settings are in the ledger needs no such rule, because all its hosts must agree to a bootstrap.
 func (nd *Node) mustRememberMaster() bool {
 	_, known := nd.Master()
 	return known && !nd.d.Config.Current().Managed()
 }
 
 // founders returns the configured hosts, and how many of them must agree to bootstrap the cluster.
-// A cluster with settings began with one host and grew by joins. Most of its hosts may have no
-// ledger, so a majority could found a second cluster while the others are away: all must agree.
-// The same holds if a ledger is known to have existed, unless the stores show that it is gone.
+//
+// All hosts must agree if the settings are in the ledger. Such a cluster began with one host and grew by
+// joins, so most of its hosts may have no copy of the ledger. They could otherwise create a second cluster
+// while the voters are unreachable. All hosts must also agree if a ledger is known to have existed, unless
+// this host can read every store, where the heartbeats would show a surviving ledger.
 func (nd *Node) founders() (hosts []haven.HostID, expect int) {
 	hosts, cfg := nd.d.Hosts.All(), nd.d.Config.Current()
 	// Every non-voter calls this once a second, and NewestGeneration copies the member list, so it comes last.

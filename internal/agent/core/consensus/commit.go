@@ -43,10 +43,10 @@ func (nd *Node) Commit(ctx context.Context, cmds ...ledger.Command) ([]error, er
 	return nd.CommitThen(ctx, cmds, nil)
 }
 
-// CommitThen is Commit, and calls applied when this agent applies the first log entry of the commands,
-// with the results of that entry. After election.ErrAmbiguous, that can be up to AwaitFor later, or never.
-// If a snapshot arrives first, which may or may not include the entry, the results are nil.
-// applied must not block.
+// CommitThen is like Commit, with a callback. It calls applied when this agent applies the first of the log
+// entries that hold the commands, and passes the results of that entry. If CommitThen returns
+// election.ErrAmbiguous, the call may come up to AwaitFor later, or never. If a snapshot arrives first, it is
+// unknown whether the entry was committed, and applied gets nil. The callback must not block.
 func (nd *Node) CommitThen(ctx context.Context, cmds []ledger.Command, applied func(results []error)) ([]error, error) {
 	var all []error
 	level := nd.d.Ledger.Level()

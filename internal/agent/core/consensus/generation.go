@@ -26,8 +26,8 @@ func (nd *Node) NoteGeneration(g uint64) {
 func (nd *Node) NewestGeneration() uint64 {
 	newest := max(nd.newest.Load(), nd.d.Executor.Highest().Generation)
 	for _, m := range nd.Gossip.Members() {
-		// Ignore this agent's own followers: a higher generation left in their copy by an interrupted restore
-		// misleads nobody.
+		// Ignore this agent's own followers. An interrupted restore may have left a higher generation in their
+		// copy of the ledger, which does not mean that another master exists.
 		if m.Trusted() && !m.Self && m.Meta.Master != "" && m.Meta.Master != nd.d.Host {
 			newest = max(newest, m.Meta.Generation)
 		}

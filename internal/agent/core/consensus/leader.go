@@ -14,10 +14,11 @@ import (
 type Leadership struct {
 	Term  haven.Term
 	Since time.Time
-	// ReadyAt is when all entries of earlier masters were applied here. Every answer of an
-	// earlier master was to a report sent before then.
+	// ReadyAt is when this agent had applied all log entries of earlier masters. An earlier master can
+	// only have acknowledged reports that were sent before this time.
 	ReadyAt time.Time
-	// SoleMasterSince is the ReadyAt of the first of this process's terms that no other master has followed.
+	// SoleMasterSince equals ReadyAt, unless this process has won several terms with no other master in
+	// between. It is then the ReadyAt of the first of those terms.
 	SoleMasterSince time.Time
 }
 

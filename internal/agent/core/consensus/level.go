@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// RaiseLevel returns the command that raises the ledger level once every host supports it. It waits for
-// live hosts that have not registered yet, because they may run an older version, and for the
-// confirmation of a roll.
+// RaiseLevel returns the command that raises the ledger level (the version of the ledger's format) once
+// every host supports a higher one. It returns nil while a live host has not registered yet, because that
+// host may run an older version, and while a rolling upgrade waits for 'haven roll confirm'.
 func (nd *Node) RaiseLevel(s *ledger.State) []ledger.Command {
 	level := s.CommonLevel()
 	if level == s.Level || s.Rollout != nil && s.Rollout.HoldsLevel {

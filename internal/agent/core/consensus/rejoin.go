@@ -20,8 +20,8 @@ import (
 var ErrRejoin = errors.New("the agent must restart to rejoin the cluster")
 
 const (
-	// mastersEvery is how often an agent looks for a second master. It is shorter than an
-	// election, so that hosts that return together notice before they have one of their own.
+	// mastersEvery is how often an agent looks for a second master. It is shorter than an election, so that
+	// hosts that return together with an obsolete ledger find the current master before they elect their own.
 	mastersEvery       = 500 * time.Millisecond
 	otherMasterTimeout = 2 * time.Second
 	// maxOtherMasters bounds how many hosts are asked at once.
@@ -128,8 +128,8 @@ func (nd *Node) SetLedgerAside(o *ObsoleteLedgerError) error {
 	return fmt.Errorf("%w: %w", o, ErrRejoin)
 }
 
-// ViewOtherMasters lists the masters of other ledgers. Those that the network does not reach
-// show in the heartbeats on the stores.
+// ViewOtherMasters lists the masters of other ledgers. If none was found over the network, it looks for
+// them in the heartbeats on the stores.
 func (nd *Node) ViewOtherMasters() []quorum.OtherMaster {
 	if found := nd.otherMasters.Load(); found != nil && len(*found) > 0 {
 		return *found

@@ -16,8 +16,8 @@ func (nd *Node) RunVoterKeeper(ctx context.Context) {
 	})
 }
 
-// leaving returns the host that is about to be removed, or "". It loses its vote before it leaves
-// the list: afterwards it is refused, and two voters would be left without a majority.
+// leaving returns the host that is about to be removed, or "". That host must lose its vote before it leaves
+// the host list. Afterwards its connections are refused, so a cluster with two voters would have no majority.
 func (nd *Node) leaving() (host haven.HostID) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Removing(); s.Drained(h) {
@@ -52,7 +52,8 @@ func (nd *Node) raftServers() []election.Member {
 	return all
 }
 
-// refused reports whether a boot is that of another machine with a host's name. It gets no vote.
+// refused reports whether the ledger has rejected a boot ID because it belongs to another machine that uses
+// the host's name. Such a machine must not become a voter.
 func (nd *Node) refused(host haven.HostID, boot haven.BootID) (is bool) {
 	nd.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		is = s.Hosts[host] != nil && s.Hosts[host].Refused(ledger.Impostor{Boot: boot})

@@ -20,8 +20,9 @@ type state struct {
 	low, full string // the cause; empty if all is well
 }
 
-// Run reports a data directory that is nearly full or cannot be written. The master
-// must know before it sends an order: one that is not on disk cannot even be refused (P1).
+// Run checks until ctx ends whether the data directory is nearly full or cannot be written, and reports
+// changes. The master must know this before it orders a VM start here: a host that cannot save an order in
+// its journal can neither carry it out nor safely refuse it (P1).
 func (dd *Monitor) Run(ctx context.Context) {
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()

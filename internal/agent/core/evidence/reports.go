@@ -27,8 +27,9 @@ type HostReport struct {
 	LastListed []haven.VMInfo
 }
 
-// AddReport stores a host's report. Known reports whether the store has the inventory and capabilities
-// that the report refers to, and news whether the report shows more than that the host is alive.
+// AddReport stores a host's report. A report may refer to an earlier inventory and earlier capabilities by
+// their fingerprints; known is true if the store has both. news is true if the report needs the master's
+// attention, and false if it only shows that the host is still alive.
 func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -16,8 +16,9 @@ const BootTime = 15 * time.Minute
 // longer than an election, and shorter than the boot of a server.
 const outageAfter = 15 * time.Second
 
-// Startup tracks when the cluster started. Reports and their answers pass that on, so it survives a
-// restart of every agent in turn, but not of a majority at once. The zero value is ready for use.
+// Startup tracks when the cluster as a whole started. Agents exchange this time in reports and their answers.
+// It therefore survives when the agents restart one by one, but not when a majority restarts at once.
+// The zero value is ready for use.
 type Startup struct {
 	mu       sync.Mutex
 	began    time.Time

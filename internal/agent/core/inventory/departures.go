@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// DepartureStore keeps this host's outgoing migrations across a reboot, which overwrites the
-// heartbeats that show them. They are on disk when Save returns.
+// DepartureStore saves which VMs have migrated away from this host. The host's heartbeats list these VMs
+// too, but are overwritten after a reboot. The data is on disk when Save returns.
 type DepartureStore interface {
 	Load() (haven.Departures, error)
 	Save(all haven.Departures) error
@@ -56,8 +56,8 @@ func (w *Watcher) saveDepartures(ctx context.Context, store DepartureStore, save
 	}
 }
 
-// keepMigrated restores the reason "migrated", which libvirt replaces when it refuses a start. The VM
-// would otherwise seem to have crashed here (P1).
+// keepMigrated corrects the shut-off reason of VMs that have migrated away. libvirt changes it from "migrated"
+// to "failed" when a later start on this host is refused, and the VM would then seem to have crashed here (P1).
 func (w *Watcher) keepMigrated(vms []haven.VMInfo) []haven.VMInfo {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -34,5 +34,5 @@ func (w *Watcher) MeasureUsage(ctx context.Context, read func(context.Context) (
 	}
 }
 
-// Usage returns the latest measurement, or nil. Each measurement has a new address.
+// Usage returns the latest measurement, or nil. Callers can compare the pointers to detect a new measurement.
 func (w *Watcher) Usage() *usage.Report { return w.usage.Load() }

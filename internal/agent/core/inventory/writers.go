@@ -15,14 +15,15 @@ const (
 	identifyTimeout = 3 * time.Second
 	identifyAtOnce  = 4
 	identifyRetry   = 10 * time.Second
-	// identifyAgain catches what no definition shows, such as a change of restart.shared_paths.
+	// identifyAgain is how often disks are identified again although the VM's definition is unchanged. The result
+	// also depends on other things, such as restart.shared_paths.
 	identifyAgain = 10 * time.Minute
 	// identifyWait is how long an answer to the master waits for the disks of a new VM.
 	identifyWait = 500 * time.Millisecond
 )
 
-// IdentifyFunc returns the writable disks or the backing files of a VM on this host, by the end of ctx.
-// It may return some together with an error.
+// IdentifyFunc returns the writable disks or the backing files of a VM on this host. It must return when ctx
+// ends, and may return a partial list together with an error.
 type IdentifyFunc func(ctx context.Context, vm haven.VMID) ([]haven.WritableDisk, error)
 
 // Writers keeps the writable disks, or the backing files, of this host's active VMs. It identifies
@@ -33,13 +34,13 @@ type Writers struct {
 
 	mu       sync.Mutex
 	vms      map[haven.VMID]*writerRecord
-	list     []haven.DiskWriter // of vms; nil after a change
+	list     []haven.DiskWriter // the disks of all vms, cached; nil after a change
 	readAt   time.Time          // of the newest inventory
 	progress chan struct{}      // closed after each attempt
 }
 
 type writerRecord struct {
-	definition string // its digest
+	definition string // the digest of the VM's definition
 	source     string // changes with the backing chains
 	disks      []haven.WritableDisk
 	due        time.Time // zero until the first attempt with this definition has ended
@@ -72,7 +73,8 @@ func (w *Watcher) RefreshWithWriters(ctx context.Context) haven.Inventory {
 	return inv
 }
 
-// follow takes note of an inventory whose read began at readAt, and returns the disks known so far.
+// follow updates the set of active VMs from an inventory whose read began at readAt. It schedules new and
+// changed VMs for identification, and returns the disks known so far.
 func (ws *Writers) follow(inv haven.Inventory, readAt time.Time) []haven.DiskWriter {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain/holds"
 )
 
-// The origins of the only changes of the settings that may add or remove a host.
+// These are values of settings.Request.Origin. Only a request with one of them may add or remove a host.
 const (
 	OriginJoin   = "join"
 	OriginRemove = "host remove"
@@ -56,25 +56,26 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 type Standing struct {
 	Host       haven.HostID
 	Registered bool // the ledger has it
-	Over       bool // it is proved dead or off
-	Connected  bool // it reports
-	Current    bool // it runs the present list
-	// Joined is the version of the settings that added it, or 0 if that is too long ago. Runs is the
-	// version that it last reported, or 0.
+	Over       bool // the host is confirmed off
+	Connected  bool // the host reports to the master
+	Current    bool // the host uses the current host list
+	// Joined is the version of the settings that added the host, or 0 if that is too long ago. Runs is the
+	// version that the host last reported to be using, or 0.
 	Joined, Runs uint64
 }
 
 // CheckSettled returns why the host list cannot change yet, or nil.
 //
-// Majorities of two lists that differ by one host overlap, but those of lists that differ by two
-// need not. So every host that reports must run the present list, and those must be at least half of
-// the hosts that count. Exactly half is enough, because the master's half has the voters.
+// If two lists differ by one host, any majority of the first overlaps any majority of the second. That is
+// not so if they differ by two hosts, so the previous change must have spread before the next is made.
+// Every connected host must use the current list, and the connected hosts must be at least half of those
+// that are registered and not confirmed off. Exactly half is enough, because the master's half has the Raft quorum.
 func CheckSettled(hosts []Standing, c Change) error {
 	counted, current := 0, 0
 	for _, h := range hosts {
 		switch {
 		case h.Host == c.Removed && !h.Registered:
-			return nil // It never counted.
+			return nil // A host that never registered was not counted in any majority.
 		case !h.Registered && c.Added != "":
 			return fmt.Errorf("host %s has joined, and its agent has not started yet: start it, or run 'haven host remove %[1]s'", h.Host)
 		}
@@ -96,8 +97,9 @@ func CheckSettled(hosts []Standing, c Change) error {
 	return nil
 }
 
-// CheckStranded returns an error if a removal takes the last host that an absent one knows. That one
-// could never fetch the present list. Hosts that are proved dead do not hold up each other's removal.
+// CheckStranded returns an error if the host to be removed is the last member that some disconnected host
+// knows of. On its return, the disconnected host would have no member to fetch the current list from.
+// The check does not apply if both hosts are confirmed off.
 func CheckStranded(hosts []Standing, c Change) error {
 	i := slices.IndexFunc(hosts, func(h Standing) bool { return h.Host == c.Removed })
 	if i < 0 {

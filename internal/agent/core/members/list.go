@@ -45,9 +45,9 @@ func (l *List) Has(host haven.HostID) bool {
 	return ok
 }
 
-// Unstarted returns the host that has joined and whose agent has never registered, or "". There is
-// at most one, because the next join waits for it. An agent without the ledger cannot tell. It must
-// not be called inside a view of the ledger.
+// Unstarted returns the host that has joined and whose agent has never registered, or "". There is at most
+// one such host, because further joins are refused until it registers. An agent without a current copy of
+// the ledger returns "". Do not call Unstarted from a Ledger.View callback.
 func (l *List) Unstarted() (host haven.HostID) {
 	r := l.current()
 	if !r.config.Managed() {

@@ -12,8 +12,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// isStep reports whether a notice only reports the progress of a failure. The two messages of package outage
-// and action-required cover it.
+// isStep reports whether a notice only describes an intermediate step in the handling of a failure. Targets
+// that want brief notifications do not get such notices. They get the two summary messages of package outage,
+// and an action-required notice if an operator is needed.
 func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
 	switch n.Kind {
 	case "incident-opened", "verdict-changed", "host-proved-dead", "incident-closed", "response", "fencing", "storage-cut", "vms-fenced",
@@ -22,9 +23,9 @@ func isStep(s *ledger.State, n recovery.Notice, now time.Time) bool {
 		return true
 	case "vm-treated", "vm-treatment-over":
 		return !n.Alarm
-	case "brake-holds": // These two end by themselves at every start. If not, hold-lasts follows.
+	case "brake-holds": // These two holds are normal at startup. If one persists, a hold-lasts notice follows.
 		return holdOf(n) == haven.HoldGrace || holdOf(n) == haven.HoldObserver
-	case "vm-failed", "held": // Those about a cloud manager need a person, and nothing else says so.
+	case "vm-failed", "held": // A problem with a cloud manager needs an operator, and no other notice reports it.
 		return n.Do == "" && n.About != haven.HoldPlatform
 	case "fence-blocked", "blink":
 		in := s.Incidents[n.Incident]
@@ -47,15 +48,15 @@ func inFailure(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	return vm.Phase != ledger.PhaseOwned || h != nil && h.Incident != "" || n > 0 && now.Sub(vm.Outages[n-1].Until) < 2*time.Second
 }
 
-// prepared is a notice with its event, before the decisions that came with it are committed.
+// prepared is a notice that has been converted to an event, but not sent yet.
 type prepared struct {
 	event notify.Event
 	alarm bool
 	step  bool
 }
 
-// prepare converts a notice while the ledger still has what it names. It must not be called while the
-// ledger is viewed.
+// prepare converts a notice to an event, and chooses its audience. Call it before the notice's commands are
+// committed, because they may remove the VM or incident from the ledger. Do not call it from a Ledger.View callback.
 func (ns *Sender) prepare(n recovery.Notice) prepared {
 	p := prepared{event: ns.noticeEvent(n), alarm: n.Alarm}
 	ns.view(func(s *ledger.State) {

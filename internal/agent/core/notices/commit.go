@@ -13,9 +13,10 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Commit commits commands as [consensus.Node.Commit] does, and sends their notices when the ledger
-// accepts any of them. That can be after Commit has returned an error, even under the next master,
-// who will not make the decision again. Observations, and notices without commands, are sent at once.
+// Commit commits commands as [consensus.Node.Commit] does, and sends the notices once the ledger has accepted
+// at least one command. The log entry may be applied after Commit has returned an error, even under the next
+// master. This agent still sends the notices then, because the next master will not repeat the decision.
+// A notice is sent at once if there are no commands, or if it does not depend on them (see isObservation).
 func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...recovery.Notice) ([]error, error) {
 	b := &batch{cmds: cmds, begun: time.Now()}
 	for _, n := range notices {
@@ -32,8 +33,8 @@ func (ns *Sender) Commit(ctx context.Context, cmds []ledger.Command, notices ...
 	return ns.d.Consensus.CommitThen(ctx, cmds, func(results []error) { ns.sendApplied(b, results) })
 }
 
-// isObservation reports whether a notice is true whatever becomes of the commands of the same pass.
-// The master remembers having raised it, so it would be lost with a commit that fails.
+// isObservation reports whether a notice states a fact that holds whether or not the accompanying commands are
+// committed. The master raises such a notice only once, so it would be lost if it waited for a commit that fails.
 func isObservation(n recovery.Notice) bool {
 	switch n.Kind {
 	case recovery.KindActionRequired, "awaits-release", "brake-holds", "hold-lasts", "hold-over", "disarm-pending", "disarmed",

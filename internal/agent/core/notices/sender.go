@@ -63,7 +63,7 @@ func (ns *Sender) VMName(id haven.VMID) (name string) {
 	return name
 }
 
-// holdOf returns the reason of the hold that a notice of the class of holds is about, or "".
+// holdOf returns the hold reason that n.About names, or "" if it names no known hold.
 func holdOf(n recovery.Notice) string {
 	reason, _, _ := strings.Cut(strings.TrimPrefix(n.About, "vms/"), "/")
 	if holds.Of(reason).Ends == "" {

@@ -18,7 +18,8 @@ const maxNamed = 5
 // reports has, for each lost path, the hosts that report it.
 type reports map[peer.LostPath][]haven.HostID
 
-// gather returns the lost paths between hosts that report to this master, and whether there are more.
+// gather returns the lost paths between hosts that report to this master. more is true if it left out a path
+// because the host at the far end does not report.
 func (m *Monitor) gather() (all reports, more bool) {
 	all = reports{}
 	connected := m.d.Evidence.Connected(time.Now().Add(-m.d.Hosts.ConnectedFor()))
@@ -38,8 +39,9 @@ func (m *Monitor) gather() (all reports, more bool) {
 	return all, more
 }
 
-// blamed returns the paths to show, sorted. A host with a dead link reports all others, so a path is left
-// out if each host that reports it is itself reported by more hosts.
+// blamed returns the lost paths that point to the likely fault, sorted. A host whose own link is dead reports
+// its paths to all other hosts as lost, although those hosts are healthy. A path is therefore left out if
+// every host that reports it has an address that even more hosts report as lost.
 func (r reports) blamed() []peer.LostPath {
 	reported := map[haven.HostID]int{}
 	for p, by := range r {
@@ -66,8 +68,8 @@ func describe(lost []peer.LostPath) (hosts []haven.HostID, text string) {
 	return slices.Compact(hosts), "no answer at " + plain.JoinSome(addresses, maxNamed) + "; the agents use another network path"
 }
 
-// alarm decides on the notifications. One failure reaches the master in many reports, so it waits
-// until the lost paths are the same twice, or for maxUnsettled steps.
+// alarm decides when to notify operators of lost paths. One failure reaches the master in many reports, so
+// alarm waits until two consecutive checks find the same lost paths, but for at most maxUnsettled checks.
 type alarm struct {
 	last      []peer.LostPath
 	notified  map[peer.LostPath]bool

@@ -44,7 +44,8 @@ func (m *Monitor) Follow(ctx context.Context) error {
 		case <-replaced:
 		case <-retry:
 		case <-restart:
-			// An agent that could not start again stays, so that it can learn of a correction.
+			// Restart only if the agent can start with the new address. Otherwise keep running, so that corrected
+			// settings can still reach this host.
 			if m.d.Settings.Saved() && !Missing(m.d.Net, self.Address) && m.d.Leaving() == haven.LeaveNone {
 				m.leave(ctx, self.Address)
 				return ErrNewAddress
@@ -62,7 +63,7 @@ func (m *Monitor) leave(ctx context.Context, next netip.Addr) {
 	}
 }
 
-// Missing reports whether no interface of this host has an address.
+// Missing reports whether addr is assigned to none of this host's interfaces.
 func Missing(net netx.Stack, addr netip.Addr) bool {
 	socket, err := net.ListenPacket("udp", members.HostPort(addr, 0))
 	if err == nil {

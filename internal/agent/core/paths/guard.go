@@ -22,14 +22,14 @@ import (
 )
 
 const (
-	// readdressLevel is the ledger level whose agents follow a change of a first address.
+	// readdressLevel is the ledger level from which all agents support a change of a host's first (main) address.
 	readdressLevel = 4
 	// testTimeout bounds each test of a host's addresses.
 	testTimeout = time.Second
 	maxTested   = 128 // hosts at once
 )
 
-// Guard refuses a change of the settings that gives a member an address at which it would be lost.
+// Guard refuses a change of the settings if a member's new addresses could make it unreachable or impossible to fence.
 func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	var changed, moved []haven.HostID
 	for _, id := range p.New.HostIDs() {
@@ -67,7 +67,8 @@ func (m *Monitor) Guard(ctx context.Context, p *settings.Proposal) error {
 	return nil
 }
 
-// leavesCut reports whether a storage cut would no longer cover a host's old address, from which open sessions go on (P1).
+// leavesCut reports whether storage fencing would no longer block a host's old address. Storage sessions that
+// are already open keep using that address, so the host could still write after it was fenced (P1).
 func leavesCut(old, next config.Host) bool {
 	return len(next.Fencing.Storage) > 0 && !slices.Contains(next.StorageAddresses, old.Address)
 }
@@ -97,7 +98,7 @@ func (m *Monitor) testAddresses(ctx context.Context, p *settings.Proposal, id ha
 	old, next := p.Old.Hosts[id], p.New.Hosts[id]
 	asking, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
-	// An agent that is down cannot object. That may be the very reason for the change.
+	// A failed call does not block the change: the agent may be unreachable because its old address is wrong.
 	answer, err := m.d.Peers.LacksAddresses.Call(asking, id, peer.Addresses{Addresses: slices.DeleteFunc(next.Addresses(), old.HasAddress)})
 	if err == nil && len(answer.Addresses) > 0 {
 		return fmt.Sprintf("no interface of %s has the address %s", id, answer.Addresses[0])

@@ -75,8 +75,9 @@ func (m *Monitor) checkAll(ctx context.Context) []result {
 	return results
 }
 
-// unexpected returns the failed addresses of a host, unless as many work as the observer has networks.
-// A witness outside the storage network, for example, has lost nothing.
+// unexpected returns failed, the addresses of host to that host from cannot reach, if they indicate a fault.
+// It returns nil if from reaches at least as many addresses as it has itself. For example, a witness that is
+// not on the storage network is not expected to reach addresses there.
 func unexpected(from, to config.Host, failed []netip.Addr) []netip.Addr {
 	if len(to.OtherAddresses)-len(failed) >= len(from.OtherAddresses) {
 		return nil
@@ -133,7 +134,8 @@ func (h history) next(results []result, now time.Time) (next history) {
 	return next
 }
 
-// lost returns the paths that failed more than once. A new address fails until its host has the settings.
+// lost returns the paths that failed more than once. A single failure is ignored, because a newly configured
+// address does not answer until its host has received the settings.
 func (h history) lost() (all []peer.LostPath) {
 	for _, f := range h {
 		if f.repeated {

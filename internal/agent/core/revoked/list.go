@@ -100,7 +100,8 @@ func (l *List) merge(more pki.Revocations) (changed bool) {
 	return true
 }
 
-// Follow takes the checksum from a master's answer to a report. It does not block.
+// Follow compares the checksum in a master's answer to a report with that of this host's list. If they differ,
+// it makes Run exchange lists with the master. It does not block.
 func (l *List) Follow(master haven.HostID, sum string) {
 	if sum == l.Sum() {
 		return

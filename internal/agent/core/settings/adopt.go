@@ -22,7 +22,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// adopt commits the master's file and secret files as version 1, if all hosts have the same.
+// adopt moves the settings from files into the ledger. It commits the master's configuration file and secret
+// files as version 1, provided that every host has identical ones.
 func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, error) {
 	release, err := acquire(ctx, st.changing)
 	if err != nil {
@@ -54,7 +55,8 @@ func (st *Store) adopt(ctx context.Context, q Request) (client.SettingsResult, e
 	return st.carryOut(ctx, p)
 }
 
-// warnOfAdoption names what leaves the protection of the file, and what still depends on the file.
+// warnOfAdoption adds warnings about sensitive values that the ledger will hold unencrypted, and about programs
+// that are allowed only because the configuration file still names them.
 func (p *Proposal) warnOfAdoption() {
 	if keys := maskedKeys(p.Cache.Settings); len(keys) > 0 {
 		p.Warnings = append(p.Warnings, "the ledger and its backups hold these values in clear; check that none contains a credential: "+plain.JoinSome(keys, maxNamed))

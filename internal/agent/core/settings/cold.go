@@ -20,8 +20,8 @@ import (
 
 // This file works without a running agent.
 
-// FetchFromPeers returns the newest settings that the peers of a local file have. It is for a host
-// that has lost its cache.
+// FetchFromPeers asks the peers listed in this host's configuration file for the cluster's settings, and returns
+// the newest version. It is for a host that has lost its cached copy.
 func FetchFromPeers(ctx context.Context, local *config.Config, stack netx.Stack, creds *pki.Credentials) (config.Cache, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()

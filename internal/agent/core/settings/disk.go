@@ -16,12 +16,12 @@ var errDiskHangs = errors.New("the file system does not answer")
 // disk runs calls that may hang, one at a time, so that a hung file system blocks one goroutine.
 type disk struct {
 	turn  chan struct{}
-	hangs atomic.Bool // the call that has the turn is overdue
+	hangs atomic.Bool // the running call has exceeded diskTimeout
 }
 
 func newDisk() *disk { return &disk{turn: make(chan struct{}, 1)} }
 
-// do waits for f until the timeout, after which f goes on alone.
+// do runs f and returns its result. After diskTimeout it returns errDiskHangs, and f continues in the background.
 func (k *disk) do(f func() error) error {
 	if k.hangs.Load() && len(k.turn) > 0 {
 		return errDiskHangs

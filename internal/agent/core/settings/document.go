@@ -60,7 +60,7 @@ func (st *Store) Latest() (config.Cache, bool) {
 	return config.Cache{}, false
 }
 
-// editTo lists what turns old into next. Either may lack values and secrets.
+// editTo returns the changes of values and secrets that turn old into next. Either argument may be empty.
 func editTo(old, next config.Cache) (e ledger.SettingsEdit) {
 	for _, c := range old.Settings.Diff(next.Settings) {
 		e.Values = append(e.Values, ledger.NewValue{Key: c.Key, Value: c.New})
@@ -80,7 +80,8 @@ func allKeys[V any](a, b map[string]V) []string {
 	return slices.Compact(keys)
 }
 
-// message returns the document for a host that has base, or nothing if base is nil.
+// message encodes the document for another host. The result has only the differences from base, the version
+// which that host already has. If base is nil, the result has the whole document.
 func (d *document) message(base *document) peer.Settings {
 	if base == nil {
 		return peer.Settings{ID: d.id, Seed: d.Seed, Values: d.Settings, Secrets: d.Secrets}

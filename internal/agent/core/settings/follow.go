@@ -35,7 +35,7 @@ func (st *Store) State() peer.SettingsState {
 // Saved reports whether a restarted agent would begin with the version that is in force.
 func (st *Store) Saved() bool { return st.saved.Load() == st.running.Load() }
 
-// Facts returns the same for the doctor.
+// Facts returns the state of this host's settings for 'haven doctor'.
 func (st *Store) Facts() doctor.Settings {
 	s := st.State()
 	st.mu.Lock()
@@ -44,7 +44,7 @@ func (st *Store) Facts() doctor.Settings {
 	return doctor.Settings{Version: s.Runs.Version, Recent: recent, Problem: s.Problem, Restart: s.Restart}
 }
 
-// Named notes the version that a master's ack names.
+// Named records which version the master announced in its answer to a report, and wakes Run if that has changed.
 func (st *Store) Named(master haven.HostID, id peer.SettingsID) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -71,7 +71,7 @@ func (st *Store) Run(ctx context.Context) {
 		err := errors.Join(st.follow(ctx), st.recoverNewer(ctx))
 		if err != nil && ctx.Err() == nil {
 			st.d.Throttle.Warn(ctx, st.d.Log, "settings", "cannot follow the cluster's settings", "error", err)
-			changed = nil // The ledger changes often, and that cures nothing.
+			changed = nil // Do not retry on every ledger change: they are frequent, and do not fix the error.
 		}
 		select {
 		case <-ctx.Done():
@@ -98,7 +98,8 @@ func (st *Store) follow(ctx context.Context) error {
 		st.refusal = "" // A recovery has dropped the version that was refused.
 	}
 	st.mu.Unlock()
-	// A host that runs its file may be replaying an old log, so it waits for the master.
+	// A host that is still configured by its file may be replaying an old Raft log. It therefore applies the
+	// settings from its own copy of the ledger only if the master has announced the same version.
 	leads := st.d.Consensus.Leading() != nil
 	if d := st.committed(); d != nil && !n.id.After(d.id.Stamp) {
 		if confirmed := leads || d.id == n.id; (confirmed || st.Managed()) && st.wants(d.id, confirmed) {
@@ -163,7 +164,8 @@ type step struct {
 	message peer.Settings
 }
 
-// difference computes a message once, since after a change all hosts ask for the same.
+// difference returns the message that updates base to d. It caches the last result, because after a change all
+// hosts ask for the same update.
 func (st *Store) difference(base, d *document) peer.Settings {
 	s := st.lastStep.Load()
 	if s == nil || s.from != base.id || s.message.ID != d.id {
@@ -173,8 +175,9 @@ func (st *Store) difference(base, d *document) peer.Settings {
 	return s.message
 }
 
-// take saves a version and puts it in force. A full or hung disk or an unreadable secret does not
-// stop that, because stale settings are the greater risk; it is reported, and repair tries again.
+// take saves a version and applies it on this host. The version is applied even if the disk is full or hangs,
+// or a secret is unreadable, because stale settings are the greater risk. State reports such a failure, and
+// repair tries again.
 func (st *Store) take(ctx context.Context, d *document, fromMaster bool) error {
 	release, err := acquire(ctx, st.taking)
 	if err != nil {

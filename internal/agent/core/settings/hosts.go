@@ -16,13 +16,14 @@ import (
 // lagAfter is how long a host may run another version than the ledger's before that is a problem.
 const lagAfter = 10 * time.Second
 
-// awaitEvery is how often the master looks whether the hosts have taken a change.
+// awaitEvery is how often the master checks whether the hosts have applied a change.
 const awaitEvery = 20 * time.Millisecond
 
 // maxAsked bounds the hosts that the master asks at once.
 const maxAsked = 128
 
-// Heard notes the state in a host's report, and returns the ledger's version for the ack.
+// Heard records on the master which version of the settings a host has reported. It returns the ledger's
+// version, which the master announces in its answer.
 func (st *Store) Heard(host haven.HostID, s peer.SettingsState) peer.SettingsID {
 	latest := st.committed().identity()
 	st.mu.Lock()

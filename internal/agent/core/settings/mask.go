@@ -13,8 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
-// masked hides in an answer what the caller may not read. The master gives another agent everything,
-// since only that agent knows the role of its caller.
+// masked applies mask to an answer unless the caller is an admin. A request that another agent has forwarded
+// gets the full answer: only that agent knows the original caller's role, and it masks the answer itself.
 func masked[T any](c *api.Call, answer any, mask func(T) T) (any, error) {
 	if c.From != "" || c.Role.Includes(pki.RoleAdmin) {
 		return answer, nil

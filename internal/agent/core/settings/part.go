@@ -90,7 +90,7 @@ type Store struct {
 	lastStep atomic.Pointer[step]     // see difference
 
 	mu      sync.Mutex
-	named   named  // by the latest ack
+	named   named  // the version that the master last announced
 	newer   named  // the newest version that a host runs and the ledger lacks
 	refusal string // why the latest version is not in force
 	flaw    string // what is wrong with the version in force: it is not saved, or a secret is unreadable
@@ -127,7 +127,7 @@ func (st *Store) Managed() bool { return st.running.Load() != nil }
 // Version returns the version that this host runs, or 0 for its file.
 func (st *Store) Version() uint64 { return st.running.Load().identity().Version }
 
-// keys returns the gossip keys, the one that seals first.
+// keys returns the gossip keys. The first is the primary key, which encrypts new secrets.
 func (st *Store) keys() (keys [][]byte) {
 	for _, k := range st.d.Consensus.Gossip.Ring() {
 		keys = append(keys, k)

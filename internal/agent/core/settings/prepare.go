@@ -32,7 +32,7 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 	if p.Old, err = st.build(base); err != nil {
 		return nil, api.Refused("the master cannot use version %d of the settings: %s; upgrade it, or use 'haven raft transfer'", base.Version, err)
 	}
-	// A conflict would tell the present value, so the role is checked first.
+	// The error for a conflicting change would reveal the current value of a masked key, so check the role first.
 	if err := q.authorize(slices.DeleteFunc(slices.Clone(q.Changes), func(c client.SettingChange) bool { return !config.IsMasked(c.Key) })); err != nil {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func (st *Store) prepare(ctx context.Context, q Request) (*Proposal, error) {
 			return nil, api.Refused("%s. Nothing was changed; if the device is down, --force skips this test", brief(err))
 		}
 	}
-	// A cut may have begun while hosts and devices were asked.
+	// Check again: storage fencing may have cut off a host while the hosts and devices were being queried.
 	if err := st.d.CheckCuts(p.New); err != nil {
 		return nil, api.Refused("%s", brief(err))
 	}

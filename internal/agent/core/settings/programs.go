@@ -18,9 +18,10 @@ import (
 // unanswered is the finding for a host that could not be asked.
 const unanswered = "no answer"
 
-// askHosts has every host check a change that the master cannot validate alone: one with a new program,
-// which any host may have to run, and any change while hosts have different versions of Haven. A host
-// that does not answer blocks nothing. It never runs a program that its file does not allow.
+// askHosts has every host check a change that the master cannot validate alone. That is the case if the change
+// names a new program, which any host may have to run, or if the hosts have different versions of Haven.
+// A host that does not answer only causes a warning. This is safe, because a host never runs a program that
+// its own configuration file does not allow.
 func (st *Store) askHosts(ctx context.Context, p *Proposal) error {
 	if len(newPrograms(p.Old.Programs(), p.New.Programs())) == 0 && !st.mixedVersions() {
 		return nil
@@ -78,7 +79,7 @@ func (st *Store) objection(ctx context.Context, base *document, changes []client
 	}
 	old, err := st.build(base)
 	if err != nil {
-		return "" // The change may be the cure.
+		return "" // This host cannot use the current version, and the change may fix that.
 	}
 	values, err := base.Settings.Apply(configChanges(changes))
 	if err != nil {

@@ -71,7 +71,8 @@ func (st *Store) commitNewer(ctx context.Context) error {
 	if d.Seed {
 		c.Kind = ledger.RevisionInit
 	}
-	// The audit entry of an operator's request belongs to that request's change, which may be refused.
+	// Commit with a fresh context. ctx may carry the audit entry of an operator's request, which must be committed
+	// only with the operator's own change, and that change may still be refused.
 	own, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()

@@ -23,7 +23,8 @@ func (p *Proposal) rolledBack() (config.Settings, error) {
 	p.kind = ledger.RevisionRollback
 	then := config.Settings(values)
 	was := then.Hosts()
-	// ofList reports whether a key belongs to the host list, and not to the overrides of a lasting host.
+	// ofList reports whether a key is part of the host list, and so is not rolled back. These keys are each host's
+	// address and role, and all keys of a host that is in only one of the two versions.
 	ofList := func(key string) bool {
 		id, rest, ofHost := config.SplitHostKey(key)
 		_, listed := p.Old.Host(id)

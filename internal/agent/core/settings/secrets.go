@@ -20,9 +20,9 @@ import (
 // resealWait bounds the wait for all hosts to save resealed secrets.
 const resealWait = 5 * time.Second
 
-// proposeSecrets seals the request's secrets, and checks that every secret in use exists and fits.
-// A secret that is set to the value that it has still counts as changed: otherwise a dry run would
-// confirm a guess.
+// proposeSecrets encrypts the request's secrets, and checks that every secret in use exists and is valid for
+// its setting. Setting a secret to its current value counts as a change. Otherwise a caller could use dry
+// runs to test guesses of the value.
 func (st *Store) proposeSecrets(p *Proposal, old map[string][]byte) (err error) {
 	keys, used := st.keys(), p.Cache.Settings.SecretNames()
 	sealed := patched(old, nil)
@@ -76,8 +76,8 @@ func (p *Proposal) checkNewUses(values map[string]config.Secret) error {
 	return nil
 }
 
-// SealedUnder reports whether a gossip key opens a secret that this host runs, has in its cache or,
-// as the master, has in the ledger.
+// SealedUnder reports whether a gossip key is still needed to decrypt a secret. It checks the settings in
+// force, this host's cache and, on the master, the ledger.
 func (st *Store) SealedUnder(keyID string) bool {
 	keys, docs := st.keys(), []*document{st.running.Load(), st.saved.Load()}
 	if st.d.Consensus.IsMaster() {
@@ -113,7 +113,8 @@ func (st *Store) Reseal(ctx context.Context, keyID string) error {
 		return err
 	}
 	if len(c.Secrets) > 0 {
-		// The operator's audit entry belongs to the removal of the key, which may still fail.
+		// Commit with a fresh context. ctx may carry the operator's audit entry for the removal of the key, which
+		// must not be recorded yet because the removal may still fail.
 		own, cancel := context.WithTimeout(context.Background(), resealWait)
 		defer cancel()
 		if err := st.commit(own, c, nil); err != nil { //nolint:contextcheck // see above

@@ -43,7 +43,7 @@ func (kr *Ring) reseal(ctx context.Context) error {
 	return nil
 }
 
-// checkDropped refuses a set of keys that lacks one which this host needs for a secret.
+// checkDropped returns an error if next omits a key that this host still needs to decrypt a secret.
 func (kr *Ring) checkDropped(next []cluster.Key) error {
 	for _, k := range kr.d.Consensus.Gossip.Ring() {
 		kept := slices.ContainsFunc(next, func(n cluster.Key) bool { return n.ID() == k.ID() })

@@ -148,7 +148,7 @@ func changeRing(ring []markedKey, q peer.KeyChange) ([]markedKey, error) {
 
 // Reload reads the gossip key file again and uses its keys, unless a secret would become unreadable.
 func (kr *Ring) Reload() (changed bool, err error) {
-	kr.keysLock <- struct{}{} // Like this read, a key change waits only for the file system.
+	kr.keysLock <- struct{}{} // No timeout: whoever holds the lock waits only for the key file, which Reload needs too.
 	defer func() { <-kr.keysLock }()
 	keys, err := kr.d.RereadGossipKeys()
 	if err == nil {

@@ -27,7 +27,7 @@ func keyOf(h client.HostKeys, fingerprint string) (client.GossipKey, bool) {
 	return h.Keys[i], true
 }
 
-// lacking names the hosts that do not have a key.
+// lacking returns the hosts that do not have a key. fixed is true if any of them has a read-only key file.
 func lacking(hosts []client.HostKeys, fingerprint string) (names []haven.HostID, fixed bool) {
 	for _, h := range hosts {
 		if _, has := keyOf(h, fingerprint); !has {
@@ -76,8 +76,8 @@ func byHand(h client.HostKeys) string {
 
 // ringView is the union of all hosts' rings.
 type ringView struct {
-	first []string // that encrypt somewhere
-	rest  []string // the others
+	first []string // fingerprints of the keys with which at least one host encrypts
+	rest  []string // fingerprints of all other keys
 	marks map[string][]client.KeyMark
 }
 

@@ -10,12 +10,13 @@ import (
 	"github.com/haven-ha/haven/internal/netx/nfs4"
 )
 
-// trialInterval is how often a server is tried with a throwaway client, in case its software has changed.
-// It is also the longest pause between attempts to verify an identity.
+// trialInterval is how often an NFS server's behaviour is tested with a throwaway client name, in case its
+// software has changed. It is also the longest pause between attempts to verify an identity.
 const trialInterval = time.Hour
 
-// maxQuickRetries is how many attempts at a busy server are repeated without a pause. The first attempt
-// comes when a VM starts, which loads host and server. Until one succeeds, the host's locks cannot be released.
+// maxQuickRetries is how many times a verification is retried without backoff if the server does not answer.
+// The first attempt comes when a VM starts, so host and server are often busy. Retrying is urgent, because
+// the host's locks cannot be released until a verification has succeeded.
 const maxQuickRetries = 10
 
 // clientKey names one NFS client of this host. All mounts of a server with one minor version share it.
@@ -24,8 +25,9 @@ type clientKey struct {
 	minor  uint32
 }
 
-// identity is what is known about the name of one client. The server is asked about a live host as
-// seldom as will do (P11): normally once in each boot.
+// identity tracks the name (the NFSv4 client owner) by which a server knows one of this host's NFS clients.
+// Releasing the host's locks requires that name. To avoid disturbing a live host, the name is sent to the
+// server as rarely as possible (P11): normally once in each boot.
 type identity struct {
 	clientKey
 	// candidates are the names that the kernel may be using, and owner the one that the server confirmed.
@@ -69,7 +71,7 @@ func (id *identity) update(ctx context.Context, caller nfs4.Caller) {
 	}
 }
 
-// planQuickRetry sets and returns retrySoon. A confirmed identity needs no haste.
+// planQuickRetry sets and returns retrySoon. It is true while no name is confirmed and quick retries remain.
 func (id *identity) planQuickRetry() bool {
 	if id.retrySoon = id.owner == "" && id.retries < maxQuickRetries; id.retrySoon {
 		id.retries++

@@ -22,11 +22,12 @@ type diskIndex struct {
 	at    ledger.Position
 	built time.Time
 	own   map[haven.HostID][]string
-	first map[string]string // by directory
+	first map[string]string // the alphabetically first disk in each directory
 }
 
-// sample returns the disks of a host's own VMs, and one disk from each directory that any VM uses.
-// So a server is tested before a VM arrives there, and by hosts that would only send the release.
+// sample returns the disks whose storage a host should test: those of its own VMs, and one disk from each
+// directory that any VM uses. The latter make a host test an NFS server before it runs a VM from that server,
+// and also if it would only contact the server to release another host's locks.
 func (x *diskIndex) sample(s *ledger.State, at ledger.Position, host haven.HostID, allDirs bool) []string {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -49,7 +50,8 @@ func (x *diskIndex) sample(s *ledger.State, at ledger.Position, host haven.HostI
 	return slices.Compact(disks)
 }
 
-// fromLedger returns a host's inputs. They are zero while its results cannot be recorded.
+// fromLedger returns what a host needs from the ledger to run its lock tests. It returns the zero value if the
+// ledger could not record that host's results.
 func (c *Checker) fromLedger(host haven.HostID, withDisks bool) (in peer.LockInputs) {
 	c.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
 		if h := s.Hosts[host]; s.Level >= ledger.LockTestsLevel && h != nil && !h.Over() {

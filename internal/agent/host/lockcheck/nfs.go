@@ -36,7 +36,7 @@ func (n *NFS) mounts() []doctor.Mount {
 	if n == nil {
 		return nil
 	}
-	mountinfo, _ := fs.ReadFile(n.Root, "proc/self/mountinfo") // Without it, no release is counted on.
+	mountinfo, _ := fs.ReadFile(n.Root, "proc/self/mountinfo") // On an error no mount is listed, so nothing relies on a lock release.
 	return doctor.NFSMounts(string(mountinfo))
 }
 
@@ -54,7 +54,7 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 		return
 	}
 	if t.identities == nil {
-		t.unsafe.saved = in.Recorded.Unsafe // They stay in force if the file cannot be read.
+		t.unsafe.saved = in.Recorded.Unsafe // The servers that the ledger lists as unsafe stay so if the file cannot be read.
 	}
 	var holding []string
 	if len(mounts) > 0 && c.d.Config.Current().Restart.ReleaseNFSLocks {
@@ -70,7 +70,7 @@ func (c *Checker) updateNFS(ctx context.Context, t *nfsTests, mounts []doctor.Mo
 	}
 	t.verify.run(func() (repeatSoon bool) {
 		results.Owners, results.Mounts = t.test(ctx, c.d.NFS, mounts, holding, *results, in.Unsafe)
-		return true // It is mostly one ping, and a prediction must not rest on an old result.
+		return true // Always repeat soon: the test is usually one ping, and failover predictions need a recent result.
 	}, mounts, holding, in.Unsafe)
 	for _, id := range t.identities {
 		if id.retrySoon {
@@ -92,7 +92,8 @@ func (t *nfsTests) test(ctx context.Context, n *NFS, mounts []doctor.Mount, hold
 	var tested []*identity // for each result; nil if its server is not called
 	for _, m := range mounts {
 		result, clients := n.identify(m, last)
-		// A mount that allows no release uses an identity too. It does not depend on these options.
+		// A mount whose options rule out a lock release still has a client name, which must be listed. The name
+		// does not depend on those options, so override them with values that Identify accepts.
 		possible, _, _ := nfs4.Identify(n.Root, slices.Concat(m.Options, []string{"sec=sys", "proto=tcp", "xprtsec=none", "addr=192.0.2.1"}))
 		for _, c := range slices.Concat(clients, possible) {
 			owners = append(owners, c.Owner)
@@ -141,8 +142,8 @@ func (t *nfsTests) identityOf(clients []nfs4.Client, recordedOwner string) *iden
 	return id
 }
 
-// callServers updates all identities, and saves the servers that turn out to be unsafe. The clients of
-// one server take turns, so that no call follows an unexpected answer.
+// callServers updates all identities, and saves the servers that turn out to be unsafe. The clients of one
+// server are tested one after another, so that a server gets no further call once it has answered unexpectedly.
 func (t *nfsTests) callServers(ctx context.Context, n *NFS) {
 	byServer := map[netip.AddrPort][]*identity{}
 	for key, id := range t.identities {

@@ -52,7 +52,8 @@ type Checker struct {
 	// commands are the prepared test commands. They are kept because each refuses to run while its last
 	// run is stuck (P8).
 	commands map[string]command
-	// refresh takes requests for a new test of the steps. Each is closed when the result is recorded.
+	// refresh receives requests to test the lock_release steps again. A request is a channel, which Run closes
+	// when the result is recorded.
 	refresh chan chan struct{}
 }
 

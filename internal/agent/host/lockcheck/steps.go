@@ -24,7 +24,7 @@ func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []
 	}
 	about := c.d.Host
 	if hypervisors := cfg.Hypervisors(); len(hypervisors) > 0 && !slices.Contains(hypervisors, about) {
-		about = hypervisors[0] // A witness runs steps, but the storage does not know it.
+		about = hypervisors[0] // Test with a hypervisor's name: a witness may run the steps, but is no client of the storage.
 	}
 	results = make([]ledger.StepTest, len(cfg.LockRelease))
 	earlier := c.commands
@@ -40,7 +40,7 @@ func (c *Checker) testSteps(ctx context.Context, cfg *config.Config) (results []
 		}
 		tests.Go(func() {
 			results[i].Name = step.Name
-			for try := 0; test != nil && !results[i].Passed && try < 2; try++ { // One lost connection is no broken step.
+			for try := 0; test != nil && !results[i].Passed && try < 2; try++ { // Try twice, in case one connection is lost.
 				_, err = test(ctx)
 				results[i].Passed = err == nil
 			}

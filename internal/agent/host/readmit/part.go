@@ -1,5 +1,6 @@
-// Package readmit is a host's side of its return after a storage cut: it stops its stale copies of
-// VMs, and runs the on command of devices that only the host itself can switch on.
+// Package readmit handles the master's requests to a host that returns after storage fencing cut it off.
+// The host destroys its stale copies, which are the leftover QEMU processes of VMs that may now run elsewhere.
+// It also runs the "on" command of those fence devices through which only the host itself can restore its access.
 package readmit
 
 import (
@@ -52,7 +53,8 @@ type refresher interface {
 	Refresh(ctx context.Context) error
 }
 
-// permitOf checks that a request is the master's and for this boot, and returns its permit.
+// permitOf checks that a request comes from the master and is meant for this boot. It returns a permit: a
+// function that asks the master whether the action is still allowed.
 func (sv *Server) permitOf(from haven.HostID, q peer.ReadmitRequest) (fencing.Permit, error) {
 	switch master, known := sv.d.Consensus.Master(); {
 	case q.Boot != sv.d.Boot:
@@ -63,7 +65,8 @@ func (sv *Server) permitOf(from haven.HostID, q peer.ReadmitRequest) (fencing.Pe
 	return sv.d.Power.PermitOf(from, q.Permit), sv.d.Executor.See(q.Term)
 }
 
-// ServeStopStale destroys stale copies, and reports whether all are gone with all their writes.
+// ServeStopStale destroys the stale copies that the request names. It answers Gone only if their processes have
+// ended and none of their writes is still queued.
 func (sv *Server) ServeStopStale(ctx context.Context, from haven.HostID, q peer.StopStaleRequest) (peer.StopAnswer, error) {
 	permit, err := sv.permitOf(from, q.ReadmitRequest)
 	if err != nil {
@@ -120,8 +123,8 @@ func (sv *Server) stopAll(ctx context.Context, ids []haven.VMID, permit fencing.
 	return nil
 }
 
-// stop destroys one copy. A request may arrive after the VM has returned to this host permanently, so
-// the master is asked right before.
+// stop destroys one stale copy. It asks the master immediately before, because a delayed request may arrive
+// after the VM has been properly started on this host again.
 func (sv *Server) stop(ctx context.Context, id haven.VMID, name string, permit fencing.Permit) error {
 	if err := permit.Check(ctx); err != nil {
 		return err

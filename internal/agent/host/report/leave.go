@@ -38,8 +38,9 @@ func (rp *Reporter) Announce(ctx context.Context, reason haven.LeaveReason) erro
 	return errors.Join(errs...)
 }
 
-// reportLeaving sends the master an extra report with the leave reason. On a busy machine the regular
-// reports may keep overtaking it, so any accepted report with that reason is enough.
+// reportLeaving sends the master an extra report with the leave reason, and retries for up to Timeout. On a
+// busy machine, newer regular reports may keep arriving first, so that the master rejects the extra report as
+// outdated. It is therefore enough that the master accepts any report with that reason.
 func (rp *Reporter) reportLeaving(ctx context.Context, master haven.HostID) error {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()

@@ -16,7 +16,8 @@ import (
 	"github.com/haven-ha/haven/internal/netx/tlsmux"
 )
 
-// On a line, a request is a report in JSON. A response is one of these bytes, followed by JSON.
+// Reports travel over a line, which is a persistent connection to the master (see package line). Each request is
+// a report in JSON. Each response is one of these bytes, followed by the answer or the error in JSON.
 const (
 	LineAck     = 'A'
 	LineProblem = 'P'
@@ -30,8 +31,8 @@ type masterLine struct {
 	rp   *Reporter
 	to   haven.HostID
 	line *line.Line // nil when to is empty
-	// older is set if the master does not support lines. The dial sets it, and may finish when no
-	// report is waiting.
+	// older is set if the master's version does not support lines. It is atomic because the dialer sets it,
+	// possibly after the report that started the dial has timed out.
 	older atomic.Bool
 }
 
@@ -94,8 +95,9 @@ func (l *masterLine) Close() {
 // keepAliveInterval is half the idle timeout of an API connection.
 const keepAliveInterval = 45 * time.Second
 
-// RunKeepAlive keeps the API connection to the master open, which reports do not use. Confirming an
-// order then needs no handshake, and operators still get through after certificates expire.
+// RunKeepAlive keeps the API connection to the master open until ctx ends. The connection would otherwise time
+// out, because reports use a line instead. While it is open, confirming a start order needs no TLS handshake,
+// and operators' requests still reach the master after certificates expire.
 func (rp *Reporter) RunKeepAlive(ctx context.Context) {
 	tick := time.NewTicker(keepAliveInterval)
 	defer tick.Stop()

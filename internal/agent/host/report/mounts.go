@@ -16,7 +16,9 @@ import (
 
 const mountsInterval = 5 * time.Second
 
-// WatchMounts keeps Unmounted up to date until ctx ends. It calls find only while a store fails or a VM waits.
+// WatchMounts keeps the result of Unmounted up to date until ctx ends. find returns the mount point above a path
+// on which nothing is mounted, or "". It is called only for failing heartbeat stores, and for the disks of VMs
+// that are waiting to be started.
 func (rp *Reporter) WatchMounts(ctx context.Context, find func(ctx context.Context, path string) string) {
 	for sleep.For(ctx, mountsInterval) {
 		points := func(paths []string) (found []string) {
@@ -80,7 +82,8 @@ func (rp *Reporter) awaitedDisks() (paths []string) {
 	return paths
 }
 
-// sharedImages lists a VM's files on shared file systems. The paths of volumes are only among its writable disks.
+// sharedImages lists a VM's files on shared file systems. It also searches needs.Writes, because only that list
+// has the paths of storage pool volumes.
 func sharedImages(needs *haven.VMNeeds) (paths []string) {
 	add := func(name, id string) {
 		if fileid.Shared(id) && fileid.FileSystem(id) != "" {

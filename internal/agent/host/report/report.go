@@ -45,7 +45,8 @@ func (rp *Reporter) Run(ctx context.Context) {
 					rp.d.Log.Info("reporting to the master again", "master", master)
 				}
 				failing = ""
-				// The watchdog also needs an answer whose term could not be saved, as on a full disk.
+				// ApplyAck also fails if the master's term cannot be saved, as on a full disk. The answer still proves
+				// contact with the master, so the watchdog must get it.
 				if rp.ApplyAck(ack) || ack.Registered && !ack.Term.Older(rp.d.Executor.Highest()) {
 					rp.d.SelfFence.Watchdog.Heard(r.began, r.asked, ack)
 				}
@@ -76,7 +77,8 @@ func (rp *Reporter) Run(ctx context.Context) {
 type reporter struct {
 	rp   *Reporter
 	line masterLine
-	// sentTo is the master that has sentSHA and sentOffers; empty if that is not certain.
+	// sentTo is the master that has received the inventory and the capabilities with the fingerprints sentSHA
+	// and sentOffers. It is empty if they must be sent again.
 	sentTo              haven.HostID
 	sentSHA, sentOffers string
 	sentUsage           *usage.Report

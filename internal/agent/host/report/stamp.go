@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/lastalive"
 )
 
-// StampStore keeps a host's last sign of life across a loss of power.
+// StampStore saves a stamp on disk: the time at which this host was last running, and the VMs that it ran. After
+// a loss of power, the stamp shows when the downtime began.
 type StampStore interface {
 	Load() (lastalive.Stamp, error)
 	Save(lastalive.Stamp) error
@@ -21,7 +22,7 @@ type StampStore interface {
 // in case the master changes.
 const reportStampFor = time.Minute
 
-// KeepStamp loads the stamp of the previous boot, and returns the loop that saves those of this one.
+// KeepStamp loads the last stamp of the previous boot. It returns a loop that periodically saves new stamps.
 func (rp *Reporter) KeepStamp(store StampStore) func(context.Context) {
 	old, err := store.Load()
 	if err != nil {
@@ -36,7 +37,8 @@ func (rp *Reporter) KeepStamp(store StampStore) func(context.Context) {
 	return func(ctx context.Context) { rp.saveStamps(ctx, store) }
 }
 
-// NoteReboot marks the last stamps of this boot, so that the next boot knows that no power cut came between.
+// NoteReboot marks all further stamps as written during a planned reboot, so that the next boot can rule out a
+// power cut.
 func (rp *Reporter) NoteReboot() {
 	rp.rebooting.Store(rp.d.Heartbeats.BootWait() == 0)
 	select {
@@ -63,7 +65,7 @@ func (rp *Reporter) saveStamps(ctx context.Context, store StampStore) {
 		case rp.Registered():
 			registered = time.Now()
 		case rp.oldStamp.Load() != nil:
-			continue // The ledger still has that boot, so its stamp must survive another reboot.
+			continue // The master does not have the old stamp yet. Keep it on disk, in case the host reboots again.
 		}
 		inv, _, read, _ := rp.d.Inventory.Get()
 		s := lastalive.Stamp{Boot: rp.d.Boot, At: time.Now(), VMs: lastalive.Running(&inv), Complete: inv.Complete && time.Since(read) < inventory.MaxAge}

@@ -32,7 +32,8 @@ func (g *Guard) Serve(ctx context.Context) {
 	}
 }
 
-// Check returns why a VM must not start on this host, or nil. It must not wait for libvirt's domains.
+// Check returns why a VM must not start on this host, or nil. libvirt is blocked in its hook during the call, so
+// Check must not wait for any libvirt query about domains.
 func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 	if s.VM == libvirt.HookTestVM {
 		return errors.New(libvirt.HookTestReply)
@@ -61,7 +62,8 @@ func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
 	q := g.request(ctx, s)
 	answer, err := g.ask(ctx, q, func(err error) bool {
-		// A protected VM waits out an election in every mode. An older master will never answer.
+		// For a protected VM, retry even if the guard only warns, because a master may be elected shortly.
+		// ErrNotFound comes from a master of an older version, which will never answer this call.
 		return required || protected && !s.MaybeIncoming && !errors.Is(err, haven.ErrNotFound)
 	})
 	switch {
@@ -137,7 +139,7 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimReq
 	}
 	sum := sha256.Sum256(sealed)
 	if last, _ := g.overridden.Load(s.VM); s.Override && last == sum {
-		return nil // The guest may have changed it since.
+		return nil // An earlier override restored this same copy, and the guest may have changed the files since.
 	}
 	state, err := g.d.Orders.FirmwareKeys().Open(s.VM, sealed)
 	if err == nil {
@@ -150,7 +152,8 @@ func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimReq
 		g.overridden.Store(s.VM, sum)
 	}
 	q.Claim.Firmware = true
-	// Without this confirmation the ledger pins its copy, as after an unchecked start.
+	// Tell the master that the firmware state was restored. Otherwise the ledger assumes that the VM started with
+	// other state, as after a start that the guard did not check, and preserves its own copy.
 	if answer, _ := g.ask(ctx, q, func(error) bool { return false }); answer.Refusal != "" {
 		return refusalOf(answer) // The master has learned of a conflict meanwhile.
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// ordered reports whether a start is the one that this agent is making. A user's can reach libvirt just
-// before it, while the host still has its old definition and saved memory.
+// ordered reports whether the hook was called for a start that this agent is making on the master's order.
+// Matching the VM is not enough: a user's "virsh start" may reach libvirt just before the agent's start, while
+// this host still has an old definition or a managed-save image of the VM.
 func (g *Guard) ordered(s hook.Start) bool {
 	xml, calling := g.d.Orders.CallsLibvirtFor(s.VM)
 	if !calling {
@@ -21,8 +22,9 @@ func (g *Guard) ordered(s hook.Start) bool {
 	return libvirt.DiskSum(have) == libvirt.DiskSum(want) && !g.d.Hook.HasSavedMemory(s.Name)
 }
 
-// checkCurrent returns an error if a VM would start from an outdated definition or resume outdated
-// memory (P10). The claim keeps the VM from running elsewhere meanwhile.
+// checkCurrent returns an error if a VM would start from an outdated definition or resume an outdated
+// managed-save image (P10). The master has already reserved the VM for this host, so it cannot start elsewhere
+// during the check.
 func (g *Guard) checkCurrent(ctx context.Context, s hook.Start, last *peer.LastRun) error {
 	if last == nil || s.Override {
 		return nil

@@ -21,7 +21,7 @@ import (
 
 // Host is what the guard needs from its host.
 type Host struct {
-	// Saved is what Save got last.
+	// Saved is the guard's mode and list of protected VMs as they were on disk at startup. Save replaces them.
 	Saved hook.Saved
 	Save  func(hook.Saved) error
 	// Test returns why libvirt's starts do not reach this agent. It may repeat its last result, unless
@@ -31,7 +31,7 @@ type Host struct {
 	HasSavedMemory func(name string) bool
 	// Listener is nil if the socket for the hook could not be opened.
 	Listener net.Listener
-	// Drain passes on what the hook and operators have recorded.
+	// Drain calls keep for each pending record of an unchecked start or of an operator's override.
 	Drain func(keep func(hook.Record) error) error
 	// PlaceFirmware restores a VM's UEFI variables and TPM state without asking libvirt.
 	PlaceFirmware func(ctx context.Context, xml []byte, state firmware.State) error
@@ -69,7 +69,7 @@ type Guard struct {
 	d *Deps
 
 	saved atomic.Pointer[hook.Saved] // the newest, even if it could not be written
-	sum   atomic.Value               // of the master's list, a string
+	sum   atomic.Value               // the checksum of the master's list of protected VMs, a string
 	wake  chan struct{}
 	// overridden has, for each VM, the checksum of the firmware state that an override has restored.
 	overridden sync.Map

@@ -22,7 +22,8 @@ const (
 	pausePerVM = 500 * time.Microsecond
 )
 
-// Follow takes the checksum of the protected VMs from the master's answer to a report.
+// Follow receives the checksum of the master's list of protected VMs, which comes with each answer to a report.
+// If this host's list differs, Run fetches the new one.
 func (g *Guard) Follow(sum string) {
 	if g.d.Hook != nil && sum != "" && (g.sum.Swap(sum) != sum || g.saved.Load().Sum != sum) {
 		g.soon()
@@ -111,7 +112,7 @@ func (g *Guard) test(ctx context.Context, fresh bool) string {
 	return ""
 }
 
-// drain announces what the hook and operators have recorded, and puts overrides into the audit log.
+// drain sends a notification for each recorded unchecked start or override, and adds overrides to the audit log.
 func (g *Guard) drain(ctx context.Context) {
 	err := g.d.Hook.Drain(func(r hook.Record) error {
 		if g.notify(r); r.By == "" {

@@ -101,8 +101,9 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 	}
 }
 
-// restoreAutostart ends the takeover of one VM. missing says that it is defined here without the
-// autostart that it had. After a reboot another host may have the VM, so an operator decides (P1).
+// restoreAutostart hands a VM that is no longer protected back to libvirt. missing is true if the VM is defined
+// here, originally had autostart on, and has it off now. If this host has rebooted since it last owned the VM,
+// the VM may run elsewhere. Autostart then stays off, and operators are notified (P1).
 func (df *Definitions) restoreAutostart(ctx context.Context, id haven.VMID, was Taken, missing bool) error {
 	switch {
 	case missing && was.Lost:

@@ -12,8 +12,8 @@ import (
 
 const firmwareRestoreTimeout = 5 * time.Second
 
-// restoreFirmware writes the states that operators restored for this host's stopped VMs, so that a
-// start by hand uses them too.
+// restoreFirmware handles this host's stopped VMs for which an operator has restored an earlier firmware state in
+// the ledger. It writes that state to the local files, so that "virsh start" uses it too.
 func (od *Orders) restoreFirmware(ctx context.Context) {
 	wanted := od.definitions.protectedVMs()
 	if wanted == nil {

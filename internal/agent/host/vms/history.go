@@ -119,7 +119,7 @@ func (mg *Migrations) awaitJob(ctx context.Context, l *migration) error {
 	if waited == nil {
 		return nil
 	}
-	// An older master resumes what arrives, so a VM that was paused meanwhile must stay.
+	// Do not migrate a VM that was paused during the wait: a master of an older version would resume it on the target.
 	if info, _ := mg.d.Inventory.Refresh(ctx).Find(l.request.VM); info.State != haven.VMRunning {
 		return fmt.Errorf("%w, and is no longer running", waited)
 	}

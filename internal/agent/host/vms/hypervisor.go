@@ -32,9 +32,9 @@ type Hypervisor interface {
 	Run(ctx context.Context)
 }
 
-// ServeInventory takes a fresh inventory for a master whose ledger has the given generation. A VM
-// that is being started is reported as unknown, because that ledger may have replaced the one that
-// ordered the start (P1).
+// ServeInventory returns a fresh list of this host's VMs to a master whose ledger has the given generation.
+// A VM that is being started is listed with an unknown state. If the ledger was restored after the start was
+// ordered, the master does not know of that start, and could otherwise start the VM a second time (P1).
 func (od *Orders) ServeInventory(ctx context.Context, _ haven.HostID, generation uint64) (haven.Inventory, error) {
 	starting := od.Starting(generation) // first, so that a start that ends meanwhile is in the inventory
 	inv := od.d.Inventory.RefreshWithWriters(ctx)

@@ -71,7 +71,8 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 	return answer, nil
 }
 
-// Needs lists what the VMs of this host require, and checks what those of others do.
+// Needs lists what this host's VMs require of a host, such as disks and networks. It also checks whether this host
+// meets the requirements of other hosts' VMs.
 type Needs interface {
 	RunningNeeds
 	// Of lists the needs of a VM on this host.
@@ -98,7 +99,8 @@ func (od *Orders) listNeeds(ctx context.Context, vm haven.VMInfo, xml []byte, ne
 		return
 	}
 	if needs.FirmwareState {
-		// State on shared storage is needed like a disk. If it cannot be read, its replication says so.
+		// Firmware state on shared storage is a requirement, like a disk. A read error is ignored here, because
+		// firmware replication reports it.
 		if state, err := od.captureFirmware(ctx, xml); err == nil {
 			list = append(list, state.Needs()...)
 		}

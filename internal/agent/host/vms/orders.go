@@ -46,7 +46,8 @@ func (od *Orders) acceptOrder(q peer.OrderRequest) (haven.OrderReport, error) {
 	return od.d.Executor.AcceptWith(q.Order, q.XML, ownStart{starter, q.Order.VM, q.XML, od})
 }
 
-// homeStart is a start on the VM's last host. Plain libvirt would wait for a busy NAS there (P12).
+// homeStart is a start on the host where the VM last ran. It extends the timeouts of the storage checks, because
+// libvirt without Haven would wait for a busy NAS instead of failing the start (P12).
 type homeStart struct{ vmrestart.Starter }
 
 func (s homeStart) Prepare(ctx context.Context) error { return s.Starter.Prepare(patience.Extend(ctx)) }

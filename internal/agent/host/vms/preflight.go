@@ -18,7 +18,8 @@ import (
 type RunningNeeds interface {
 	// CanLeave checks whether a running VM of this host can migrate at all.
 	CanLeave(ctx context.Context, id haven.VMID) (haven.NeedCheck, error)
-	// OfRunning lists what it requires of the target. If its storage fails, the CPU's needs come with the error.
+	// OfRunning lists what a running VM requires of a target host. If the VM's storage cannot be read, it returns
+	// the CPU requirements together with the error.
 	OfRunning(ctx context.Context, id haven.VMID) (haven.VMNeeds, error)
 	// Prepare starts and refreshes the storage pools that the needs use.
 	Prepare(ctx context.Context, needs []haven.Need) error
@@ -81,8 +82,9 @@ func (mg *Migrations) prepareTarget(ctx context.Context, q peer.MigrateRequest) 
 	return nil
 }
 
-// ServePrepareMigration prepares this host for a VM that the caller is about to send. It verifies the
-// needs that libvirt would overlook to the guest's harm: its own disks, and its CPU.
+// ServePrepareMigration prepares this host for a VM that the caller is about to migrate here. It verifies that this
+// host sees the same disks and supports the guest's CPU. libvirt could miss a mismatch in these, which would harm
+// the guest.
 func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.HostID, q peer.PrepareRequest) (haven.NeedCheck, error) {
 	if mg.d.Hypervisor == nil {
 		return haven.NeedCheck{}, api.Refused("this host cannot receive migrations")
@@ -100,7 +102,7 @@ func (mg *Migrations) ServePrepareMigration(ctx context.Context, from haven.Host
 	defer mg.d.DiskProbe.Reads.Used()
 	vital := slices.DeleteFunc(slices.Clone(q.Needs), func(n haven.Need) bool { return !n.HoldsData() && n.Kind != haven.NeedGuestCPU })
 	for i, check := range mg.d.Needs.Check(ctx, vital, false) {
-		// Storage that is merely slow does not keep a VM on a host that must be emptied.
+		// An unknown result for a disk is accepted, so that slow storage does not block the evacuation of a host.
 		if check.Met == haven.No || check.Met == haven.Unknown && vital[i].Kind == haven.NeedGuestCPU {
 			return check, nil
 		}

@@ -8,10 +8,12 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// GiveBack restores the autostart of the VMs that the cluster forgot together with this host. It
-// must be called only if the master's last instructions were those for a drained host: the VMs that
-// they give to this host are then the forgotten ones. All others keep their record, so that the
-// boot gate keeps them from starting here (P1).
+// GiveBack restores libvirt's autostart flags after this host was removed from the cluster, for the VMs that left
+// the cluster with it. Call it only if the master's last answer marked this host as drained: the VMs which that
+// answer assigned to this host are then exactly those that left.
+//
+// Other VMs that are still defined here keep their Taken record. The boot gate, which runs before libvirt at
+// boot, uses the record to prevent them from starting here (P1).
 func (df *Definitions) GiveBack(ctx context.Context) {
 	protected := df.protectedVMs()
 	if df.d.Hypervisor == nil || protected == nil {

@@ -46,7 +46,7 @@ func (rs *Responses) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if cfg := rs.d.Config.Current(); !r.begun { // A response that has begun keeps its terms.
+		if cfg := rs.d.Config.Current(); !r.begun { // Changed settings do not apply to a response that has begun.
 			r.Action = cfg.Hosts[rs.d.Host].Response.Isolation
 			r.Delay, r.Shutdown = cfg.Response.Isolation.Delay, cfg.Response.Isolation.ShutdownTimeout
 		}
@@ -177,8 +177,8 @@ func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	rs.d.Log.Warn("stopping a VM, as configured", "vm", id, "name", name, "graceful", graceful)
 }
 
-// unrelease clears the journal's mark on VMs that kept running because the response ended early. A
-// later stop then counts as the user's again.
+// unrelease clears the journal's "stopped by Haven" mark on VMs that kept running because the response ended early.
+// A later stop is then attributed to the VM's user again. runs records since when each marked VM was seen running.
 func (rs *Responses) unrelease(runs map[haven.VMID]time.Time) {
 	released := rs.d.Executor.Released()
 	if len(released) == 0 {

@@ -20,14 +20,15 @@ type Revisions interface {
 	CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error
 }
 
-// CheckHandStart returns why a definition that a user is starting is outdated. Its advice ends with the
-// command start.
+// CheckHandStart returns an error if a user is starting a VM from an outdated definition. start is the shell
+// command that the error advises the user to run once the definition is corrected.
 func (od *Orders) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string) error {
 	defer od.d.DiskProbe.Reads.Used()
 	return od.d.Revisions.CheckHandStart(ctx, xml, last, start, od.d.foreignImages)
 }
 
-// foreignImages is a peer.ImageLookup. An older master knows of no such images.
+// foreignImages asks the master which of some images are disks of other VMs. If the master's version lacks this
+// call, the result is empty.
 func (d *Deps) foreignImages(ctx context.Context, q peer.ImageQuery) (peer.ForeignImages, error) {
 	master, ok := d.Consensus.Master()
 	if !ok {
@@ -42,7 +43,7 @@ func (d *Deps) foreignImages(ctx context.Context, q peer.ImageQuery) (peer.Forei
 	return answer, err
 }
 
-// describeSource tells what a definition of a VM on this host is made from.
+// describeSource returns the facts by which a definition is later recognised as outdated; see revision.Host.Describe.
 func (od *Orders) describeSource(ctx context.Context, info haven.VMInfo, xml []byte) (haven.DefinitionSource, error) {
 	if info.Manager != "" {
 		return haven.DefinitionSource{SHA: info.SourceSHA}, nil
@@ -83,12 +84,12 @@ func (s *checkedStart) Prepare(ctx context.Context) error {
 }
 
 func (s *checkedStart) Start(ctx context.Context) (vmrestart.Outcome, []string, error) {
-	if !s.checked { // An earlier attempt may have started the VM, which has changed and ended since.
+	if !s.checked { // This is a retry without Prepare. The first attempt may have run the VM, which may have switched disks.
 		err := s.check(ctx)
 		if errors.Is(err, vmrestart.ErrSuperseded) {
 			err = fmt.Errorf("%w; check the VM's disks on %s, and start it there with virsh", vmrestart.ErrSuperseded, s.d.Host)
 		}
-		if err != nil { // The order stays open, because that attempt may also be waiting in libvirt (P1).
+		if err != nil { // ErrUnavailable keeps the order open, because the first attempt may still be pending in libvirt (P1).
 			return vmrestart.Failed, nil, fmt.Errorf("%w: %w", haven.ErrUnavailable, err)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// receivedFor is how long the definition of a stopped VM that has moved here is not set aside. Until the
-// move is committed, the master may take it for one that the VM left here earlier.
+// receivedFor is how long the definition of a stopped VM that has just moved here is safe from removal. Until the
+// move is committed, the master may mistake it for a stale definition, and ask this host to set it aside.
 const receivedFor = 20 * time.Second
 
 // Stopped starts, sends and receives stopped VMs at an operator's request.
@@ -29,7 +29,8 @@ type Stopped struct {
 	orders      *Orders
 }
 
-// check returns a fresh inventory if the master asks about a VM that is neither active nor starting here.
+// check verifies that the request comes from the master, and that the VM is neither active nor starting here, nor
+// owned by a cloud manager. It returns a fresh inventory.
 func (st *Stopped) check(ctx context.Context, from haven.HostID, q peer.StoppedRequest) (haven.Inventory, error) {
 	if err := st.migrations.checkRequest(from, q.Boot, q.Term); err != nil {
 		return haven.Inventory{}, err
@@ -102,8 +103,8 @@ func (st *Stopped) ServeReceive(ctx context.Context, from haven.HostID, q peer.R
 	return peer.None{}, nil
 }
 
-// checkNeeds verifies the needs that a start leaves to libvirt, such as networks, devices and the CPU.
-// libvirt defines a VM without them. CD images count too, if "virsh start" would fail without them.
+// checkNeeds verifies the requirements that libvirt checks only when it starts a VM, and not when it defines one,
+// such as networks, devices and the CPU. It includes CD images if "virsh start" would fail without them.
 func (st *Stopped) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -133,7 +134,7 @@ func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
 	if err == nil && q.Details.CheckDisks != nil {
 		err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks, st.d.foreignImages)
 	}
-	if errors.Is(err, vmrestart.ErrSuperseded) { // Its advice is for a VM that waits for a start.
+	if errors.Is(err, vmrestart.ErrSuperseded) { // Replace the error, whose advice only suits a VM that waits for a restart.
 		return fmt.Errorf("the storage has newer images than the VM's recorded disks; bring its host back, or run 'haven vm start %s' and follow its advice", plain.ShellWord(q.Name))
 	}
 	return err

@@ -12,7 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/hostinfo/storagewatch"
 )
 
-// testedDisks are those of the last storage test, which the master need not send again.
+// testedDisks is the list of disks from the master's last request, with its digest. To have the same disks tested
+// again, the master sends only the digest, in StorageRequest.Repeat.
 type testedDisks struct {
 	list []storagewatch.Disk
 	sha  string
@@ -44,7 +45,8 @@ func (od *Orders) ServeStorage(ctx context.Context, from haven.HostID, q peer.St
 	return peer.StorageAnswer{Results: results, Repeated: q.Repeat != ""}, err
 }
 
-// disksOf returns the disks that a request lists or repeats. Known is false if it repeats others than the last ones.
+// disksOf returns the disks that a request lists, or that it refers to by their digest. known is false if the
+// digest does not match the last list that this host received.
 func (od *Orders) disksOf(q peer.StorageRequest) (_ []storagewatch.Disk, known bool) {
 	if q.Repeat == "" {
 		od.tested.Store(&testedDisks{q.Disks, peer.DisksSHA(q.Disks)})

@@ -63,8 +63,8 @@ func (f TakenFile) Save(all map[haven.VMID]Taken) error {
 	return atomicfile.WriteJSON(string(f), takenRecord{takenVersion, all})
 }
 
-// unprotectedFor is how long a VM must be missing from consecutive instructions before its
-// autostart is restored. A VM is taken over shortly before it becomes protected.
+// unprotectedFor is how long a VM must be missing from the master's instructions before its autostart is restored.
+// The delay is needed because autostart is disabled shortly before a VM first appears there as protected.
 const unprotectedFor = 10 * time.Second
 
 // takeovers tracks the VMs whose autostart this agent took over.

@@ -32,7 +32,8 @@ func (fc *Fencer) acquireLevels(host haven.HostID) (devices [][]power.Device, re
 // Fence tries a host's fencing levels once: all devices of one level must prove
 // the host off, and no other device may contradict them.
 func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recovery.Fence, d *recovery.Done) {
-	// No driver sends a command without the permit. A poison pill counts as one.
+	// Drivers send a command only after the permit callback below has succeeded, so until then nothing was sent.
+	// That cannot be claimed for a host that obeys poison pills, which are written separately.
 	var permitted atomic.Bool
 	defer func() {
 		d.NothingSent = !permitted.Load() && !fc.d.SelfFence.ObeysPills(act.Host) && fc.begunBy(m, act)
@@ -72,8 +73,8 @@ func (fc *Fencer) Fence(ctx context.Context, m *consensus.Leadership, act recove
 	}
 }
 
-// anyReplaced reports whether one of an attempt's devices is no longer the host's. The attempt never
-// switches to the new one: it ends, and the next one begins at once.
+// anyReplaced reports whether a change of the settings has replaced one of the devices. A fencing attempt never
+// switches devices: it ends, and a new attempt begins at once.
 func anyReplaced(devices [][]power.Device) bool {
 	return slices.ContainsFunc(slices.Concat(devices...), power.Device.Replaced)
 }
@@ -113,8 +114,9 @@ func (fc *Fencer) awaitSilence(levels [][]fencing.Rung, devices [][]power.Device
 	}
 }
 
-// fallsSilent waits until the off that a level reported at read is a proof, or returns why it is not;
-// see silence. The host's last heartbeat may be read up to two intervals later.
+// fallsSilent is called after the devices of a level have reported "off", at the time read. It waits until the host
+// has been silent for long enough to accept that as proof (see silence), or returns why it cannot. The wait allows
+// two extra heartbeat intervals, because the host's last heartbeat may be read that late.
 func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []power.Device, read time.Time) error {
 	s := newSilence(time.Now(), act, fc.d.Detector.LivenessInterval())
 	end := time.After(fc.d.Detector.LivenessInterval() + 2*fc.d.Config.Current().Heartbeat.Interval)
@@ -124,7 +126,7 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 		if err := fc.d.Power.Readings.Contradiction(act.Host, level, read); err != nil {
 			return err
 		}
-		j := fc.d.Detector.Latest() // Read before the ledger: the detector drops a distrust once the ledger has it.
+		j := fc.d.Detector.Latest() // Read before the ledger: the detector stops flagging an untrusted device once the ledger does.
 		s.lasts = max(s.lasts, fc.d.Detector.LivenessInterval())
 		err := s.observe(time.Now(), j, fc.d.Power.Readings.LastAlive(act.Host), fc.ledgerDistrust(act.Host))
 		if err == nil && s.life.After(read) {
@@ -143,7 +145,8 @@ func (fc *Fencer) fallsSilent(ctx context.Context, act recovery.Fence, level []p
 	}
 }
 
-// stillOff reads a level again, because the host showed life after its last readings began (P2).
+// stillOff checks that a level's devices still report "off". It is needed if the host showed a sign of life after
+// the previous readings began (P2).
 func (fc *Fencer) stillOff(ctx context.Context, host haven.HostID, level []power.Device) error {
 	began := time.Now()
 	for _, dev := range level {
@@ -203,7 +206,8 @@ func (fc *Fencer) buildLevels(host haven.HostID, devices [][]power.Device) (leve
 	return levels
 }
 
-// Rung returns one device of a fencing level, connected to the host's readings and trust.
+// Rung wraps a device for use in a fencing level. Its callbacks record each power reading, and check whether the
+// device is trusted for this host.
 func (fc *Fencer) Rung(host haven.HostID, dev power.Device) fencing.Rung {
 	r := fencing.Rung{
 		Name: dev.Name, Policy: fc.fencePolicy(dev), Driver: fc.d.Power.FenceDriver(dev), Completion: dev.Completion, OnAtBoot: dev.OnAtBoot,

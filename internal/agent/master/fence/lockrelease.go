@@ -54,7 +54,7 @@ func (fc *Fencer) RunLockRelease(ctx context.Context, term *consensus.Leadership
 	})
 }
 
-// releaseSettings leaves out what this host has no means for.
+// releaseSettings returns the lock release settings, without the methods for which Deps has no implementation.
 func (fc *Fencer) releaseSettings(c *config.Config) lockrelease.Settings {
 	settings := lockrelease.SettingsOf(c)
 	if settings.NFS = settings.NFS && fc.d.NFS != nil; fc.d.Step == nil {
@@ -63,8 +63,8 @@ func (fc *Fencer) releaseSettings(c *config.Config) lockrelease.Settings {
 	return settings
 }
 
-// AwaitingRelease returns the VMs whose start would meet a lock that is about to be released, and the
-// incidents whose release is not over.
+// AwaitingRelease returns the VMs that should wait because a dead host's lock on their disks is about to be
+// released, and the incidents whose lock release has not finished.
 func (fc *Fencer) AwaitingRelease(now time.Time, s *ledger.State) (map[haven.VMID]bool, map[haven.IncidentID]bool) {
 	latest, _ := fc.releases.Load().(lockrelease.Output)
 	settings := fc.releaseSettings(fc.d.Config.Current())
@@ -121,7 +121,7 @@ func (r *lockReleaser) step(ctx context.Context, results []lockrelease.Result) (
 	return out.Busy
 }
 
-// observeDue returns what this agent sees of each host whose locks are due.
+// observeDue returns the signs of life, if any, of each host whose locks are due to be released.
 func (r *lockReleaser) observeDue(now time.Time) map[haven.HostID]lockrelease.Observation {
 	boots := map[haven.HostID]haven.BootID{}
 	r.fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
@@ -159,7 +159,8 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 			heartbeat(v.Beat.Boot, v.Moving)
 		}
 	}
-	// A witness reads no store itself, and a hypervisor may have lost one.
+	// Add the heartbeats that other hosts have read. This master may be a witness, which reads no store, or may
+	// have lost access to a store.
 	var reported []peer.BeatView
 	for _, id := range fc.d.Evidence.Reporting(now.Add(-fc.d.Hosts.ConnectedFor())) {
 		if rep := fc.d.Evidence.ReportOf(id); rep != nil {

@@ -19,14 +19,19 @@ import (
 const (
 	// maxSenders limits how many hosts try to reach the server in one run.
 	maxSenders = 3
-	// nfsTimeout bounds one half of a release.
+	// nfsTimeout bounds one of the two phases of a release; see releaseNFS.
 	nfsTimeout = 5 * time.Second
 )
 
-// releaseNFS tells an NFS server that a dead client has rebooted, which ends its locks.
+// releaseNFS tells an NFS server that a dead host's client has rebooted, so that the server drops its locks.
+// In an NFS job, job.Step is the server's address and job.Owner is the client's name.
 //
-// Each half follows the checks (P11), because some servers may drop the client at the first. Both are sent
-// within nfs4.TicketLifetime of a probe that found the host silent, too soon for it to hold a lock.
+// A release has two phases, which one host, the sender, carries out for the master. In the prepare phase, it
+// presents the client's name to the server and gets a ticket. In the confirm phase, it uses the ticket to complete
+// the release. lastCheck runs before both (P11), because some servers may drop the locks in the first phase already.
+//
+// Both phases happen within nfs4.TicketLifetime of a probe that the dead host did not answer. That time is too
+// short for the host to boot and take new locks, which the release would destroy.
 func (r *lockReleaser) releaseNFS(ctx context.Context, job lockrelease.Job) (string, error) {
 	if err := r.lastCheck(ctx, job); err != nil {
 		return "", err
@@ -64,8 +69,8 @@ func (fc *Fencer) senders(job lockrelease.Job) []haven.HostID {
 	var tested []haven.HostID
 	fc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { tested = lockrelease.Senders(s, job.Host, job.Step) })
 	reporting := fc.d.Evidence.Reporting(time.Now().Add(-fc.d.Hosts.ConnectedFor()))
-	var others, unheard []haven.HostID // A new master has not heard from anybody yet.
-	voters := fc.d.Consensus.Voters()  // A sender checks the request against its own ledger.
+	var others, unheard []haven.HostID // Hosts that have not reported are tried too, because a new master has no reports yet.
+	voters := fc.d.Consensus.Voters()  // Only voters have the ledger, which a sender needs to check the request.
 	for _, id := range tested {
 		switch {
 		case id == fc.d.Host, !slices.Contains(voters, id):
@@ -100,7 +105,8 @@ func (fc *Fencer) sendRelease(ctx context.Context, sender haven.HostID, q peer.N
 	return a, err
 }
 
-// ServeReleaseNFS sends one half of a release for the master. The client must be in this host's own ledger.
+// ServeReleaseNFS carries out one phase of a release for the master: prepare if the request has no ticket, and
+// otherwise confirm. It refuses unless this host's own copy of the ledger lists the NFS client for the dead host.
 func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer.NFSRelease) (a peer.NFSReleaseAnswer, err error) {
 	var mount ledger.NFSMount
 	dead := false
@@ -117,7 +123,7 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		return a, api.Refused("%s is not the master", from)
 	case err != nil || fc.d.NFS == nil:
 		return a, api.Refused("%s has no verified NFS client at %s", q.Host, q.Server)
-	case q.Host == fc.d.Host || q.Ticket != nil && !dead: // The proof may not have arrived here by the first half.
+	case q.Host == fc.d.Host || q.Ticket != nil && !dead: // During prepare, this copy of the ledger may not show the host as dead yet.
 		return a, api.Refused("%s is not confirmed off", q.Host)
 	}
 	client := nfs4.Client{Server: server, Minor: mount.Minor, Owner: mount.Owner}
@@ -130,14 +136,15 @@ func (fc *Fencer) ServeReleaseNFS(ctx context.Context, from haven.HostID, q peer
 		err = fc.d.NFS.Confirm(ctx, client, *q.Ticket)
 	}
 	if err != nil && !errors.Is(err, nfs4.ErrUnknownClient) {
-		expired := q.Ticket != nil && time.Since(q.Ticket.Issued) >= nfs4.TicketLifetime // The master may begin again.
+		expired := q.Ticket != nil && time.Since(q.Ticket.Issued) >= nfs4.TicketLifetime // If so, the master may retry with a new ticket.
 		a = peer.NFSReleaseAnswer{Stale: errors.Is(err, nfs4.ErrStale) && !expired, Failure: err.Error()}
 	}
 	return a, nil
 }
 
-// prepareRelease checks that the host is silent, and then gets a ticket that is as old as that check.
-// The sender probes, and not the master, because it is on the storage network.
+// prepareRelease probes the dead host and, if nothing answers, gets a ticket from the NFS server. The ticket's
+// lifetime counts from the start of the probe. The sender makes the probe because, unlike the master, it is sure
+// to be on the storage network.
 func (fc *Fencer) prepareRelease(ctx context.Context, host haven.HostID, client nfs4.Client, address netip.Addr) (peer.NFSReleaseAnswer, error) {
 	probed := time.Now()
 	ctx, cancel := context.WithDeadline(ctx, probed.Add(nfs4.TicketLifetime))

@@ -28,11 +28,11 @@ func (fc *Fencer) checkSilent(ctx context.Context, host haven.HostID) error {
 
 func aliveAt(address string) error { return fmt.Errorf("%w, at %s", lockrelease.ErrAlive, address) }
 
-// findAlive returns one of a host's addresses, or of the further ones, at which something
-// answers. That finds a host that booted without Haven, and a storage address
-// that belongs to another machine. The master may have no route to the storage
-// network, so only the probe of the first address must be known to be silent. That
-// one tries every path between the agents.
+// findAlive probes a host's addresses and those in further, and returns one that answers, or "". An answer may come
+// from a host that booted without Haven, or from another machine that has the host's storage address.
+//
+// It returns an error if the probe of the host's first address is inconclusive; that probe tries every network path
+// between the agents. The other probes may be inconclusive, because the master may have no route to the storage network.
 func (fc *Fencer) findAlive(parent context.Context, host haven.HostID, further ...netip.Addr) (string, error) {
 	ctx, cancel := context.WithTimeout(parent, silenceProbe)
 	defer cancel()

@@ -1,5 +1,5 @@
-// Package fence carries out the master's decision to fence a host, and decides when the result
-// is a proof.
+// Package fence carries out the master's decision to fence a host. It also decides whether the result proves that
+// the host can no longer write to its VMs' disks.
 package fence
 
 import (

@@ -59,8 +59,9 @@ func (fc *Fencer) mayFence(ctx context.Context, m *consensus.Leadership, act rec
 	return fc.checkAttempt(act)
 }
 
-// mayPowerOff is mayFence for a device's power-off. Before an attempt's first one, it records that the
-// command is sent, so that any later master knows whether to power the host on again (P7).
+// mayPowerOff is checked right before a power-off command is sent, and includes the checks of mayFence. Before an
+// attempt's first command, it records in the ledger that a power-off is being sent, so that any later master knows
+// whether to power the host on again (P7).
 func (fc *Fencer) mayPowerOff(ctx context.Context, m *consensus.Leadership, act recovery.Fence) error {
 	var attempt ledger.FenceAttempt
 	var wait time.Duration

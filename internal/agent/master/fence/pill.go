@@ -16,12 +16,14 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// Limits for writing and withdrawing poison pills.
+// Limits for writing and withdrawing poison pills. A pill is a signed record on a heartbeat store that tells a host
+// to reset itself.
 const (
 	// pillDelegates is how many other agents are asked in turn to write a pill.
 	pillDelegates = 3
-	// unwantedFor is how long the detector must object to a pill before it is withdrawn, since only
-	// the next attempt writes it again. An objection in the ledger counts at once.
+	// unwantedFor is how long the failure detector must find a pill unjustified before it is withdrawn. A brief doubt
+	// is ignored, because only the next fencing attempt would write the pill again. A reason in the ledger, such as a
+	// closed incident, withdraws the pill at once.
 	unwantedFor = 2 * time.Second
 	// withdrawEvery is how often pills are reviewed, and withdrawAgain the pause after a withdrawal
 	// that failed on a store.
@@ -62,7 +64,7 @@ func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act re
 
 // Posted is the outcome of writing one pill.
 type Posted struct {
-	Stores []string // that have it
+	Stores []string // the stores to which the pill was written
 	Failed []string // an error message for each of the others
 	Open   bool     // the content of some store is unknown
 }

@@ -96,7 +96,8 @@ func attemptsWithPills(s *ledger.State, obeys func(haven.HostID) bool) []recover
 // RunPillWithdrawal withdraws pills that are no longer wanted, until ctx ends. That includes those of
 // earlier masters (P7).
 func (fc *Fencer) RunPillWithdrawal(ctx context.Context) {
-	// A host may go on obeying pills after the settings say otherwise, until it has taken them.
+	// Hosts are never removed from this set. After pills are disabled for a host, it still obeys them until it
+	// has received the new settings.
 	obeyed := map[haven.HostID]bool{}
 	config.Follow(ctx, config.Select(fc.d.Config, func(c *config.Config) map[haven.HostID]bool {
 		for id, h := range c.Hosts {

@@ -26,11 +26,11 @@ var (
 // counts (P5).
 type silence struct {
 	act   recovery.Fence
-	lasts time.Duration // see detect.Loop.LivenessInterval
+	lasts time.Duration // how long the host must be silent; see detect.Loop.LivenessInterval
 
 	looked time.Time // of the last call to observe
 	blind  time.Time // until when a sign of life may have been missed
-	life   time.Time // of the last sign of life; a result has only each observer's last probe
+	life   time.Time // when the host last showed life; kept here because detector results drop older probes
 	sign   string    // describes that sign of life
 }
 
@@ -64,10 +64,10 @@ func (s *silence) observe(now time.Time, j *detect.Result, lived time.Time, doub
 		s.blind = now
 		return fmt.Errorf("%w: this master has no recent, reliable detector result for that boot", errUnwatched)
 	}
-	switch { // Nothing is known about the time after the result.
+	switch { // Measure up to j.At, not now: nothing is known about the time after the detector's result.
 	case j.At.Sub(s.life) <= s.lasts:
 		return fmt.Errorf("%w: %s", errShowsLife, s.sign)
-	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // Otherwise the detector has observed it.
+	case j.At.Sub(s.blind) <= s.lasts && !h.Verdict.Actionable(): // An actionable verdict shows that the detector has watched long enough.
 		return fmt.Errorf("%w for %s without a break", errUnwatched, s.lasts)
 	}
 	return nil

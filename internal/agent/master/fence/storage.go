@@ -22,7 +22,8 @@ import (
 
 var errNeverOn = errors.New(`it reports "off", but has never reported "on" for this host, so its key or address may be wrong`)
 
-// storageRun talks to one device of fencing.storage, with priority over its tests.
+// storageRun sends commands about one host to one device of fencing.storage. For such a device, "off" means that the
+// host is cut off from the storage, and "on" that it has access. The commands take priority over periodic device tests.
 type storageRun struct {
 	fc     *Fencer
 	host   haven.HostID
@@ -45,7 +46,7 @@ func (r storageRun) read(ctx context.Context) (haven.PowerState, error) {
 	return reading.State, err
 }
 
-// reads returns nil if the device reports a state.
+// reads returns nil if the device reports the state want.
 func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
 	state, err := r.read(ctx)
 	if err == nil && state != want {
@@ -54,9 +55,12 @@ func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
 	return err
 }
 
-// establishTrust reads an untrusted device, and commits an "on". After the off command the device
-// can no longer become trusted, so an error means that the command must wait. It never holds up a cut
-// that stale copies depend on (P1).
+// establishTrust runs before the off command. A device's "off" is trusted only if the device has once reported "on"
+// for this host. So establishTrust reads a device that is not trusted yet, and records an "on" in the ledger. That
+// is impossible after the off command, so after an error the command must wait.
+//
+// It never returns an error if the device is needed to block stale copies, which are the host's leftover processes
+// of VMs that may now run elsewhere (P1).
 func (r storageRun) establishTrust(ctx context.Context) (err error) {
 	if !r.fc.d.Power.StorageTrusted(r.host, r.dev) {
 		_, err = r.read(ctx)
@@ -79,8 +83,8 @@ func (r storageRun) establishTrust(ctx context.Context) (err error) {
 	return r.fc.d.Consensus.Propose(ctx, cmds...)
 }
 
-// verifyOff reads the device. A program's status is read twice, like a BMC's; the built-in drivers
-// have verified their command already.
+// verifyOff checks that the device reports "off". An external fence program is asked twice, like a BMC. One reading
+// is enough for the built-in drivers, which verify their own commands.
 func (r storageRun) verifyOff(ctx context.Context) error {
 	if err := r.reads(ctx, haven.PowerOff); err != nil || r.dev.Verifies {
 		return err
@@ -124,7 +128,8 @@ func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery
 		return
 	}
 	lapsed := false
-	// An untrusted device may have replaced the one that was verified, so it starts from the beginning.
+	// To recheck an earlier cut, reading the device is enough. An untrusted device may be a replacement for the
+	// device that made the cut, so it goes through the whole procedure.
 	if act.Again && fc.d.Power.StorageTrusted(r.host, r.dev) {
 		if d.Err = r.verifyOff(ctx); d.Err == nil {
 			return
@@ -146,7 +151,8 @@ func (fc *Fencer) Cut(ctx context.Context, m *consensus.Leadership, act recovery
 	}
 }
 
-// permitted verifies this agent's leadership, and then asks the ledger about a host's boot.
+// permitted verifies this agent's leadership. It then returns recovery.ErrWithdrawn unless the ledger still has
+// this boot of the host and stands returns true.
 func (fc *Fencer) permitted(ctx context.Context, m *consensus.Leadership, host haven.HostID, boot haven.BootID, stands func(*ledger.State, *ledger.Host) bool) error {
 	if err := fc.d.Consensus.VerifyLeadership(ctx, m); err != nil {
 		return err
@@ -160,9 +166,10 @@ func (fc *Fencer) permitted(ctx context.Context, m *consensus.Leadership, host h
 	return err
 }
 
-// mayCut is checked right before an off command is sent. The conditions are those of a power-off,
-// unless stale copies depend on the device: then the cut must be kept up (P1). That does not apply
-// to an on_at_boot device, whose "on" means that the host has booted.
+// mayCut is checked right before an off command is sent. Normally the conditions are the same as for a power-off.
+// If the device is needed to block stale copies of VMs, the command is allowed even if the host is alive or
+// recovery is disarmed (P1). That exception does not cover an on_at_boot device, whose "on" means that the host
+// has rebooted.
 func (fc *Fencer) mayCut(ctx context.Context, m *consensus.Leadership, act recovery.Cut, dev power.Device) error {
 	keepUp := false
 	err := fc.permitted(ctx, m, act.Host, act.Boot, func(s *ledger.State, h *ledger.Host) bool {
@@ -247,7 +254,8 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 	if err != nil {
 		return err
 	}
-	// A server may be unable to say "on" for a host that it does not see. The command has verified itself.
+	// A storage server may report no state for a host that is not connected. Accept that if the driver has
+	// verified its own command.
 	if err = r.reads(ctx, haven.PowerOn); errors.Is(err, fencing.ErrNoState) && r.dev.Verifies {
 		return nil
 	}

@@ -1,5 +1,6 @@
-// Package platform calls a cloud manager for the master. It carries out the decisions of package
-// takeover, and checks in quiet times that they would work.
+// Package platform makes the master's calls to a cloud manager, such as OpenStack or CloudStack. It carries out the
+// decisions of package takeover, which has the cloud manager restart the guests of a failed host. It also checks
+// periodically that such a takeover would work.
 package platform
 
 import (

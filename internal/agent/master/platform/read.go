@@ -12,12 +12,14 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// guestFinder is a manager whose listing of a host may lack guests that ran there.
+// guestFinder is implemented for cloud managers whose list of a host's guests may omit some that ran there.
+// FindGuests also looks up the VMs that the host itself reported.
 type guestFinder interface {
 	FindGuests(ctx context.Context, host string, reported []haven.VMID) (guests, departed []vmrestart.Guest, err error)
 }
 
-// jobReader is a manager that can fail at a call about a host after it has accepted it.
+// jobReader is implemented for cloud managers that run a call about a host as a background job, which can fail
+// after the call was accepted.
 type jobReader interface {
 	JobFailure(ctx context.Context, job string) (string, error)
 }
@@ -31,7 +33,7 @@ func (p *Manager) read(ctx context.Context, q takeover.Read) takeover.Result {
 	return result
 }
 
-// Read asks a manager one question of a takeover.
+// Read queries the cloud manager for what q asks: the progress of one guest's recovery, or a host's state and guests.
 func Read(ctx context.Context, client vmrestart.Platform, q takeover.Read) takeover.Result {
 	result := takeover.Result{Key: q.Key}
 	if q.OfGuest != nil {

@@ -90,7 +90,8 @@ func (s *survey) guestProblems(cfg *config.Config, id haven.HostID) (all []clien
 	return all
 }
 
-// marks lists the hosts that are back, and that Haven still has marked down.
+// marks returns a warning for each host that has rebooted after a failure, but that Haven still has marked as down
+// in the cloud manager.
 func (p *Manager) marks(cfg *config.Config) (all []client.ReadinessProblem) {
 	views := p.d.Hosts(p.d.Consensus.Leading())
 	awaited := "its compute service has not cleaned up yet"

@@ -28,7 +28,7 @@ const (
 	reopenEvery = 10 * time.Minute
 )
 
-// survey is what the master has learned from the manager in quiet times. It is immutable.
+// survey holds the results of the master's periodic checks of the cloud manager. It is immutable.
 type survey struct {
 	term *consensus.Leadership
 	cfg  *config.Config
@@ -40,13 +40,15 @@ type survey struct {
 	hosts    map[haven.HostID]listing
 }
 
-// listing has the guests of one host, and the domains that it reported when they were listed.
+// listing holds the guests that the cloud manager lists for one host, and the libvirt domains that the host itself
+// reported at that time.
 type listing struct {
 	name    string
 	at      time.Time
 	domains []haven.VMID
 	guests  []vmrestart.Guest
-	// mismatched is set if the manager had none of the same domains there twice in a row.
+	// mismatched is set if the cloud manager lists none of the host's domains, although they have not changed since
+	// the previous listing. The host's platform_name is then probably wrong.
 	mismatched bool
 	// changed is set if the domains differ from those of the listing before.
 	changed bool
@@ -71,8 +73,8 @@ func (s *survey) checkDue(now time.Time, cfg *config.Config, client vmrestart.Pl
 	return s.cfg != cfg || now.Sub(s.checked) >= pause
 }
 
-// RunSurvey keeps the client current on every host, so that a new master needs no disk. On the
-// master it also checks the manager and lists the guests.
+// RunSurvey keeps the cloud manager's client up to date until ctx ends. It runs on every host, so that a newly elected
+// master need not read credentials from disk. On the master it also checks the cloud manager and lists the guests.
 func (p *Manager) RunSurvey(ctx context.Context) {
 	var openedAt time.Time
 	var openedFor *config.Config // Any change may have brought new secrets.
@@ -170,9 +172,9 @@ func (p *Manager) list(
 	return all, nil
 }
 
-// due reports whether a listing is to be replaced. The manager's record may follow a domain only
-// later, so a listing that lacks one is repeated sooner, and so is the first after a change: a
-// new domain runs while the manager still has its guest as being built.
+// due reports whether a host's guests should be listed again, given its current domains in now. The cloud manager's
+// records can lag behind libvirt: a new domain already runs while its guest is still shown as being built. A listing
+// is therefore repeated sooner if it lacks a domain, or if it was the first after the domains changed.
 func (l listing) due(now listing) bool {
 	age := now.at.Sub(l.at)
 	return age >= listEvery || !slices.Equal(l.domains, now.domains) || age >= recheckAfter && (l.changed || len(l.unlisted()) > 0)

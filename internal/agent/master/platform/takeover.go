@@ -44,7 +44,8 @@ func (p *Manager) RunTakeovers(ctx context.Context, term *consensus.Leadership) 
 	}
 }
 
-// unfinished reports whether a takeover is open or a host is marked down, which must end even without a manager.
+// unfinished reports whether the ledger has a takeover in progress or a host that is marked down. These records must
+// be closed even if the cloud manager has been removed from the settings.
 func (p *Manager) unfinished() (found bool) {
 	p.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, in := range s.Incidents {
@@ -96,7 +97,7 @@ func (r *runner) step(ctx context.Context, results []takeover.Result) time.Durat
 		r.start(ctx, func() takeover.Result { return r.send(ctx, send, unrecorded) })
 	}
 	if err = errors.Join(append(rejections, err)...); err != nil {
-		// A rejected command changes the ledger's position too, which would start the next step at once.
+		// Pause to avoid a busy loop: even a rejected command counts as a ledger change, which triggers the next step.
 		sleep.For(ctx, idle/4)
 		return 0
 	}
@@ -112,8 +113,9 @@ func (r *runner) start(ctx context.Context, job func() takeover.Result) {
 	})
 }
 
-// send makes a call that the ledger has. Its deadline starts before leadership is verified, so a
-// later master knows how long the call can be on its way.
+// send makes a call to the cloud manager. The call must be in the ledger first: unrecorded is the error from
+// recording it, and nothing is sent unless that is nil. The timeout starts before leadership is verified, so that a
+// later master knows how long the call can still be in flight.
 func (r *runner) send(ctx context.Context, s takeover.Send, unrecorded error) takeover.Result {
 	result, left := takeover.Result{Key: s.Key, Err: unrecorded}, false
 	ctx, cancel := context.WithTimeout(ctx, s.Record.Call.Timeout)

@@ -12,8 +12,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// Lost returns the problem if too few voters are reachable to elect a master. Its hosts are
-// the lost voters. There is none if no voter is known.
+// Lost returns a problem that lists the unreachable voters, if too few voters are reachable to elect a
+// master. It finds no problem if voters is empty.
 func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bool) {
 	var lost, left []haven.HostID
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(voters))) {
@@ -39,7 +39,8 @@ func Lost(voters, reachable []haven.HostID) (p client.ReadinessProblem, found bo
 	}, true
 }
 
-// LostInPair corrects the result of Lost for a host that misses the only other one, and has a store as the third voter.
+// LostInPair adapts the result of Lost to a cluster of two hosts with a store as the third voter, in which
+// this host cannot reach the other host.
 func LostInPair(p client.ReadinessProblem, store election.StoreStatus) (_ client.ReadinessProblem, found bool) {
 	switch {
 	case store.OtherLeads:
@@ -83,7 +84,7 @@ type Own struct {
 	Generation uint64
 	Newest     uint64 // the highest generation that it has heard of
 	History    string
-	Bound      bool // it has a Raft log, or waits for that of History
+	Bound      bool // the agent has a Raft log, or waits to receive the log that History identifies
 	HasLeader  bool
 }
 
@@ -126,10 +127,10 @@ func (o Own) ToJoin(masters []peer.Hello) (master peer.Hello, found bool) {
 type OtherMaster struct {
 	Master     haven.HostID
 	Generation uint64
-	Hosts      []haven.HostID // that follow it, itself included
+	Hosts      []haven.HostID // the hosts that follow Master, including Master itself
 }
 
-// Problem describes it to the operator of an agent whose ledger has the given generation.
+// Problem describes the second master for operators. generation is that of this agent's own ledger.
 func (m OtherMaster) Problem(generation uint64) client.ReadinessProblem {
 	p := client.ReadinessProblem{
 		Cause: client.CauseSecondMaster, Level: client.LevelBlocking, Hosts: m.Hosts, Detail: "following a second master, " + string(m.Master),

@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/pki/seal"
 )
 
-// SealBlob encrypts data of a VM in the format of a sealed copy. The purpose is part of the
-// associated data, so that one kind of data cannot be opened as another. Firmware state has none.
+// SealBlob encrypts any data of a VM in the same format as Seal. purpose names the kind of data and is
+// authenticated with it, so that one kind cannot be decrypted as another. For firmware state, purpose is empty.
 func (k Keys) SealBlob(purpose string, vm haven.VMID, plain []byte) ([]byte, error) {
 	return envelope(purpose, vm).Seal(k, plain)
 }

@@ -28,10 +28,11 @@ const (
 	maxReads = 30
 )
 
-// Capture takes a consistent snapshot. It fails with ErrNotYet while a part does not exist.
+// Capture takes a consistent snapshot of the UEFI variables and TPM state at l. It fails with ErrNotYet if
+// libvirt has not created one of these parts yet.
 //
-// What it returns is also on this host's disk by then. After a power failure the local
-// files are therefore never older than a copy, which Restore relies on.
+// Capture flushes the files to disk before it returns. After a power failure, the local files are therefore
+// never older than a captured copy. Restore relies on this.
 func (s *Store) Capture(ctx context.Context, l Location) (State, error) {
 	parts := l.parts()
 	for i, p := range parts {
@@ -87,8 +88,8 @@ func readSettled(ctx context.Context, p part) (part, error) {
 		settled := got.Dir != nil // swtpm replaces the file in one step.
 		invalid := got.validate()
 		if !settled || invalid != nil {
-			// The last reads make do without a pause: two equal ones still show a state
-			// that the file had, as after a power failure.
+			// Pause if the file was just written. The last third of the attempts skips that pause for valid content:
+			// two equal reads still show a state that the file really had, like the one a power failure would leave.
 			if reads < maxReads*2/3 && time.Since(time.Unix(0, before.changed)) < quiet || reads > 1 && invalid != nil {
 				if !sleep.For(ctx, quiet) {
 					return p, ctx.Err()

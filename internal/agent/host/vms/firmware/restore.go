@@ -88,7 +88,7 @@ func restore(ctx context.Context, p part, keepLocal bool) error {
 		return err
 	}
 	if p.Dir != nil {
-		if err == nil && !same { // It may be the only one left of the VM's real TPM.
+		if err == nil && !same { // Keep the old file, which may be the last copy of the VM's real TPM state.
 			if err := keepAside(filepath.Join(path, old.Name), path+".permall"); err != nil {
 				return err
 			}
@@ -113,7 +113,7 @@ func keepAside(path, name string) error {
 	if err := os.Remove(name + asideSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	// A TPM directory may be a mount of its own, and then there is no place beside it.
+	// Ignore EXDEV: if a TPM directory is a mount point, no hard link can be made outside it.
 	if err := os.Link(path, name+asideSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EXDEV) {
 		return err
 	}

@@ -69,7 +69,8 @@ func (s *Store) Stamp(l Location) Stamp {
 	return stamp
 }
 
-// recentPaths spares Stamp the mount table and the walk along each path.
+// recentPaths caches which paths are on shared storage, so that Stamp need not read the mount table and resolve
+// each path on every call.
 type recentPaths struct {
 	mu       sync.Mutex
 	since    time.Time

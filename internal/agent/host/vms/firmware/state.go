@@ -71,7 +71,7 @@ type part struct {
 	content []byte
 }
 
-// owner has names, because numeric IDs differ between hosts.
+// owner is a file's ownership and mode. It uses names, because numeric IDs differ between hosts.
 type owner struct {
 	User  string      `json:"user,omitempty"`
 	Group string      `json:"group,omitempty"`
@@ -83,7 +83,7 @@ func (p part) fail(err error) error { return fmt.Errorf("%s at %s: %w", p.Kind, 
 // State is a snapshot of a VM's firmware state. It holds secrets, such as the keys that
 // unlock the guest's disks. No formatter, logger or encoder shows them.
 type State struct {
-	// get is a function because reflection cannot look into one.
+	// get returns the content. A closure hides it from printers and encoders that use reflection.
 	get func() []part
 }
 
@@ -141,8 +141,9 @@ func (s State) LogValue() slog.Value { return slog.StringValue(s.String()) }
 // MarshalText hides the content, also from encoding/json.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// Fits fails if a definition, whose state is at here, names another path than the state was
-// captured at. libvirt would create blank state there.
+// Fits checks that the VM defined by xml would use this state once it is restored. here is where that definition
+// keeps its firmware state. If it names a different path than the state was captured at, Fits returns an error,
+// because libvirt would create blank state at the new path.
 func (s State) Fits(here Location, xml []byte) error {
 	was := s.Location()
 	for _, p := range [][2]string{{was.NVRAM, here.NVRAM}, {was.TPMDir, here.TPMDir}} {

@@ -59,7 +59,8 @@ func (s *Store) identify(ctx context.Context, p part) (string, error) {
 		return id, err
 	}
 	for _, name := range permanentFiles() {
-		// Other errors say nothing: the path may be a single file, or closed to a squashed root.
+		// Only ErrNotExist shows that the state is missing. Other errors are expected if the path is a single state
+		// file, or if root_squash denies access to the directory.
 		if _, err = s.Files.Identify(ctx, filepath.Join(p.Path, name)); !errors.Is(err, fs.ErrNotExist) {
 			return id, nil
 		}

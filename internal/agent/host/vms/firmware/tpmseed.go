@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// LosesTPM reports whether next lacks the TPM that s has, because it was removed, cleared or created
-// again. It cannot recognise the last two in a TPM 1.2, or in state that is encrypted or shared.
+// LosesTPM reports whether replacing s by next would lose the TPM's keys, because the TPM was removed, cleared or
+// recreated. Only removal is detected for a TPM 1.2, and for state that is encrypted or on shared storage.
 func (s State) LosesTPM(next State) bool {
 	before, had := s.storageSeed()
 	after, has := next.storageSeed()
@@ -22,8 +22,8 @@ func (s State) storageSeed() (seed []byte, hasTPM bool) {
 	return nil, false
 }
 
-// findStorageSeed returns the secret from which a TPM 2.0 derives the keys that protect the guest's
-// own, or nil. The layout is that of PERSISTENT_DATA_Marshal in libtpms.
+// findStorageSeed returns the storage seed in the state of a TPM 2.0, or nil. The TPM derives from this seed the
+// keys that protect the guest's keys. The layout is that of PERSISTENT_DATA_Marshal in libtpms.
 func findStorageSeed(content []byte) (field []byte) {
 	const (
 		magic = "\x12\x21\x34\x43"

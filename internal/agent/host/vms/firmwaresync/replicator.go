@@ -23,8 +23,8 @@ const (
 	// patience is how long the state of a running VM may be unreadable before its copy is
 	// marked outdated. A guest that is writing makes it unreadable for a moment.
 	patience = 3 * time.Second
-	// resendAfter is the pause before an update that the master took is sent again. The ledger's
-	// digest comes back later, with the answer to a report, and never if the ledger is full.
+	// resendAfter is the pause before an update that the master has accepted is sent again. This host sees the
+	// effect only when a later answer to a report has the new digest, which never happens if the ledger is full.
 	resendAfter = 30 * time.Second
 	callTimeout = 3 * time.Second
 )
@@ -153,8 +153,9 @@ func (r *Replicator) update(ctx context.Context, now time.Time, vm VM, t *tracke
 	return &u, nil
 }
 
-// failed returns the update that marks the copy outdated, once that is due. The files of a VM
-// that does not run change no more: if they are damaged or gone, the copy is the best there is.
+// failed handles an error in reading a VM's state. Once a running VM's state has been unreadable for the time
+// given by patience, it returns an update that marks the ledger's copy as outdated; otherwise nil. The copy of a
+// VM that is not running is never marked: its state cannot change, so the copy is better than damaged files.
 func (t *tracked) failed(now time.Time, vm VM, err error) *peer.FirmwareUpdate {
 	if t.failingSince.IsZero() || vm.State != haven.VMRunning {
 		t.failingSince = now

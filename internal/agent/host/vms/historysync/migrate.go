@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Migrate calls migrate with the VM's snapshots detached, and puts them back if it fails. They
-// are in the ledger first, so whichever host ends up with the VM restores them, even if this
-// agent dies. It reports whether the target has anything to restore.
+// Migrate removes a VM's snapshot metadata from libvirt, where it would block a migration, and calls migrate.
+// If migrate fails, it puts the metadata back. The metadata is saved in the ledger first, so whichever host ends
+// up with the VM can restore it, even if this agent dies. restore is true if the target has metadata to restore.
 func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() error) (restore bool, err error) {
 	t := s.track(id)
 	if err := t.lock(ctx); err != nil {
@@ -44,7 +44,8 @@ func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() erro
 		}
 		return false, err
 	}
-	// A backup may have run before libvirt began. The checkpoints stay here with the definition.
+	// A backup may have added a checkpoint between the sync and the start of the migration. This host still has
+	// the checkpoints, so read them again.
 	after, err := s.Libvirt.History(ctx, id)
 	if after.Snapshots = before.Snapshots; err == nil && !after.Equal(before) {
 		if err := s.amend(ctx, t, after); err != nil {
@@ -54,7 +55,7 @@ func (s *Syncer) Migrate(ctx context.Context, id haven.VMID, migrate func() erro
 	return !before.Empty() || !after.Empty(), nil
 }
 
-// amend replaces the content of a copy that was handed over.
+// amend replaces the metadata in the ledger's copy after the VM has migrated away.
 func (s *Syncer) amend(ctx context.Context, t *tracked, h vmrestart.History) error {
 	ans, _, err := s.fetch(ctx, t.id)
 	if err != nil {

@@ -34,9 +34,9 @@ func (s *Syncer) fetch(ctx context.Context, id haven.VMID) (peer.HistoryAnswer, 
 	return ans, saved, nil
 }
 
-// sync restores the ledger's copy if this host lacks it, repairs the checkpoints, and saves and
-// returns what libvirt then has. With handOver it leaves the repair to the next host, and saves
-// the copy without a holder.
+// sync restores the ledger's copy of a VM's metadata if this host lacks it, and deletes broken checkpoints. It then
+// reads the metadata from libvirt, saves it in the ledger and returns it. handOver is set before a migration:
+// the checkpoints are then left for the next host to check, and no host is recorded as holding the original.
 func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmrestart.History, err error) {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmr
 	if err != nil {
 		return local, err
 	}
-	if ans.LastHost == "" { // It has not been read since an upgrade from level 2.
+	if ans.LastHost == "" { // The VM's record has not been refreshed since an upgrade from ledger level 2.
 		return local, errNoCopies
 	}
 	if ans.LastHost != s.Host {
@@ -66,7 +66,7 @@ func (s *Syncer) sync(ctx context.Context, t *tracked, handOver bool) (local vmr
 	case len(local.Checkpoints) == 0:
 		t.validated = true
 	case t.running && (!t.validated || next.NeedsFullBackup):
-		// Until the full backup, a backup tool may define the broken ones again from its own files.
+		// Keep checking until a full backup is made: a backup tool may redefine broken checkpoints from its own files.
 		repairErr = s.repair(ctx, t, &next)
 		if local, err = s.Libvirt.History(ctx, t.id); err != nil {
 			return local, err

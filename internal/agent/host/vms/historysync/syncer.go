@@ -19,7 +19,8 @@ import (
 const (
 	// Every is how often Round should be called.
 	Every = time.Second
-	// recheckEvery catches what no stamp shows, such as a restore of the ledger.
+	// recheckEvery is how often a VM is synchronised although nothing has changed on this host. The ledger's copy
+	// may have changed, for example through a restore of the ledger.
 	recheckEvery = 5 * time.Minute
 	maxBackoff   = 15 * time.Second
 	// syncTimeout bounds the work on one VM.
@@ -67,7 +68,7 @@ type tracked struct {
 	due     time.Time
 	backoff time.Duration
 
-	restored  uint64 // the revision that this QEMU process has got; a repeat would undo deletions
+	restored  uint64 // the revision already restored for this QEMU process; restoring it again would undo deletions
 	validated bool   // the checkpoints were validated for this QEMU process
 	lost      bool   // all checkpoints were broken, and the ledger does not know yet
 }

@@ -12,8 +12,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// withoutForeign removes the overlays that are really disks of other VMs. A guest can write any header
-// to its raw disk, and that must not keep its neighbour from starting.
+// withoutForeign removes from found the apparent overlays that the master knows to be disks of other VMs. A guest
+// can write a qcow2 header to its raw disk that names another VM's disk as the backing file. That must not
+// prevent the other VM from starting.
 func (h Host) withoutForeign(ctx context.Context, xml []byte, found []newerImage, lookUp peer.ImageLookup) ([]newerImage, error) {
 	var disks []byte
 	for _, n := range found {

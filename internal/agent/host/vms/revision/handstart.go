@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// onPurpose points to the command with which the hook ends the refusal.
+// onPurpose is advice in a refusal. The hook prints the command that overrides the refusal after it.
 const onPurpose = "If you chose these disks on purpose, allow the start as shown below"
 
 // CheckHandStart returns why a definition that libvirt is about to start is outdated, and what to do.
@@ -38,7 +38,7 @@ func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun,
 	if err != nil && !last.Confirmed {
 		return fmt.Errorf("it last ran on %s, and Haven cannot check here whether it switched to other disks: %w. Check this host's storage, and try again", last.Host, err)
 	}
-	if last.Confirmed { // libvirt would have recorded the end of a block commit.
+	if last.Confirmed { // Newer backing files are harmless here: a finished block commit would show in the definition.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
 	}
 	newer, _ := withImages(known, found) // Without a result, the advice names no file.
@@ -94,8 +94,8 @@ func writtenImage(drives []libvirt.Drive, target string) string {
 	return "a network disk"
 }
 
-// abandonedSum returns the checksum of a persistent definition's disks if a snapshot or a block commit
-// lies between one of them and the running VM's, and otherwise 0.
+// abandonedSum detects a persistent definition that names images which the running VM has left through a snapshot
+// or a block commit. It returns the checksum of that definition's disks in this case, and otherwise 0.
 func abandonedSum(stored []byte, running []libvirt.Drive) haven.DiskSum {
 	drives, _ := libvirt.Drives(stored) // A transient VM has none.
 	basedOn := func(a, b libvirt.Drive) bool {

@@ -11,8 +11,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// revisedNeeds applies the difference between two definitions to the ledger's list of needs. A new list
-// would lack what only the running VM showed, and would accept any file that this host has at a disk's path.
+// revisedNeeds returns the host requirements of the revised definition xml. It starts from the ledger's list, and
+// adds or removes only what differs between q.XML and xml. A list built from scratch would lack requirements that
+// could only be read from the running VM. It would also identify each disk by whichever file this host has at its path.
 func (h Host) revisedNeeds(ctx context.Context, q peer.ReviseRequest, xml []byte, drives []libvirt.Drive) (needs []haven.Need, err error) {
 	if len(q.Facts.Needs.Host) == 0 {
 		return nil, nil

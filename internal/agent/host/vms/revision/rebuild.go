@@ -11,8 +11,9 @@ import (
 // maxCombinations bounds the search, and with it the chance of a wrong match to one in a million.
 const maxCombinations = 4096
 
-// rebuild repeats snapshots and block commits of which only the resulting checksum is known. It tries
-// the overlays and backing files of each disk, and returns xml itself if no combination matches.
+// rebuild returns a variant of xml whose disks have the checksum want. It is for a VM that switched images through
+// snapshots or block commits, when only the resulting checksum is known. It tries combinations of each disk's
+// overlays and backing files, and returns xml unchanged if none matches.
 func (h Host) rebuild(ctx context.Context, xml []byte, want haven.DiskSum) []byte {
 	drives, err := libvirt.Drives(xml)
 	if err != nil || libvirt.DiskSum(drives) == want {

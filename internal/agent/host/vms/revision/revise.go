@@ -14,8 +14,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// Revise returns the newest definition of a waiting VM that this host can find. It changes nothing in
-// libvirt. If the result is to replace the ledger's definition, it saves that one first.
+// Revise returns the newest definition that this host can find for a VM that waits to be restarted. It changes
+// nothing in libvirt. If the result differs from the ledger's definition (q.XML), it saves the ledger's
+// definition to a file, because the master is about to replace it.
 func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnswer, error) {
 	base, err := lastStored(q)
 	if err != nil {
@@ -31,8 +32,9 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 		if rebuilt := h.rebuild(ctx, xml, q.Want); diskSum(xml) == q.Facts.Source.DiskSum {
 			xml = rebuilt
 		} else {
-			// libvirt records snapshots and commits in the persistent definition. If only these lie between
-			// it and the heartbeat, the heartbeat is the older one.
+			// q.Want is the disk checksum from the last heartbeat. libvirt records snapshots and block commits in the
+			// persistent definition. So if that definition differs from q.Want only by such operations, it is newer
+			// than the heartbeat.
 			later = diskSum(rebuilt) == q.Want
 		}
 	}
@@ -51,9 +53,10 @@ func (h Host) Revise(ctx context.Context, q peer.ReviseRequest) (peer.ReviseAnsw
 	return a, err
 }
 
-// withOwnChanges returns this host's persistent definition, if it counts and has changed, and otherwise
-// the ledger's. Drives that were changed only in the running VM stay as in the ledger's, unless they
-// were changed in the persistent definition too.
+// withOwnChanges chooses the definition to start from. That is this host's persistent definition if the request
+// allows it (q.Own or q.Replace) and it has changed, and otherwise the ledger's. Drives that were changed only in
+// the running VM are taken from the ledger's definition, unless they were changed in the persistent one too.
+// stored is the persistent definition, if it was read.
 func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, stored []byte, err error) {
 	if !q.Own && !q.Replace {
 		return q.XML, nil, nil
@@ -70,7 +73,8 @@ func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, st
 	case q.Replace, libvirt.DiskSum(own) == q.Want:
 		return stored, stored, nil
 	case base.StoredSHA == "", base.StoredSHA == libvirt.DefinitionSHA(stored):
-		// Without a digest to compare with, it may be left over from an earlier stay of the VM.
+		// The persistent definition is unchanged, or there is no digest to compare it with. In the latter case it
+		// may be left over from an earlier time that the VM ran here.
 		return q.XML, stored, nil
 	}
 	var keep []string
@@ -85,9 +89,11 @@ func (h Host) withOwnChanges(ctx context.Context, q peer.ReviseRequest) (xml, st
 	return libvirt.WithPersistent(xml, stored), stored, nil
 }
 
-// lastStored describes the persistent definition that the VM's last host was known to have. From a
-// restart until the next fetch, the ledger assumes that this is the whole record. The start left out
-// the live changes, and that must not pass for an edit which removes them.
+// lastStored describes the persistent definition that the VM's last host was known to have.
+//
+// After a restart, and until the master fetches the definition again, the ledger assumes that the persistent
+// definition equals q.XML. In fact, the restart defined the VM without its live-only changes, such as hot-plugged
+// disks. lastStored corrects for this, so that their absence is not mistaken for a user's edit.
 func lastStored(q peer.ReviseRequest) (haven.DefinitionSource, error) {
 	base := q.Facts.Source
 	if base.StoredSHA != libvirt.DefinitionSHA(q.XML) {
@@ -104,8 +110,9 @@ func lastStored(q peer.ReviseRequest) (haven.DefinitionSource, error) {
 	return base, err
 }
 
-// withoutMissing removes the disks that the persistent definition never had, and whose images are gone.
-// A host other than the last one may merely lack their storage, unless it sees another of the disks there.
+// withoutMissing removes the disks that were attached only to the running VM, and whose images no longer exist.
+// On a host other than the VM's last one, the storage may simply not be mounted. There, an image counts as
+// deleted only if another disk of the VM is visible in the same directory.
 func (h Host) withoutMissing(ctx context.Context, xml []byte, q peer.ReviseRequest) ([]byte, error) {
 	drives, err := libvirt.Drives(xml)
 	if err != nil {

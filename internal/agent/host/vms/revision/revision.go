@@ -49,13 +49,15 @@ type Host struct {
 }
 
 const (
-	// describeTimeout bounds the look at the storage, so that it cannot keep a VM from being protected.
+	// describeTimeout bounds Describe's search for newer images, so that slow storage cannot prevent a VM from
+	// becoming protected.
 	describeTimeout = 1200 * time.Millisecond
 	maxUnused       = 64
 )
 
-// Describe tells what a definition that was just read from this host is made from. It fails if the VM
-// has changed since.
+// Describe returns the facts that the ledger stores with a definition in order to detect later that it is outdated:
+// its checksums, its differences from the persistent definition, and the newer images that the VM does not use.
+// It fails if the VM has changed since xml was read from this host.
 func (h Host) Describe(ctx context.Context, info haven.VMInfo, xml []byte) (s haven.DefinitionSource, err error) {
 	drives, err := libvirt.Drives(xml)
 	if err != nil {
@@ -132,7 +134,8 @@ func driveOf(drives []libvirt.Drive, target string) haven.StoredDrive {
 	return haven.StoredDrive{Target: target}
 }
 
-// chainOf examines a layer. The result is empty for one that is no file or block device.
+// chainOf returns the backing files and overlays of an image. The result is empty unless the image is a file or
+// a block device.
 func (h Host) chainOf(ctx context.Context, l libvirt.Layer) (imagechain.Chain, error) {
 	if l.Volume.Name != "" {
 		paths, err := h.Hypervisor.VolumePaths(ctx, []libvirt.Volume{l.Volume})

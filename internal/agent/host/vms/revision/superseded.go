@@ -18,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// checkTimeout bounds the look at one disk.
+// checkTimeout bounds the examination of one disk.
 const checkTimeout = 5 * time.Second
 
 // newerImage is an overlay or backing file that was modified after a VM's disk.
@@ -42,8 +42,8 @@ func (n newerImage) String() string {
 	return fmt.Sprintf("%s is an overlay of %s and was modified after it", n.Path, n.disk)
 }
 
-// newerImages returns the images that the VM may have switched to. Disks that are missing or closed to
-// root are left to libvirt: a hook may provide them, and QEMU runs as another user.
+// newerImages returns the images that the VM may have switched to. It is no error if a disk is missing or root may
+// not read it: a libvirt hook may provide the disk at the start, and QEMU runs as another user.
 func (h Host) newerImages(ctx context.Context, drives []libvirt.Drive) (found []newerImage, err error) {
 	var own []string
 	for _, d := range drives {
@@ -105,7 +105,8 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 		return err
 	}
 	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.stores(ctx, o.VM, diskSum(xml)) {
-		// libvirt would have recorded the end of a block commit. One that was interrupted leaves the overlay valid.
+		// Ignore newer backing files. A finished block commit would have changed this host's persistent definition,
+		// and after an interrupted commit the overlay is still valid.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
 	}
 	if len(found) == 0 {

@@ -9,21 +9,23 @@ import (
 // ErrNotConverging means that a guest changes its memory too fast to migrate.
 var ErrNotConverging = errors.New("the guest changes its memory faster than the network copies it")
 
-// A guest at the full throttle is nearly stopped, so it gets only one last chance.
+// At fullThrottle percent, QEMU has nearly stopped the guest's CPUs. The migration is then given up once it has
+// exceeded both lastCopies and lastChance.
 const (
 	fullThrottle = 99
-	// lastCopies is enough for a migration in which each pass is a quarter smaller than the one before.
+	// lastCopies is how much may still be sent, as a multiple of the remaining memory. It is enough for a migration
+	// in which each pass is a quarter smaller than the one before.
 	lastCopies = 4
-	// lastChance lets a short burst of writes end.
+	// lastChance is the least time allowed at full throttle, so that a short burst of writes can end.
 	lastChance = 10 * time.Second
 )
 
-// Convergence follows the progress of one migration. QEMU raises the throttle for as long as the
-// guest changes more than half as much as is sent, so every endless migration reaches the full one.
+// Convergence decides from a migration's progress whether it will ever finish. QEMU throttles the guest more and
+// more while it dirties memory at over half the transfer rate, so a migration that cannot finish reaches fullThrottle.
 type Convergence struct {
 	latest Progress
 
-	// These begin at the full throttle.
+	// These fields are recorded from the moment at which the throttle reaches fullThrottle.
 	since      time.Time
 	sentBefore uint64
 	largest    uint64 // of Progress.Remaining

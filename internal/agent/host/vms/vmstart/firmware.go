@@ -8,8 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/agent/host/vms/firmware"
 )
 
-// placeFirmware puts the VM's newest known firmware state in place, or fails. Only an
-// operator can have it start with less, and the order's notes then say so.
+// placeFirmware restores the VM's newest known UEFI variables and TPM state on this host, or fails. If an operator
+// has accepted their loss, it falls back to an outdated copy or to blank state, and says so in the order's notes.
 func (s *start) placeFirmware(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()

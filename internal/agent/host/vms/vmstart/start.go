@@ -1,5 +1,5 @@
-// Package vmstart prepares a host for a VM that an order brings, and starts it. It makes sure
-// that the VM gets its own disks and its own firmware state, and not whatever has their names.
+// Package vmstart carries out the master's order to start a VM on this host. It first makes sure that the VM will
+// get its own disks and firmware state, and not unrelated files that have the same paths here.
 package vmstart
 
 import (
@@ -23,7 +23,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// stepTimeout bounds each step of the preparation but that of storage pools, which has its own.
+// stepTimeout bounds each step of the preparation. Only the preparation of storage pools has a separate limit.
 const stepTimeout = storagewatch.StartTimeout
 
 // Hypervisor is this host's libvirt.
@@ -146,8 +146,8 @@ func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
 	return disks, nil
 }
 
-// notLocal reports whether a need does not lead to a local file. If the file is missing, libvirt
-// decides: the VM may not use it any more.
+// notLocal reports whether a need names a volume, a file on shared storage, or a missing file. A missing file is
+// left for libvirt to reject, because the VM may no longer use it.
 func (s *start) notLocal(ctx context.Context, need haven.Need) bool {
 	if !path.IsAbs(need.Name) {
 		return true // a volume
