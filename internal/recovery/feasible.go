@@ -22,7 +22,8 @@ type mustWait struct{ error }
 
 func (mustWait) Is(target error) bool { return target == ErrMustWait }
 
-// dryRun returns a machine for one question. It has no memory, and its output is dropped.
+// dryRun returns a temporary Machine for a single check. It knows nothing of earlier steps, and the commands and
+// actions that it produces are discarded.
 func dryRun(s *ledger.State, in Input, cfg Config) *Machine {
 	m := New(cfg)
 	m.in, m.now, m.hostIDs, m.vmIDs, m.lacking = in, in.Now, s.HostIDs(), s.VMIDs(), hostsLacking(in)
@@ -58,7 +59,7 @@ func CheckMove(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.Ho
 		}
 	}
 	if vm.OnTheMove() {
-		return nil // Where it will start from is not known yet.
+		return nil // The VM is already migrating, so the source of its next migration is not known yet.
 	}
 	want := moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: in.Now}, to: to}
 	if why := dryRun(s, in, cfg).migrations.obstacles(s, []pendingMove{{vm, want}})[0]; why != "" {

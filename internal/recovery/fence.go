@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// fencer powers failed hosts off and on again, within the safety limits (P6).
+// fencer powers failed hosts off and on again, within the safety limits (rule P6 in docs/dev/safety-rules.md).
 type fencer struct {
 	*stepContext
 
@@ -22,7 +22,7 @@ type fencer struct {
 
 	fenceBackoff   map[haven.IncidentID]backoff
 	powerOnBackoff map[haven.IncidentID]backoff
-	offSince       map[haven.HostID]time.Time // since when this master has known that a boot ended
+	offSince       map[haven.HostID]time.Time // since when this master has known that the host is off
 	lastBlink      map[haven.IncidentID]time.Time
 	blinkReported  map[haven.IncidentID]bool
 }
@@ -57,12 +57,13 @@ type backoff struct {
 	why   string
 	// devices is the host's entry in Config.DeviceRevisions when the last attempt began.
 	devices uint64
-	// unanswered is set if the devices were silent at the last attempt. Their return ends the pause,
-	// but only once (hurried), so that a device that comes and goes is not flooded.
+	// unanswered is set if the fence devices did not answer during the last attempt. When they answer again, the next
+	// attempt begins early and hurried is set. That happens only once, so that a device that comes and goes is not
+	// flooded with requests.
 	unanswered, hurried bool
 }
 
-// fence decides a power-off, unless something forbids it.
+// fence proposes a new attempt to power a failed host off. If something forbids that, it records the hold instead.
 func (fc *fencer) fence(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	hold := fc.fenceHold(s, h, in, view)
 	if hold.Reason == "" {
@@ -207,7 +208,7 @@ func (fc *fencer) fenceDone(s *ledger.State, act Fence, d Done) {
 		return
 	}
 	if BMCWaitLeft(fc.now, s, in, fc.in.Hosts[in.Host].BMC) > 0 {
-		return // The attempt was withdrawn for that wait.
+		return // The attempt did not fail: it was withdrawn because the BMC has just come back; see bmcWait.
 	}
 	r := fc.fenceBackoff[in.ID]
 	r.n++
@@ -241,8 +242,8 @@ func (fc *fencer) unrecordedProof(id haven.IncidentID) (ledger.ProveDead, bool) 
 	return proof, ok
 }
 
-// endIfFinished records the end of an incident's attempt n if its result is in, and reports
-// whether it was.
+// endIfFinished records the end of an incident's attempt number n, and returns true. It returns false if the
+// result of that attempt has not arrived yet.
 func (fc *fencer) endIfFinished(id haven.IncidentID, n int) bool {
 	result, ok := fc.attemptEnds[id]
 	if !ok || result.N != n {
@@ -292,8 +293,8 @@ func proves(in *ledger.Incident, d Done) bool {
 	return d.Proof != nil && d.Proof.Boot == in.Boot && d.Proof.Host == in.Host
 }
 
-// fencePause grows from 10 s to 5 minutes: long enough for a BMC that restarts,
-// short enough for an operator who is watching.
+// fencePause returns the pause after the nth failed attempt. It grows from 10 s to 5 minutes: long enough for a
+// BMC that restarts, short enough for an operator who is watching.
 func fencePause(n int) time.Duration {
 	return min(5*time.Minute, 10*time.Second<<min(n-1, 5))
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// bmcWait is how long power commands wait when a BMC that fell silent with its host reports "on" again.
-// Both may have lost their switch, and the host's port can be the later one to forward (P12).
+// bmcWait is how long a power-off is postponed if a BMC stopped answering together with its host, and now reports
+// "on" again. The cause may be a network switch that restarted. The host would then be healthy, and its switch
+// port only slower to come back than the BMC's (P12).
 const bmcWait = time.Minute
 
 // BMCState is what one master has seen of a failed host's power devices.
 type BMCState struct {
-	// Lost is set if they fell silent with the host, even if they are back.
+	// Lost is set if the devices stopped answering together with the host. It stays set when they answer again.
 	Lost bool
 	// On is set while one of them reports "on".
 	On bool
@@ -24,7 +25,7 @@ func BMCWaitLeft(now time.Time, s *ledger.State, in *ledger.Incident, seen BMCSt
 	switch since := now.Sub(in.BMCBackAt); {
 	case s.Level < ledger.PowerEventsLevel:
 	case in.BMCBackAt.IsZero() && (in.BMCLost || seen.Lost) && seen.On:
-		return bmcWait // The ledger is about to record the return.
+		return bmcWait // The BMC has just come back, and the ledger does not have that time yet.
 	case since.Abs() < bmcWait: // An earlier master's clock may have been ahead.
 		return bmcWait - since
 	}
@@ -45,7 +46,7 @@ func (fc *fencer) recordBMCOutage(s *ledger.State, in *ledger.Incident, view Hos
 	}
 }
 
-// bmcHold postpones a power-off while the host may be about to follow its BMC.
+// bmcHold returns a hold that postpones the power-off while the host may be about to come back, as its BMC has.
 func (fc *fencer) bmcHold(s *ledger.State, in *ledger.Incident, view HostView) haven.Hold {
 	left := BMCWaitLeft(fc.now, s, in, view.BMC)
 	if left <= 0 {

@@ -13,12 +13,12 @@ import (
 type Dump struct {
 	// Writing is set while messages arrive, whether or not they are authentic.
 	Writing bool
-	// Proof says why they prove that the boot crashed; empty if they do not.
+	// Proof explains why the messages prove that the host's registered boot has crashed. It is empty if they do not.
 	Proof string
 }
 
-// dumpHold postpones a power-off: first for a crash kernel to start, then while it writes. Both
-// limits count from when the host fell silent, so no message can extend them.
+// dumpHold returns a hold that postpones a power-off, first to let a crash kernel start, and then while that
+// kernel writes its dump. Both time limits count from when the host fell silent, so no message can extend them.
 func (fc *fencer) dumpHold(h *ledger.Host, in *ledger.Incident, view HostView) haven.Hold {
 	if left := fc.cfg.DumpMax - view.SuspectedFor; view.Dump.Writing && left > 0 {
 		fc.await(Timer{Kind: TimerDump, Host: h.ID}, left)

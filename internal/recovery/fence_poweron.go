@@ -22,17 +22,18 @@ type Blink struct {
 	Host     haven.HostID
 }
 
-// Key is that of Fence, so that a host is never powered on and off concurrently.
+// Key returns the same key as a Fence of the host, so that a host is never powered on and off concurrently.
 func (a PowerOn) Key() string { return Fence{Host: a.Host}.Key() }
 
-// Key is that of Fence, which uses the same devices.
+// Key returns the same key as a Fence of the host, because both actions use the same devices.
 func (a Blink) Key() string { return Fence{Host: a.Host}.Key() }
 
 // blinkEvery is shorter than the longest time for which a BMC keeps its identify light on.
 const blinkEvery = 4 * time.Minute
 
-// powerOn advances the power-on half of the action "reboot". It reports whether the incident must
-// stay open for it.
+// powerOn powers a fenced host on again if its fencing action is "reboot", which Haven performs as a power-off and
+// a later power-on. It reports whether the incident must stay open for the power-on. waiting counts the incident's
+// VMs that have no new host yet, and ordered those that are being started.
 func (fc *fencer) powerOn(s *ledger.State, in *ledger.Incident, waiting, ordered int) bool {
 	h := s.Hosts[in.Host]
 	if in.On != nil && !in.SwitchingOn() {
@@ -178,7 +179,7 @@ func (fc *fencer) prunePowerOns(s *ledger.State) {
 	}
 }
 
-// trackOff records since when each host's boot has been over.
+// trackOff records, for each host that is known to be off, since when this master has known that.
 func (fc *fencer) trackOff(s *ledger.State) {
 	for id, h := range s.Hosts {
 		trackSince(fc.offSince, id, h.Over(), fc.now)

@@ -9,14 +9,15 @@ import (
 )
 
 const (
-	// minOffTime is the shortest time for which a host stays off. It outlasts a lock release that a
-	// previous master had already sent.
+	// minOffTime is the shortest time for which a host stays off. A previous master may have sent a request to release
+	// the host's storage locks, which must be over before the host can take new locks.
 	minOffTime = 5 * time.Second
 	// onAfter is how long the power-on is delayed while VMs have no new host. It is bounded because they may need this
 	// very host.
 	onAfter = time.Minute
-	// releaseWithin is how long it stays off for a lock release that does not end. All attempts of a step
-	// fit into it. The decision to power the host on ends the release (P11).
+	// releaseWithin is the longest time for which a host stays off while the release of its storage locks is
+	// unfinished. It is long enough for all attempts of a lock_release step. The decision to power the host on cancels
+	// the release (P11).
 	releaseWithin = 5 * time.Minute
 	// A host that Haven switches off twice within refenceWindow stays off.
 	refenceWindow = 24 * time.Hour
@@ -98,8 +99,8 @@ func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
 	return by
 }
 
-// atHostLimit returns why a host could not be powered off once more if it were powered on. A host
-// that keeps failing stays off at its limit.
+// atHostLimit returns a reason to leave a host off if it has reached its own power-off limit, and otherwise "". If
+// such a host were powered on and failed again, Haven could not fence it.
 func (fc *fencer) atHostLimit(s *ledger.State, in *ledger.Incident) string {
 	limit := fc.cfg.hostCap(in.Host)
 	if limit.Count <= 0 {
@@ -122,8 +123,9 @@ func fencedTwice(s *ledger.State, in *ledger.Incident) bool {
 	return false
 }
 
-// managerMayRecover reports whether a cloud manager may be moving a host's guests in a recovery whose
-// end Haven will not see: it has stopped following one, or has no access to that manager.
+// managerMayRecover reports whether a cloud manager may still be moving a host's guests, without Haven being able
+// to see when that ends. Either Haven has stopped following the recovery of a guest, or it has no access to the
+// manager.
 func managerMayRecover(h *ledger.Host, in *ledger.Incident) bool {
 	t := h.Takeover()
 	if t == nil || t.Incident != in.ID {

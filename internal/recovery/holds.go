@@ -66,8 +66,8 @@ func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	return all
 }
 
-// AwaitsRelease returns the hold of a fenced host that is back but not yet released by an operator. There is none
-// while the host is still off or cut off from its storage.
+// AwaitsRelease returns the hold of a fenced host that is back, but gets no VMs until an operator runs "haven
+// fence release". It returns the zero Hold while the host is still off or cut off from its storage.
 func AwaitsRelease(h *ledger.Host) haven.Hold {
 	if h.Fenced == nil || h.ProvedDead() || h.Excluded() {
 		return haven.Hold{}
@@ -113,7 +113,8 @@ func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 	return strings.Join(parts, ", ")
 }
 
-// generation returns the hold that lasts after a restore of the ledger until all awaited hosts have reported.
+// generation returns the hold that follows a restore of the ledger, which begins a new generation of the ledger.
+// The hold lasts until all awaited hosts have reported. After that, the result is the zero Hold.
 func generation(s *ledger.State) haven.Hold {
 	awaited := s.AwaitedHosts()
 	if len(awaited) == 0 {

@@ -78,8 +78,8 @@ func (ih *incidentHandler) step(s *ledger.State, h *ledger.Host) {
 	}
 }
 
-// settleAll advances the incidents that have a proof. A host that came back may have several,
-// because each stays open until the VMs that it freed run again.
+// settleAll advances the incidents that have a proof. A host that came back and failed again may have several,
+// because each incident stays open until its VMs run again.
 func (ih *incidentHandler) settleAll(s *ledger.State) {
 	for _, in := range s.OpenIncidents() {
 		switch in.Step {
@@ -251,7 +251,7 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 			running++
 		case vm.Incident != in.ID || vm.Desired != ledger.DesiredRunning: // It belongs to another incident, or should not run.
 		case vm.Phase == ledger.PhaseFreed && s.PolicyOf(vm).Priority == haven.PriorityOff: // Its policy forbids a restart.
-		case vm.Migrating && vm.MayBeOutside(): // Its own hold covers that, and may last long.
+		case vm.Migrating && vm.MayBeOutside(): // It may run outside the cluster. The VM's own hold reports that, and may last long.
 		case vm.Phase == ledger.PhaseFreed:
 			if waiting++; vm.Hold.Reason == haven.HoldLocked {
 				locked++
@@ -260,7 +260,8 @@ func (ih *incidentHandler) settle(s *ledger.State, in *ledger.Incident) {
 			ordered++
 		}
 	}
-	// A host that boots too early races with the evacuation of its guests.
+	// The power-on waits for the cloud manager, because a host that boots too early would race with the evacuation of
+	// its guests.
 	staysOpen := ih.awaitsTakeover(s, in) || ih.fencing.powerOn(s, in, waiting, ordered)
 	switch {
 	case waiting+ordered == 0 && staysOpen:
@@ -312,8 +313,9 @@ func (ih *incidentHandler) pruneIncidents(s *ledger.State) {
 	}
 }
 
-// suspectedAt returns when a host fell silent. If an earlier master went on deciding after that, and opened
-// no incident, it was this agent that was cut off.
+// suspectedAt returns when a host fell silent. If an earlier master still recorded verdicts after that time and
+// opened no incident, then this agent was cut off, not the host. The result is then no earlier than this master's
+// first step.
 func (ih *incidentHandler) suspectedAt(s *ledger.State, view HostView) time.Time {
 	at := ih.now.Add(-view.SuspectedFor)
 	if slices.ContainsFunc(s.Decisions, func(d ledger.Decision) bool { return d.Term != ih.in.Term && d.At.After(at) }) {

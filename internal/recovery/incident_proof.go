@@ -51,14 +51,14 @@ func (ih *incidentHandler) proveByWatchdog(h *ledger.Host, in *ledger.Incident, 
 // the verdict "failed" is withheld to prevent a power-off, which is no reason to ignore a proof.
 func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool {
 	if view.Overdue && !isInactive(h.ID, view, ih.cfg.DarkAfter) {
-		return false // Such a host counts as failed although its kernel answers.
+		return false // A host that is overdue after a shutdown can have the verdict "failed" although its kernel answers.
 	}
 	withheld := ih.in.Starting && inconclusive(view.Verdict) && (view.Hold.Reason == "" || view.Hold.Reason == haven.HoldGrace)
 	return view.Verdict == haven.VerdictFailed || withheld && view.Stored.Stopped && isInactive(h.ID, view, ih.cfg.DarkAfter)
 }
 
-// trackReboot notes since when a host has run in a new boot without its agent. That needs no
-// incident, which a host that announced its shutdown does not have yet.
+// trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
+// also runs for hosts without an incident, because a host that announced its shutdown has none yet.
 func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
 	rebooted := !view.Connected && !view.Contested && view.Beat.Complete && h.Unregistered(view.Beat.Boot) && !h.ProvedDead()
 	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
@@ -87,7 +87,8 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	return true
 }
 
-// endOpenBoots records that a host that ran VMs without its agent is off (P7).
+// endOpenBoots handles a host that booted without its agent, ran VMs that were started by hand, and is now off. It
+// records that those unregistered boots have ended, so that the VMs no longer wait for the host (P7).
 func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 	if !h.Over() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return

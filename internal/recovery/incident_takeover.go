@@ -7,13 +7,15 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// awaitsTakeover reports whether a cloud manager has yet to take over the guests of an incident.
+// awaitsTakeover reports whether a cloud manager (OpenStack or CloudStack) has yet to finish recovering its guests
+// from the host of an incident; see package takeover. Incident.Guests is empty until it holds that outcome.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
 	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unjudged, in.Host)
 	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
 }
 
-// withGuests adds the outcome of an incident's takeover to that of its protected VMs.
+// withGuests returns the closing text of an incident. It combines outcome, which is about the VMs that Haven
+// protects, with the text about the cloud manager's guests.
 func withGuests(in *ledger.Incident, outcome string) string {
 	switch {
 	case in.Guests == "":

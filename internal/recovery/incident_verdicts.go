@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// The rate limit on recording one host's verdicts. A flapping host must not fill the log of the whole cluster.
+// At most decisionsPer changes of one host's verdict are recorded within decisionsWindow. A flapping host must not
+// fill the log of the whole cluster.
 const (
 	decisionsPer    = 8
 	decisionsWindow = 5 * time.Minute

@@ -22,9 +22,11 @@ type Input struct {
 	// them.
 	Unjudged []haven.HostID
 	Done     []Done // actions that ended since the last step
-	// DiskSums has the newest disk checksums of hosts that are not healthy, or have just changed them.
+	// DiskSums has the newest checksums that identify which disks each VM uses. It covers the hosts that are not
+	// healthy, and those whose checksums have just changed.
 	DiskSums map[HostBoot]haven.DiskSums
-	// AwaitingRelease are the VMs whose start would meet a lock that is about to be released.
+	// AwaitingRelease are the VMs whose disks are still locked by a dead host, while Haven is about to release the
+	// locks.
 	AwaitingRelease map[haven.VMID]bool
 	// Releasing are the incidents whose lock release is not over.
 	Releasing map[haven.IncidentID]bool
@@ -43,7 +45,8 @@ type HostView struct {
 	Evidence     []haven.Evidence
 	SuspectedFor time.Duration
 	Hold         haven.Hold // the detector's hold for this host only
-	// Pair is set in a cluster of two hosts whose store votes. Only the master can probe this one (P3).
+	// Pair is set in a cluster of two hosts with a store as the third voter. No host other than the master can then
+	// probe this host (P3).
 	Pair bool
 	// NoFence is why the detector forbids a power-off now, regardless of the verdict. It is empty if one is allowed.
 	NoFence string
@@ -92,7 +95,8 @@ type HostView struct {
 	Fired    *haven.Proof
 	// WatchdogStuck is set while the countdown of an armed watchdog cannot advance.
 	WatchdogStuck bool
-	// WatchdogWithdrawn is set if its agent has stopped the watchdog, and could announce that only in a heartbeat.
+	// WatchdogWithdrawn is set if the host's agent has stopped the watchdog, and could announce that only in a
+	// heartbeat. The ledger then still shows the watchdog as armed.
 	WatchdogWithdrawn bool
 	// WatchdogStandby is why its agent has stopped the watchdog for now; see WatchdogRule.
 	WatchdogStandby string
@@ -108,9 +112,10 @@ type HostView struct {
 	Disowned []haven.VMInfo
 	// Beat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
 	Beat BeatList
-	// Contested is set if the boot of Beat may be that of another machine with the host's name.
+	// Contested is set if the heartbeats behind Beat may come from another machine that uses the host's name.
 	Contested bool
-	// Rebooted is set if the boot of Beat was accepted as a reboot of the host, and has not registered.
+	// Rebooted is set if Beat comes from a new boot that is accepted as this host's, but whose agent has not
+	// registered.
 	Rebooted bool
 	// Overdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
 	Overdue bool

@@ -18,7 +18,7 @@ type Intervention struct {
 	Host     haven.HostID
 	Incident haven.IncidentID
 	Since    time.Time
-	// VMs are those that wait, by name. Down is false if they may still run.
+	// VMs are the affected VMs, sorted by name. Down is false if they may still be running.
 	VMs  []*ledger.VM
 	Down bool
 	// Why is the cause.
@@ -28,9 +28,9 @@ type Intervention struct {
 
 // Interventions lists what waits for an operator: failed hosts first, then VMs.
 //
-// It is derived from the ledger wherever the ledger knows enough. So the answer stays the same
-// during a fence retry, under a new master that has no verdicts yet, and on an agent without
-// a master, whose input has only the time. The VMs in the result belong to the state.
+// It relies on the ledger rather than on in wherever it can. The answer therefore stays the same while fencing is
+// retried, under a new master that has no verdicts yet, and on an agent without a master, which sets only in.Now.
+// The VMs in the result point into s and must not be modified.
 func Interventions(s *ledger.State, in Input, cfg Config) []Intervention {
 	return newAlerter(&stepContext{cfg: cfg, in: in, now: in.Now}).interventions(s)
 }
@@ -57,7 +57,7 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 	for _, vm := range waiting {
 		i, known := failed[vm.Owner]
 		if vm.Phase == ledger.PhaseFreed {
-			// No VM starts while a host that might run it is neither heard nor known to be off.
+			// A VM that waits for a failed host to confirm that it does not run the VM is listed under that host.
 			i, known = failed[silent]
 			known = known && vm.Hold.Reason == haven.HoldMaybeElsewhere
 		}
@@ -140,7 +140,7 @@ func (al *alerter) announceInterventions(s *ledger.State) {
 	}
 }
 
-// hasIntervention reports whether one of the interventions is about a hold.
+// hasIntervention reports whether one of the interventions already covers the hold h.
 func hasIntervention(all []Intervention, h Held) bool {
 	return slices.ContainsFunc(all, func(iv Intervention) bool {
 		return h.Of == HeldIncident && iv.Incident == incidentOf(h) || h.Of == HeldCluster && iv.Reason == h.Hold.Reason ||

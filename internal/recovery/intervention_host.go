@@ -15,7 +15,8 @@ import (
 // before an operator is called. Fencing goes on trying meanwhile.
 const devicePatience = 8 * time.Second
 
-// hostIntervention reports whether a failed host will not be confirmed off without an operator.
+// hostIntervention returns an intervention and true if the host of an incident has failed, or may have, and
+// recovery cannot continue without an operator.
 func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Intervention, bool) {
 	h := s.Hosts[in.Host]
 	if in.Proof != nil || h == nil || h.Boot != in.Boot || h.Role == haven.RoleWitness {
@@ -40,9 +41,9 @@ func (al *alerter) hostIntervention(s *ledger.State, in *ledger.Incident) (Inter
 		iv.Advice = plain.HoldAdvice(iv.Reason, h.ID, "")
 		return iv, true
 	case view.WatchdogArmed(h) && (!view.WatchdogStuck || al.now.Sub(iv.Since) < h.Watchdog.Bound):
-		// Its watchdog will give the proof.
+		// No operator is needed: the host's watchdog will reset it, which counts as a proof.
 	case al.cutSuffices(s, h) && (h.Cut.InForce(h.Boot) || in.Hold.Reason == ""):
-		// Its storage cut will.
+		// No operator is needed: cutting the host off from its storage will let its VMs restart.
 	default:
 		iv.Down = true
 		iv.Reason, cause = al.fenceObstacle(h, in, view, iv.Since)
@@ -73,8 +74,9 @@ func hasFailed(s *ledger.State, in *ledger.Incident, view HostView) bool {
 	return false
 }
 
-// keepsHold reports whether an incident's hold outlasts a verdict that concludes nothing, as
-// those of a new master do at first. Nothing that the hold is about has changed by that.
+// keepsHold reports whether an incident should keep its hold although the host's current verdict is inconclusive,
+// as a new master's verdicts are at first. That applies to the holds that block fencing, because their causes,
+// such as a missing fence device, do not end with a change of master.
 func keepsHold(s *ledger.State, in *ledger.Incident, view HostView) bool {
 	lasting := []string{haven.HoldMassFailure, haven.HoldCap, haven.HoldFenceBlocked, haven.HoldNoDevice, haven.HoldActionNone, haven.HoldIdentity}
 	return view.Hold.Reason == "" && !view.Connected && slices.Contains(lasting, in.Hold.Reason) && hasFailed(s, in, view)
@@ -109,8 +111,8 @@ func (al *alerter) fenceObstacle(h *ledger.Host, in *ledger.Incident, view HostV
 	return "", ""
 }
 
-// lastFailure returns an incident's latest fence attempt that ended without a proof. Attempts from
-// before the return of its BMC do not count.
+// lastFailure returns an incident's latest finished fence attempt, and whether that attempt failed to confirm the
+// host off. An attempt that began before the host's BMC came back from an outage does not count as failed.
 func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
 	for _, a := range slices.Backward(in.Attempts) {
 		if !a.EndedAt.IsZero() {
@@ -120,8 +122,9 @@ func lastFailure(in *ledger.Incident) (ledger.FenceAttempt, bool) {
 	return ledger.FenceAttempt{}, false
 }
 
-// IncidentHold returns what holds an incident. The ledger drops the hold when a fence attempt
-// begins, but a retry after a failed attempt releases nothing.
+// IncidentHold returns the hold to show for an incident. The ledger clears the hold whenever a fence attempt
+// begins. During the retry of a failed attempt, however, recovery is still blocked, so the hold is rebuilt from
+// the last failure.
 func IncidentHold(in *ledger.Incident) haven.Hold {
 	attempt, pending := in.Pending()
 	last, failed := lastFailure(in)
@@ -131,7 +134,8 @@ func IncidentHold(in *ledger.Incident) haven.Hold {
 	return haven.Hold{Reason: haven.HoldFenceBlocked, Since: last.EndedAt, Detail: fmt.Sprintf("%s; attempt %d is running", last.Detail, attempt.N)}
 }
 
-// AwaitingProof lists the protected VMs that an open incident's host has not given up yet.
+// AwaitingProof lists the protected VMs that are still assigned to the host of an open incident, and cannot
+// restart until that host is confirmed off.
 func AwaitingProof(s *ledger.State, in *ledger.Incident) []*ledger.VM {
 	h := s.Hosts[in.Host]
 	if !in.Open() || in.Proof != nil || h == nil || h.Boot != in.Boot {

@@ -16,8 +16,8 @@ import (
 // holdPatience is how long a hold that often ends by itself may last before an operator is called.
 const holdPatience = 10 * time.Second
 
-// vmIntervention reports whether a held VM waits for an operator. Silent is the host whose
-// answer VMs wait for, if there is one. The advice is that of the hold, unless the state allows better.
+// vmIntervention returns an intervention and true if a held VM waits for an operator. silent is the result of
+// silentHost. The advice is the standard one for the hold, unless a more specific one applies.
 func (al *alerter) vmIntervention(s *ledger.State, vm *ledger.VM, silent haven.HostID) (Intervention, bool) {
 	iv, ok := Intervention{}, false
 	switch {
@@ -129,7 +129,7 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 	untreated := remediationFor(s, vm, vm.Hold.Reason) == ""
 	lasts := al.now.Sub(vm.Hold.Since) >= holdPatience
 	switch vm.Hold.Reason {
-	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // An older master sets the latter.
+	case haven.HoldHostShutDown, haven.HoldMaybeElsewhere: // Masters of older versions use HoldMaybeElsewhere for this case.
 		return al.strandedIntervention(s, vm), !al.in.Hosts[vm.Owner].Connected
 	case haven.HoldIOError:
 		iv.Why = "It is paused after a disk I/O error."
@@ -156,7 +156,8 @@ func (al *alerter) ownedIntervention(s *ledger.State, vm *ledger.VM) (Interventi
 // silentHost returns a hypervisor that might run VMs and does not report which, preferring one
 // that has failed. It is empty if there is none, or if the input knows no host.
 func (al *alerter) silentHost(s *ledger.State, failed map[haven.HostID]int) (silent haven.HostID) {
-	// A dark host holds few VMs, so any other host comes first.
+	// A dark host, which shows no sign of life at all, blocks the start of only a few VMs. Any other silent host is
+	// the more likely cause of a wait, so it comes first.
 	var lit, dark []haven.HostID
 	for _, id := range s.HostIDs() {
 		if IsDark(s, al.cfg, s.Hosts[id], al.in.Hosts[id]) {

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// inventoryCache queries hosts for their inventories, and decides which answers are recent
-// enough to prove that a host does not have a VM (P1).
+// inventoryCache queries hosts for their inventories, which list their VMs. It decides which answers are recent
+// enough to prove that a host does not have a VM (rule P1 in docs/dev/safety-rules.md).
 type inventoryCache struct {
 	*stepContext
 
@@ -23,7 +23,7 @@ type inventoryCache struct {
 	survey      hostSurvey                  // of the current step
 	darkHosts   map[haven.HostID]darkResult // of the current step
 
-	handOvers    int // how many were requested
+	handOvers    int // how often this master has asked to hand its role to another host
 	lastHandOver time.Time
 }
 
@@ -53,7 +53,8 @@ type phaseRecord struct {
 	epoch haven.Epoch
 	phase ledger.Phase
 	since time.Time
-	// dueSince is since when a freed VM has waited only for the hosts' inventories.
+	// dueSince is since when the restart of a freed VM (one that no host owns) has waited for nothing but the hosts'
+	// inventories.
 	dueSince time.Time
 }
 
@@ -74,8 +75,8 @@ func (ic *inventoryCache) trackPhases(s *ledger.State) {
 // phaseSince returns since when this master has seen a VM in its current phase and epoch.
 func (ic *inventoryCache) phaseSince(id haven.VMID) time.Time { return ic.phases[id].since }
 
-// markDue records whether a freed VM waits only for the hosts' inventories. It returns since
-// when it has, or the zero time.
+// markDue records whether the restart of a freed VM now waits for nothing but the hosts' inventories. It returns
+// when that wait began, or the zero time if due is false.
 func (ic *inventoryCache) markDue(id haven.VMID, due bool) time.Time {
 	phase := ic.phases[id]
 	if !due {

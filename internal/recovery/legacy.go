@@ -6,8 +6,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// legacyRest is how masters before ledger level 3, which had no hold reason for it, marked a stale
-// paused copy. Nothing writes it now, but stored ledgers have it, and such a copy must not be resumed (P1).
+// legacyRest ends the detail of a hold for a stale paused copy that a migration left behind. Masters before ledger
+// level 3 marked such a copy with this text, because haven.HoldRest did not exist yet. Nothing writes the text
+// now, but stored ledgers still have it, and such a copy must never be resumed (rule P1 in
+// docs/dev/safety-rules.md).
 const legacyRest = "is an old rest of its migration: virsh destroy it there, and never resume it"
 
 // isLegacyRest reports whether a hold is the old form of haven.HoldRest.

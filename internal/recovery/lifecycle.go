@@ -34,7 +34,8 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Beat, vm.ID, vm.OwnerBoot, vm.Stop.At)
 }
 
-// CaughtUp reports whether the ledger has recorded the stop and the definition that a VM's owner shows.
+// CaughtUp reports whether the ledger is up to date about a VM that inv, its owner's inventory, shows as stopped:
+// the ledger must have both the stop and the current definition. It returns true for any other VM.
 func CaughtUp(vm *ledger.VM, inv haven.Inventory) bool {
 	info, listed := inv.Find(vm.ID)
 	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() || !listed || inv.Has(vm.ID) != haven.No {
@@ -67,8 +68,9 @@ func receivedInThisBoot(vm *ledger.VM) bool {
 	return vm.Relocated() && vm.Migration != nil && vm.Migration.ToBoot == vm.OwnerBoot
 }
 
-// StartsInPlace reports whether libvirt on a VM's own host must start it, because no order can. An
-// order needs a VM that Haven restarts, and discards saved memory. vm may be nil.
+// StartsInPlace reports whether a VM must be started directly through libvirt on its own host, instead of by an
+// order. Orders exist only for VMs that Haven restarts after a failure, and they discard a managed-save image. vm
+// is nil if the VM is not in the ledger.
 func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
 	if vm == nil || vm.Passenger {
 		return true
@@ -85,7 +87,7 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 		return err
 	}
 	h, view := s.Hosts[c.Host], in.Hosts[c.Host]
-	view.Quarantine = "" // It only ranks a host last.
+	view.Quarantine = "" // A quarantine makes a host the last choice, but does not forbid a start.
 	if why := refuses(s, h, view); why != "" {
 		return fmt.Errorf("it can start only on %s, which takes no VMs: %s", h.ID, why)
 	}
@@ -99,7 +101,7 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 	return checkDefinedOnce(s, in, c.VM)
 }
 
-// checkLifecycle returns why the cluster starts and moves no stopped VM now.
+// checkLifecycle returns an error if no stopped VM may be started or moved now, anywhere in the cluster.
 func checkLifecycle(s *ledger.State) error {
 	if s.Level < ledger.LifecycleLevel {
 		return errOldLevel(s)
@@ -191,8 +193,8 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 	return nil
 }
 
-// CheckStaysOff returns an error if a VM that is not active on its host may be running, or will be
-// restarted. cancel says that it stays off only if an operator's start is cancelled.
+// CheckStaysOff returns an error if a VM that is not active on its host may be running elsewhere, or will be
+// restarted. cancel is true if an operator has requested a start, which the caller must cancel to keep the VM off.
 func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id haven.VMID) (cancel bool, err error) {
 	if err := checkInventories(s, in, id); err != nil {
 		return false, err
@@ -219,11 +221,11 @@ func PausedByUser(info haven.VMInfo) bool {
 	return info.State == haven.VMPaused && (info.Reason == "user" || info.Reason == "from-snapshot")
 }
 
-// PlaceStopped returns the host to which a stopped VM should move, which is to if that is set. refused
-// has the reasons of the hosts that were tried. The VM need not be in the ledger.
+// PlaceStopped chooses the host to which a stopped VM should move. If the argument to is set, only that host is
+// considered. refused maps the hosts that were already tried to their reasons. The VM need not be in the ledger.
 //
-// It prefers a host on which the VM could start now. A stopped VM uses no memory and breaks no
-// group's rule, so it may also go to another one.
+// It prefers a host on which the VM could start now. Failing that, it ignores capacity and placement groups,
+// because a stopped VM uses no memory and breaks no group's rule.
 func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven.HostID, refused map[haven.HostID]string) (haven.HostID, error) {
 	if err := checkMovable(s, in, cfg, vm); err != nil {
 		return "", err

@@ -22,9 +22,9 @@ type vmLocator struct {
 
 	duplicateSince    map[haven.VMID]time.Time
 	duplicateReported map[haven.VMID]bool // for unprotected VMs
-	// visiting is the other host on which a VM was seen since its owner last had it alone.
+	// visiting is the likely target of a VM's manual migration: a host other than the owner on which the VM was seen.
 	visiting map[haven.VMID]haven.HostID
-	// visitEnded is since when that host has not had the VM, while the owner still migrates it.
+	// visitEnded is since when that target has no longer had the VM, while the owner still reports the migration.
 	visitEnded map[haven.VMID]time.Time
 	// pausedSince is since when a VM's only copy has been a paused one left by a migration.
 	pausedSince map[haven.VMID]time.Time
@@ -89,12 +89,12 @@ func (vl *vmLocator) nowhere(s *ledger.State, vm *ledger.VM) bool {
 	return answers.complete() && len(answers.present) == 0
 }
 
-// followMove follows a VM to the host that runs it now, once every other host confirms that it does
-// not have it. A VM that no host has is freed.
+// followMove records the host that runs a VM now as its owner, once every other host confirms that it does not
+// have the VM. If no host has the VM, it is freed for a restart, unless it may have left the cluster.
 func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 	answers := vl.inventories.presenceOf(s, vm)
 	if len(answers.present) == 0 {
-		answers = answers.awaitingDark() // It may have migrated to a dark host.
+		answers = answers.awaitingDark() // It may have migrated to a dark host, one that shows no sign of life.
 	}
 	if !answers.complete() {
 		if len(answers.unanswered) > 0 {
@@ -144,8 +144,9 @@ func (vl *vmLocator) trackVisit(host haven.HostID, info haven.VMInfo) {
 	}
 }
 
-// trackStay forgets a VM's migration target when the VM did not go there after all. It waits first,
-// because the target may only have been the first to report the VM's end.
+// trackStay forgets a VM's migration target if the VM has stayed on its owner after all. While the owner still
+// reports the migration, the target is forgotten only after a delay: the VM may have arrived and stopped there,
+// and the owner's report may be outdated.
 func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 	at := vl.visiting[vm.ID]
 	switch {
@@ -176,9 +177,11 @@ func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 	})
 }
 
-// adopt gives a VM to the one host that has it, unless that host has only the paused copy left by a
-// migration whose source died, or one that a storage cut may have left. Such a copy may be older
-// than the disks, and would corrupt them if it were resumed (P1). An operator must decide.
+// adopt makes the only host that has a VM its owner. since is the word "now" or "already", for the notice.
+//
+// It holds the VM instead if that host has only a paused copy from a migration whose source died, or a copy that
+// may date from before a storage cut. The memory of such a copy may be older than the disks, and would corrupt
+// them if the copy were resumed (P1). An operator must decide.
 func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, since string) {
 	to := answers.present[0]
 	if h := s.Hosts[to]; to != vm.Owner && h.MayHaveForgottenCopies() {
@@ -211,8 +214,9 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, sin
 	vl.notice(Notice{Kind: "vm-moved", Host: to, VM: vm.ID, Text: text + ledger.ExplainDark(answers.dark)})
 }
 
-// leftByMigration reports whether a host has only the paused copy of an unfinished migration. Haven's own
-// migrations arrive as if a user had paused them, so only the ledger identifies one that a restore ended.
+// leftByMigration reports whether a host has only the paused copy of an unfinished migration. After one of Haven's
+// own migrations, libvirt shows the target's copy as paused by a user. If a restore of the ledger interrupted such
+// a migration, only the migration's record tells the two cases apart.
 func leftByMigration(s *ledger.State, vm *ledger.VM, host haven.HostID, info haven.VMInfo) bool {
 	if m := vm.Migration; m != nil && info.Standing() == haven.StandingPaused {
 		return m.Result == ledger.MoveLost && m.From == vm.Owner && m.To == host && s.Boots(host, m.ToBoot)

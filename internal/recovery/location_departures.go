@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// noteDepartures records manual migrations that only the source's heartbeats show. It runs first in
-// a step: once the host is confirmed off its VMs are freed, and one that may have arrived outside the
-// cluster must be known by then (P1).
+// noteDepartures records manual migrations that a source host could no longer report, and that only its storage
+// heartbeats show. It runs before the incidents in each step. Once the host is confirmed off, its VMs are freed
+// for a restart, so a VM that may have migrated out of the cluster must be marked by then (P1).
 func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range vl.hostIDs {
 		if len(vl.in.Hosts[id].Departed) == 0 {
@@ -44,8 +44,8 @@ func (vl *vmLocator) observeMigrating(vm *ledger.VM, is bool) {
 // the VMs, writing the heartbeat and reading it can each lag by one interval.
 const departureLags = 4 * time.Second
 
-// departed reports whether a heartbeat of the VM's owner, since its reports stopped, lists the VM
-// as leaving or gone.
+// departed reports whether the VM's owner has stopped reporting, and a heartbeat that was read after its last
+// report lists the VM as migrating away or already gone.
 func (vl *vmLocator) departed(vm *ledger.VM) bool {
 	view := vl.in.Hosts[vm.Owner]
 	if len(view.Departed) == 0 || view.Boot != vm.OwnerBoot || view.Connected && view.SuspectedFor == 0 {

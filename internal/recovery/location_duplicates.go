@@ -66,7 +66,7 @@ func (vl *vmLocator) duplicateLasts(id haven.VMID) bool {
 // a copy: Haven cannot know which is the right one.
 func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	at := vl.copies[vm.ID]
-	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == "" // The other kind is sharesDisk's.
+	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer == "" // A hold with a Writer is about two different VMs; see sharesDisk.
 	if len(at) > 1 && !held && vl.duplicateLasts(vm.ID) {
 		hold := haven.Hold{Reason: haven.HoldRunsTwice, Since: vl.now, Detail: fmt.Sprintf("running on %s at the same time", plain.List(at))}
 		vl.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
@@ -76,8 +76,9 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 	twice := len(at) > 1 || held && !vl.allConnected(s)
 	var next haven.Hold
 	if held && vm.Migrating && vm.Phase == ledger.PhaseOwned {
-		// This hold may have replaced that of a stale copy. Restore that one in the same step, because a master elected
-		// during a gap would not know of the stale copy (P7).
+		// The hold for running twice may have replaced the hold for a stale copy on the owner. Put the stale copy's hold
+		// back in the step that ends this one. Otherwise a master elected in between would not know of the stale copy
+		// (P7).
 		switch own, _ := vl.latest(vm.Owner).Find(vm.ID); {
 		case s.Boots(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.latest(vm.Owner), vm.ID):
 			twice = true

@@ -35,11 +35,11 @@ func (vl *vmLocator) interruptedHold(vm *ledger.VM, info haven.VMInfo) haven.Hol
 	if vl.pausedSince[vm.ID].IsZero() {
 		vl.pausedSince[vm.ID] = vl.now
 	}
-	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsStale(vm) // Its advice to resume must go at once (P1).
+	misleads := vm.Hold.Reason == haven.HoldPaused && vl.seenAsStale(vm) // That hold advises a resume, so it must be replaced at once (P1).
 	if left := vl.cfg.UnknownAfter - vl.now.Sub(vl.pausedSince[vm.ID]); left > 0 && !misleads {
 		vl.wake(left)
 		if vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest {
-			return vm.Hold // an earlier master's
+			return vm.Hold // Keep the hold that an earlier master set.
 		}
 		return haven.Hold{}
 	}
@@ -71,10 +71,10 @@ func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
 	}
 }
 
-// hasStaleCopy reports whether a VM ran on elsewhere and left a paused copy on its owner. That
-// stays true when the VM no longer runs anywhere: the copy would corrupt the disks (P1), and
-// destroying it does not mean that the user stopped the VM (P7). While a VM that left its owner is
-// being searched for, that hold replaces the stale copy's; see followMove.
+// hasStaleCopy reports whether a VM continued on another host and left a paused copy on its owner. That stays true
+// when the VM no longer runs anywhere: resuming the copy would corrupt the disks (P1), and destroying it does not
+// mean that the user stopped the VM (P7). HoldMigrating counts too, because followMove replaces the stale copy's
+// hold with it while searching for the VM.
 func (vl *vmLocator) hasStaleCopy(vm *ledger.VM) bool {
 	return vm.Migrating && (vl.seenAsStale(vm) || vm.Hold.Reason == haven.HoldMigrating)
 }
@@ -94,8 +94,8 @@ func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
 	})
 }
 
-// staleCopyHold returns the hold of a VM that ran on at another host, and still runs there unless
-// at is empty.
+// staleCopyHold returns the hold of a VM that continued on another host and left a paused copy on its owner. at is
+// the host that runs the VM now, or "" if none is known to.
 func staleCopyHold(vm *ledger.VM, at haven.HostID) haven.Hold {
 	where := "it continued on another host, and is no longer seen there"
 	if at != "" {

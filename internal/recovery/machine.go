@@ -224,7 +224,8 @@ func (m *Machine) prune(s *ledger.State) {
 	m.migrations.pruneMigrations(s)
 }
 
-// stepVM advances one VM, unless it waits for a host.
+// stepVM advances one VM that has an owner or is being started. VMs that need a new host are left to the
+// restarter.
 func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 	if stopExpired(vm, m.in) {
 		m.propose(ledger.WithdrawStop{VM: vm.ID, At: vm.Stop.At})

@@ -84,19 +84,19 @@ const (
 	blockedFor    = 2 * time.Second  // how long a VM counts as blocked; it is checked every second
 )
 
-// migrationProgress is what this master knows of a VM's latest migration.
+// migrationProgress is what this master knows of a VM's latest migration, whose number in the ledger is n.
 type migrationProgress struct {
 	n     int
 	since time.Time // when this master first saw it
 
-	// The source.
+	// The Move requests to the source host, and its answers.
 	askedAt    time.Time
 	answeredAt time.Time
 	overAt     time.Time // when it reported that the job is over; zero until then
 	arrived    bool      // it handed the VM over completely
 	detail     string
 
-	// Requests to resume or discard a paused copy.
+	// The FinishMigration requests, which resume or discard a paused copy.
 	landFirstAt  time.Time
 	landAskedAt  time.Time
 	landDoneAt   time.Time // inventories from before this are outdated

@@ -16,7 +16,7 @@ import (
 const (
 	// MigrationCheckLasts is how long a MigrationCheck stays valid.
 	MigrationCheckLasts = 5 * time.Minute
-	// WaitsForFix is the ledger.Migration.Waits of a VM that every target's check rules out.
+	// WaitsForFix is the value of ledger.Migration.Waits if the MigrationCheck rules out every target of the VM.
 	WaitsForFix = "obstacle"
 )
 
@@ -127,7 +127,8 @@ func MigrationObstacles(s *ledger.State, in Input, info haven.VMInfo, host haven
 	return migrationObstacles(s, in, hostsLacking(in), pendingMove{vm: vm})
 }
 
-// Ranks in vmrestart.PlanVM.Failed. Hosts that were tried follow rankTried, the latest last.
+// The ranks that lastChoices gives to hosts, for vmrestart.PlanVM.Failed. A higher rank is a worse choice. Hosts
+// to which a migration has failed get rankTried or more, and the most recent failure gets the highest rank.
 const (
 	rankOneWay = iota + 1
 	rankUnchecked
@@ -150,7 +151,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 			ranks[f.To] = rankTried + i
 		}
 	}
-	// Failures may lack this one if the source runs an older version or has restarted.
+	// check.Failures may lack the ledger's last failure if the source runs an older version or has restarted.
 	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}
@@ -169,7 +170,8 @@ func (mg *migrator) awaitsBetterHost(l pendingMove, chosen haven.HostID, inFligh
 	return false
 }
 
-// refuseAll returns the placement of a VM whose check rules out all its targets, or false.
+// refuseAll reports whether a VM's MigrationCheck rules out all its targets. If so, it also returns a placement
+// that has no host and gives the reasons.
 func (mg *migrator) refuseAll(s *ledger.State, l pendingMove, targets []haven.HostID) (vmrestart.Placement, bool) {
 	const named = 3
 	obstacles := checkedObstacles(s, mg.in, l)

@@ -58,7 +58,7 @@ func (r moveRequest) rank() int {
 	return 0
 }
 
-// takesBack reports whether a host that VMs left for planned work accepts VMs again.
+// takesBack reports whether a host is ready to take back the VMs that left it for maintenance or a shutdown.
 func (mg *migrator) takesBack(s *ledger.State, id haven.HostID) bool {
 	h, view := s.Hosts[id], mg.in.Hosts[id]
 	since := mg.healthySince[id]
@@ -94,7 +94,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			all = append(all, pendingMove{vm, want})
 		}
 	}
-	if failbacks >= mg.cfg.FailbackMax { // Their turn comes later, and the plan may differ then.
+	if failbacks >= mg.cfg.FailbackMax { // Do not plan further failbacks yet: the best target may change before their turn.
 		all = slices.DeleteFunc(all, func(l pendingMove) bool { return l.want.Cause == ledger.MoveFailback })
 	}
 	if len(all) == 0 || s.Disarm != nil || len(s.AwaitedHosts()) > 0 || mg.ordersNow() {
@@ -122,7 +122,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			inFlight[l.vm.Owner]++
 			inFlight[p.Host]++
 			total++
-			if mg.checkedWithGroup(s, l.vm, all) { // Meanwhile it keeps its slot.
+			if mg.checkedWithGroup(s, l.vm, all) { // While its check runs, the VM keeps the slot that was just counted.
 				mg.beginMove(s, l, p)
 			}
 		}
@@ -206,12 +206,13 @@ func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 	return last.Tries >= moveTries
 }
 
-// planMoves plans all migrations at once. The planner's starts per host stand for migration slots
-// here.
+// planMoves chooses the targets of all pending migrations at once. It uses the planner for restarts, whose limit
+// on concurrent starts per host here limits concurrent migrations.
 func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[haven.HostID]int) []vmrestart.Placement {
 	hosts := Candidates(s, mg.in, mg.cfg)
 	left := mg.placement.spareMemory(s, "")
-	// A running VM can wait for a slot on a stable host.
+	// Marking a host as Slow makes the planner choose another host rather than wait for a slot. That is not wanted if
+	// the other host could be an unstable one, because a running VM can afford to wait.
 	unstable := slices.ContainsFunc(hosts, func(h vmrestart.PlanHost) bool { return h.LastResort && h.Refuses == "" })
 	for i := range hosts {
 		if free, ok := left[hosts[i].ID]; ok {

@@ -14,7 +14,7 @@ const (
 	checkFreshFor = 8 * time.Second
 	// obstaclesEvery is how often a VM that waits is checked again, if the last check found something.
 	obstaclesEvery = 15 * time.Second
-	// checksAtOnce keeps checks from timing out in a queue at their source.
+	// checksAtOnce limits the concurrent checks, so that they do not time out while queued on the source host.
 	checksAtOnce = 8
 )
 
@@ -72,7 +72,8 @@ func (mg *migrator) obstaclesConfirmed(s *ledger.State, l pendingMove) bool {
 	return mg.checkedWithin(l.vm, obstaclesEvery) || mg.recentlyBlocked(l.vm.ID)
 }
 
-// waitedForFix reports whether an obstacle has kept a VM from every target of a request for a long time.
+// waitedForFix reports whether the migration requested by e has waited for over five minutes because the VM's
+// check rules out every target.
 func (mg *migrator) waitedForFix(vm *ledger.VM, e ledger.Errand) bool {
 	const patience = 5 * time.Minute
 	last := vm.Migration

@@ -43,7 +43,7 @@ func newVMMonitor(
 // step compares the owner's report of a VM with the ledger.
 func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
 	if !s.Boots(vm.Owner, vm.OwnerBoot) {
-		mon.locations.followManualStart(s, vm) // It was stopped before its host died, and somebody started it elsewhere.
+		mon.locations.followManualStart(s, vm) // The owner's boot has ended. Somebody may have started the VM elsewhere by hand.
 		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
 			mon.shutdowns.holdStranded(s, vm)
 		}
@@ -216,7 +216,8 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// freeReleased frees a VM that its host stopped for a response or a remediation.
+// freeReleased frees a VM for a restart after its host has stopped it on purpose: as the configured response to
+// isolation or lost storage, or as the remediation of a hang or an I/O error.
 func (mon *vmMonitor) freeReleased(vm *ledger.VM) {
 	by := ledger.FreedByStop
 	if r, remediating := vm.Treated(); remediating && r.Do == ledger.TreatStop {
@@ -233,7 +234,7 @@ func (mon *vmMonitor) recordStop(vm *ledger.VM, info haven.VMInfo) {
 	mon.notice(Notice{Kind: "vm-stopped", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its user (" + info.Reason + ")"})
 }
 
-// freeGone frees a VM that stopped unexpectedly.
+// freeGone frees a VM that stopped unexpectedly. A freed VM has no owner, and the restarter finds a host for it.
 func (mon *vmMonitor) freeGone(vm *ledger.VM, why string, failedStart bool) {
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, At: mon.now, Detail: why, FailedStart: failedStart})
 	mon.notice(Notice{Kind: "vm-ended", Alarm: true, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " stopped unexpectedly (" + why + ")"})

@@ -49,7 +49,8 @@ func NetworkProblems(state guestnet.State, down []haven.GuestNetwork, host haven
 	return plain.JoinSome(all, 3)
 }
 
-// networksUnread reports whether the ledger has a VM's networks only as an older version read them.
+// networksUnread reports whether a VM's record comes from an older version, which did not record the networks to
+// which the VM is connected. Its definition must then be read again.
 func networksUnread(s *ledger.State, vm *ledger.VM) bool {
 	return s.Level >= ledger.NetworkLevel && len(vm.Facts.Needs.Connected) == 0 && len(vm.Facts.Needs.GuestNetworks()) > 0
 }
@@ -139,8 +140,9 @@ func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (prob
 	return problem, "Haven is about to move it"
 }
 
-// NetworkUnfit returns the hosts to which a running VM should not migrate, with the reason: it would
-// lose a network there. A move that nobody asked for also avoids links that may be flapping.
+// NetworkUnfit returns the hosts to which a running VM should not migrate because it would lose a network there,
+// each with the reason. unasked is set for a migration that Haven begins by itself, which also avoids hosts whose
+// links may be flapping.
 func NetworkUnfit(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config, unasked bool) map[haven.HostID]string {
 	unfit := map[haven.HostID]string{}
 	if left := vm.LostNetwork; unasked && left != nil && in.Now.Sub(left.At) < networkNoReturn {

@@ -52,8 +52,8 @@ func NetworkFaults(s *ledger.State, in *Input, cfg *Config) map[haven.HostID][]N
 	return all
 }
 
-// networkAlerter notifies once of each lost network and each VM that is cut off, until that network
-// is steady again. A flapping link therefore causes one notification.
+// networkAlerter sends one notification for each lost network and each VM that is cut off. It does not repeat that
+// until the network has been working steadily again, so a flapping link causes only one notification.
 type networkAlerter struct {
 	*stepContext
 	open map[haven.HostID]*networkAlert

@@ -13,11 +13,12 @@ import (
 )
 
 const (
-	// NetworksWait is how long a new master delays restarts until it has asked about the networks.
+	// NetworksWait is the longest time for which a new master delays restarts to ask the hosts which networks work.
 	NetworksWait = 2 * time.Second
 	// networkPatience is the number of failed starts after which a VM also tries hosts without its network.
 	networkPatience = 3
-	// offlineRank places a host behind all those on which a start has failed.
+	// offlineRank is the penalty for a host on which one of a VM's networks is down. It makes that host a worse choice
+	// than any host on which the VM's start has merely failed.
 	offlineRank = ledger.MaxAttempts + 2
 )
 
@@ -38,7 +39,7 @@ func rankByNetworks(ranks map[haven.HostID]int, state guestnet.State, networks [
 		return ranks
 	}
 	for host, rank := range ranks {
-		if all[host] += rank; rank > ledger.MaxAttempts { // It lacks something, so a start would fail.
+		if all[host] += rank; rank > ledger.MaxAttempts { // The host lacks something that the VM needs, so it must stay the worst choice.
 			all[host] += offlineRank * len(networks)
 		}
 	}
@@ -58,7 +59,8 @@ func (pl *placer) avoidLostNetworks(s *ledger.State, vm *ledger.VM, want *vmrest
 	}
 }
 
-// awaitsNetworks reports whether a VM's start waits for a new master's first questions about networks.
+// awaitsNetworks reports whether a VM's start must wait because this master is new, and has not yet asked all
+// hosts which networks work.
 func (pl *placer) awaitsNetworks(s *ledger.State, vm *ledger.VM) bool {
 	if pl.now.Sub(pl.firstStep) >= NetworksWait || len(WatchedNetworks(s, vm, &pl.cfg)) == 0 {
 		return false
@@ -69,7 +71,8 @@ func (pl *placer) awaitsNetworks(s *ledger.State, vm *ledger.VM) bool {
 	})
 }
 
-// keepNetworks keeps a migration from cutting a VM off. Only the VM of a host that shuts down cannot wait.
+// keepNetworks rules out the migration targets on which a VM would lose a network. If the VM's host is shutting
+// down, the VM cannot wait, so those targets only become the last choice.
 func (mg *migrator) keepNetworks(s *ledger.State, l pendingMove, want *vmrestart.PlanVM) {
 	want.Failed = rankByNetworks(want.Failed, mg.in.Networks, WatchedNetworks(s, l.vm, &mg.cfg))
 	if l.want.Cause != ledger.MoveShutdown {
@@ -78,7 +81,7 @@ func (mg *migrator) keepNetworks(s *ledger.State, l pendingMove, want *vmrestart
 	}
 }
 
-// withReasons returns both sets of reasons, and changes neither.
+// withReasons merges two maps of reasons without modifying either. For a host that is in both, first wins.
 func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
 	switch {
 	case len(more) == 0:
@@ -115,8 +118,8 @@ func (o *Outlook) addNetworks(s *ledger.State, state guestnet.State, cfg *Config
 	}
 }
 
-// RestartedOffline returns, by host, the names of the VMs that have their networks now, and that
-// its failure would restart without one. unplaced is the result of Unplaced.
+// RestartedOffline returns, for each host, the names of the VMs whose networks work now, but that would restart
+// without one of them if the host failed. unplaced is the result of Unplaced.
 func (o Outlook) RestartedOffline(unplaced map[haven.HostID][]vmrestart.Placement) map[haven.HostID][]string {
 	if len(o.Offline) == 0 {
 		return nil

@@ -71,5 +71,6 @@ func (o Outlook) Tied() (n int) {
 
 func tied(vm vmrestart.PlanVM) bool { return len(vm.Allowed) == 1 && vm.Allowed[0] == vm.Last }
 
-// Pinned reports whether a VM's policy, and not an obstacle, keeps it on its host.
+// Pinned reports whether a VM's policy allows only its current host. It is false for a VM that is tied to its host
+// by an obstacle, such as a local disk.
 func Pinned(vm vmrestart.PlanVM) bool { return tied(vm) && vm.AllowedWhy == "" }

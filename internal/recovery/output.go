@@ -10,7 +10,7 @@ import (
 // Act is an action that the caller performs for the Machine. Actions with the same key never run concurrently.
 type Act interface{ Key() string }
 
-// Fence powers a host off and confirms that it is off.
+// Fence powers a host off and confirms that it is off. N is the number of the attempt within the incident.
 type Fence struct {
 	Incident haven.IncidentID
 	N        int
@@ -65,7 +65,8 @@ type Done struct {
 	Report *haven.OrderReport
 	// Migration is set by a Move.
 	Migration *haven.MigrationReport
-	// Gone is set by a Stop, a ShutDown, and a Remediate that stops: whether the VM is confirmed stopped.
+	// Gone says whether the VM is confirmed stopped. It is set by a Stop, a ShutDown, and a Remediate that stops the
+	// VM.
 	Gone haven.Tri
 	// Refused is set if the host declined a Remediate. Err is then the host's reason.
 	Refused bool
@@ -74,7 +75,8 @@ type Done struct {
 	Facts      haven.VMFacts
 	Info       haven.VMInfo
 	Boot       haven.BootID
-	// Later is set by a Revise that has found newer disks than it wanted.
+	// Later is set by a Revise if the definition that it found has even newer disks than those that Revise.Want asked
+	// for.
 	Later bool
 	// Readable is set by a CheckDisks: for each disk whether the host can read it.
 	Readable []haven.Tri
@@ -88,7 +90,8 @@ type Output struct {
 	Acts     []Act
 	// Notices are to be logged and sent to operators.
 	Notices []Notice
-	// Unrecorded are interventions that no hold in the ledger shows.
+	// Unrecorded are problems that need an operator but have no hold in the ledger, such as two unprotected VMs that
+	// write to one disk.
 	Unrecorded []Intervention
 	// Timers are the waits that delay a restart now.
 	Timers []Timer
@@ -107,7 +110,8 @@ type Notice struct {
 	// epoch. Every master computes the same value.
 	About string
 	Text  string
-	// Title and Do replace the standard title and advice of the kind. Optional.
+	// Title and Do are optional. Title replaces the standard title for this Kind, and Do replaces the standard advice
+	// on what the operator should do.
 	Title, Do string
 	// Covered is set if an action-required notice is about the same problem.
 	Covered bool

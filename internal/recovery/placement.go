@@ -12,7 +12,8 @@ import (
 // placer knows which hosts could take a VM: their spare memory, and the disks that they can read.
 type placer struct {
 	*stepContext
-	// pendingStops returns 1 for a VM that a response is stopping, which will need memory elsewhere.
+	// pendingStops returns 1 if a VM is being stopped because its host lost its storage, and otherwise 0. Such a VM
+	// will need memory on another host.
 	pendingStops func(*ledger.VM) int
 
 	disks diskChecks
@@ -44,9 +45,9 @@ func (r freeMemory) take(mib uint64) bool {
 	return true
 }
 
-// spareMemory returns the memory that other hosts have left for the VMs of one host, so that no VM
-// is stopped with nowhere to go. VMs that wait for a host, and those being stopped for a restart
-// elsewhere, come first.
+// spareMemory returns the memory that is left on each host other than the given one. Callers use it to avoid
+// stopping a VM that has nowhere to go. It first subtracts the memory of VMs that already wait for a host, and of
+// those that are being stopped for a restart elsewhere.
 func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 	left, hasRoom := freeMemory{}, map[haven.VMID]bool{}
 	for _, c := range Candidates(s, pl.in, pl.cfg) {
@@ -83,8 +84,9 @@ func (pl *placer) others(s *ledger.State, h *ledger.Host) []vmrestart.PlanHost {
 	return all
 }
 
-// othersFor returns the hosts that could take one VM while the rest stay on its host. A group that
-// must stay together keeps it there.
+// othersFor returns the planner's hosts for moving one VM while the other VMs stay on its host. That host is
+// included, but refuses the VM. The planner thus sees members of a strict affinity group that stay behind, and
+// does not separate the VM from them.
 func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost {
 	all := Candidates(s, pl.in, pl.cfg)
 	discountLeaving(s, all, vm)
@@ -97,8 +99,8 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 	return all
 }
 
-// whyNoHost returns why none of the hosts may run a VM, or nothing if one may. It leaves free
-// memory to spareMemory.
+// whyNoHost returns why none of the hosts may run a VM, or "" if one may. A lack of capacity does not count here;
+// callers check that with spareMemory.
 func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
 	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
 	vms[0].Lacks = withStorage(pl.lacks(s, vm), vm, pl.lacking, pl.in)

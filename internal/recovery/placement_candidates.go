@@ -14,7 +14,8 @@ import (
 // This file builds the planner's input. It is independent of the Machine, so that restarts, capacity checks and
 // what-if plans all use the same input.
 
-// Wanted describes a VM for the planner. It leaves out the hosts on which the VM has recently failed.
+// Wanted returns the planner's description of a VM: its size, its policy, and what it requires of a host. It does
+// not fill in the hosts on which the VM has recently failed to start.
 func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	obstacles := vm.Obstacles()
 	if len(obstacles) > 0 && s.Pinned(vm) {
@@ -163,7 +164,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			view.Verdict = haven.VerdictUnknown
 		}
 		quarantined := view.Quarantine != ""
-		view.Quarantine = "" // It ranks the host last, and does not rule it out.
+		view.Quarantine = "" // A quarantine only makes the host the last choice, so refuses must not see it.
 		running := 0
 		for _, info := range view.Inventory.VMs {
 			if info.State.Present() {

@@ -42,7 +42,7 @@ const (
 
 // diskChecks holds which disks the hosts can read.
 type diskChecks struct {
-	wanted  []wantedDisk // in this step, by path
+	wanted  []wantedDisk // the disks to check in this step, sorted by path
 	samples []wantedDisk // the first of them in each directory
 	byHost  map[haven.HostID]map[string]diskCheck
 }
@@ -203,8 +203,9 @@ func (pl *placer) withDisks(s *ledger.State, vms []vmrestart.PlanVM, hosts []vmr
 	return hosts
 }
 
-// disksAt returns the wanted disks, less those that a host reported as unreadable. A missing answer
-// keeps no VM away, because the host checks again just before a start.
+// disksAt returns the wanted disks without those that a host reported as unreadable, or the zero Offer, which
+// rules nothing out, if there are no such disks. A disk without an answer counts as readable, because the host
+// checks again just before a start.
 func (pl *placer) disksAt(host haven.HostID) vmrestart.Offer {
 	if !pl.disks.lacksAny(host) {
 		return vmrestart.Offer{}

@@ -8,8 +8,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// avoidStrandingGroup ranks those hosts last that cannot run another waiting VM of a strict affinity
-// group, while that VM's own host could. The first start decides the host of the whole group.
+// avoidStrandingGroup helps to place a VM of a strict affinity group, whose first start decides the host of the
+// whole group. If another member is waiting to start too, the hosts that cannot run that member become the last
+// choice. That applies only while the member's previous host is connected, and so could run it.
 func (rs *restarter) avoidStrandingGroup(s *ledger.State, vm *ledger.VM, want *vmrestart.PlanVM) {
 	groups := keptTogether(s, vm)
 	if len(groups) == 0 {

@@ -27,8 +27,8 @@ func UnlistedDisks(vm *ledger.VM) []string {
 	return vm.Facts.Needs.Disks
 }
 
-// needsOutdated reports whether the owner should list a VM's needs again. A file may be
-// replaced while its VM is down, so the list is good for one epoch.
+// needsOutdated reports whether the owner should list a VM's needs again. A file may be replaced while its VM is
+// down, so a list is valid only for one epoch, that is, until the VM is next assigned to a host.
 func needsOutdated(s *ledger.State, vm *ledger.VM) bool {
 	return s.Level >= ledger.FirmwareLevel && (vm.NeedsEpoch == 0 || vm.NeedsEpoch != vm.Epoch && len(vm.Facts.Needs.Host) > 0)
 }
@@ -52,7 +52,7 @@ func shouldRecordNeeds(s *ledger.State, vm *ledger.VM, d Done) bool {
 // losesIdentity reports whether a fresh list cannot identify a disk that the known one does, as when
 // the host has lost a mount. The VM still has the same file open, and a failover needs its identity.
 func losesIdentity(known, fresh []haven.Need) bool {
-	identified := func(n haven.Need) bool { return n.Value != "" && n.Value[0] != '?' } // A pool may follow the identity.
+	identified := func(n haven.Need) bool { return n.Value != "" && n.Value[0] != '?' } // Value is the identity, optionally followed by "?" and a storage pool.
 	return slices.ContainsFunc(fresh, func(n haven.Need) bool {
 		return n.Kind == haven.NeedDisk && !identified(n) && slices.ContainsFunc(known, func(old haven.Need) bool {
 			return old.Kind == n.Kind && old.Name == n.Name && identified(old)
@@ -106,14 +106,14 @@ func (pl *placer) lacks(s *ledger.State, vm *ledger.VM) map[haven.HostID]string 
 	return withFirmware(lacks, s, vm)
 }
 
-// firmwareAvailable reports whether a VM's firmware state can be expected with its order. While the
-// host that ran it last answers, it is fetched from there.
+// firmwareAvailable reports whether a VM's UEFI variables and TPM state could be sent with a start order. If the
+// ledger has no usable copy, they can still be fetched from the VM's last host while that host answers.
 func (pl *placer) firmwareAvailable(vm *ledger.VM) bool {
 	return !vm.LacksFirmware() || pl.in.Hosts[vm.LastHost].Connected && vm.Firmware.Problem == ""
 }
 
-// tryAnyway admits hosts with unmet needs as a last choice, if the needs hold no data of the VM. At worst the
-// start fails, and a libvirt hook may provide what is missing.
+// tryAnyway turns hosts that want.Lacks rules out into last choices, unless they lack something that holds the
+// VM's data, such as a disk. At worst the start fails there, and a libvirt hook may provide what is missing.
 func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 	if !pl.firmwareAvailable(vm) {
 		return
@@ -138,7 +138,7 @@ func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 	}
 }
 
-// withFirmware adds every host but the VM's last one when its firmware state is only there.
+// withFirmware adds all hosts except the VM's last host to lacks, if only that host has the VM's firmware state.
 func withFirmware(lacks map[haven.HostID]string, s *ledger.State, vm *ledger.VM) map[haven.HostID]string {
 	if !vm.LacksFirmware() {
 		return lacks

@@ -9,11 +9,12 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Haven has taken autostart away, so its estimates must not keep a VM from the host where it ran (P12).
-// A VM that is down keeps its room there, and needs no free memory to start in it.
+// Without Haven, libvirt's autostart would start a VM on its host however little memory is free. Haven disables
+// autostart, so its own memory estimates must not keep a VM from the host where it ran (P12). The memory of a VM
+// that is down therefore stays reserved on that host, and the VM may start there without further free memory.
 
-// keepsRoom reports whether a VM is waiting to start, and may do so on its last host. An order to
-// another host can still fail, so it does not end that.
+// keepsRoom reports whether a VM's memory stays reserved on its last host: the VM is waiting to start, and may do
+// so there. An order to start it on another host does not end the reservation, because that start can still fail.
 func keepsRoom(s *ledger.State, in *Input, vm *ledger.VM) bool {
 	waits := vm.Phase == ledger.PhaseFreed || vm.Phase == ledger.PhaseOrdered && vm.Owner != vm.LastHost
 	if !waits || vm.Desired != ledger.DesiredRunning || vm.GaveUp != nil || s.ClaimOn(vm.ID).Host != "" {
@@ -27,10 +28,12 @@ func keepsRoom(s *ledger.State, in *Input, vm *ledger.VM) bool {
 	return allowed && policy.Priority != haven.PriorityOff && view.Connected && view.Inventory.Has(vm.ID) != haven.Yes
 }
 
-// reserve keeps the room of the waiting VMs that ran on a host, and returns them with their memory.
+// reserve reserves memory on a host for the waiting VMs that last ran there. It returns those VMs and their total
+// memory.
 //
-// A VM that was stopped on purpose gave its room up, and other VMs may have it now. It gets it back
-// only if the host's VMs then have no more memory than they once had together.
+// A VM that went down in a failure always gets its reservation. A VM that was stopped on purpose gave its memory
+// up, and other VMs may use it now. It gets a reservation only if the total memory of the host's VMs stays within
+// its earlier peak.
 func (t *hostAllocation) reserve(h *ledger.Host, cfg *Config) (returning []haven.VMID, mib uint64) {
 	slices.SortFunc(t.waiting, func(a, b *ledger.VM) int { return cmp.Compare(a.ID, b.ID) })
 	for _, inOutage := range []bool{true, false} {

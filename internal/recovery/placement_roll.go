@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// A roll ends a host's maintenance when VMs have nowhere else to run (P12); see package rollout.
+// A roll (a rolling update; see package rollout) puts one host after another into maintenance. It ends such a
+// maintenance early if VMs have nowhere else to run (P12). This file detects that case.
 
 // OfferRollHosts makes the working hosts that a roll has in maintenance the last choice for VMs.
 func OfferRollHosts(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
@@ -53,8 +54,9 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 	return "", nil
 }
 
-// strandedByRoll reports whether a VM has found no host during the roll, or waits for the host of a roll
-// that a power failure has interrupted.
+// strandedByRoll reports whether a VM may be down because of the roll. Either no host could be found for it since
+// the roll began, or a power failure has interrupted the roll, and the VM can start only on the host that is in
+// maintenance.
 func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
 	switch r := s.Rollout; {
 	case vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || vm.Passenger:

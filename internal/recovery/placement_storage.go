@@ -20,7 +20,7 @@ type StorageFault struct {
 // StorageFaults are a host's faults by the path of a disk.
 type StorageFaults map[string]StorageFault
 
-// Of returns the most certain of the faults that affect a VM.
+// Of returns a fault that affects one of a VM's disks. It prefers a definite fault to a missing test result.
 func (faults StorageFaults) Of(vm *ledger.VM) (worst StorageFault, found bool) {
 	if len(faults) == 0 {
 		return worst, false
@@ -56,7 +56,7 @@ func EachDisk(vm *ledger.VM, visit func(disk string, write bool)) {
 	}
 }
 
-// withStorage adds those of the hosts on which a VM's storage does not work.
+// withStorage adds to lacks each of the given hosts on which a VM's storage does not work, with the reason.
 func withStorage(lacks map[haven.HostID]string, vm *ledger.VM, hosts []haven.HostID, in Input) map[haven.HostID]string {
 	for _, id := range hosts {
 		if f, _ := in.Hosts[id].StorageFaults.Of(vm); f.Met == haven.No {
@@ -69,8 +69,9 @@ func withStorage(lacks map[haven.HostID]string, vm *ledger.VM, hosts []haven.Hos
 	return lacks
 }
 
-// avoidFaultyStorage keeps a VM that is down from hosts where its storage is read-only. Hosts where
-// it hangs or fails come last: the fault may be in another VM's disk, and a start reads its own first.
+// avoidFaultyStorage rules out a VM's start on hosts where its storage is read-only. Hosts where the storage hangs
+// or returns errors only become the last choice. The fault may be limited to another VM's disk, and a host tests
+// the VM's own disks before it starts the VM.
 func (pl *placer) avoidFaultyStorage(vm *ledger.VM, want *vmrestart.PlanVM) {
 	for _, id := range pl.lacking {
 		switch f, _ := pl.in.Hosts[id].StorageFaults.Of(vm); {

@@ -20,7 +20,8 @@ type Obstacle struct {
 	Device Device // with FaultDevice
 	// Pending means that a check has no result yet.
 	Pending bool
-	// WatchdogStandby is that of the Prediction, on an obstacle that an armed watchdog would overcome.
+	// WatchdogStandby is why the host's watchdog is stopped. It is set only if an armed watchdog would overcome the
+	// obstacle.
 	WatchdogStandby string
 }
 
@@ -65,13 +66,15 @@ func (all Obstacles) First() Obstacle {
 	return all[max(0, slices.IndexFunc(all, func(o Obstacle) bool { return !o.Pending }))]
 }
 
-// Route is one way to release VMs for a restart.
+// Route is one way to get the proof that lets a failed host's VMs restart: a power-off, a BMC that already reports
+// off, the watchdog, or a storage cut.
 type Route struct {
 	Proof haven.ProofKind
 	// After is the time from the failure to the proof.
 	After     time.Duration
 	Obstacles Obstacles
-	// LeavesLocks means that the host's locks would have to expire: only those of a dead host are released.
+	// LeavesLocks means that the VMs would have to wait for the host's storage locks to expire. Haven releases locks
+	// only for a host that is confirmed off.
 	LeavesLocks bool
 }
 
@@ -104,14 +107,15 @@ type Prediction struct {
 	First Route
 	// Held is what would keep all VMs down in spite of a proof.
 	Held Obstacles
-	// Obstacles has everything that would keep any VM down. For a host without VMs it is about a VM
-	// that it might get. Spare has the obstacles of routes that are not needed.
+	// Obstacles has everything that would keep any of the host's VMs down. For a host without VMs, it applies to a VM
+	// that the host might get later. Spare has the obstacles that do no harm, because another route works.
 	Obstacles, Spare Obstacles
 	// NeedsBMC is set if no proof is set up that would release all VMs without the BMC.
 	NeedsBMC bool
 	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
 	WatchdogStandby string
-	// OpenTarget has the fault of a survivor that might take a VM for which the planner finds no host.
+	// OpenTarget is set if a surviving host has an unreliable connection, and describes that fault. Such a host might
+	// still take a VM for which the planner finds no host.
 	OpenTarget Obstacles
 
 	cut     map[haven.VMID]Route
@@ -141,9 +145,10 @@ type Predictor struct {
 	unreliable []haven.HostID
 	vms        map[haven.HostID][]*ledger.VM // that would be restarted
 	fenceTook  time.Duration
-	restored   haven.Hold     // after a restore of the ledger
-	unreported []haven.HostID // since that restore
-	// silent are the hosts that every start would wait for, and dark those that only their own VMs wait for.
+	restored   haven.Hold     // the hold that follows a restore of the ledger, if any
+	unreported []haven.HostID // the hosts that have not reported since that restore
+	// silent are the hosts that do not list their VMs, so that every start would wait for them. dark are the hosts
+	// without any sign of life, for which only their own VMs wait.
 	silent Obstacles
 	dark   []ledger.DarkHost
 	// usualStores has, by name, the ID of the store that most hosts have.
@@ -170,7 +175,8 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	return p
 }
 
-// withoutDrain returns the state without the maintenance of a host that a roll is draining. Any incident ends that.
+// withoutDrain returns the state as if the host that a roll is draining were not in maintenance. A real failure
+// would open an incident, and the roll would then end that maintenance.
 func withoutDrain(s *ledger.State) *ledger.State {
 	r := s.Rollout
 	if !r.Active() || r.Step != ledger.RollDrain || !r.Holds(s.Hosts[r.Host]) {
@@ -241,8 +247,9 @@ type failure struct {
 	failed []haven.HostID
 
 	election time.Duration // 0 if the master survives
-	// unobserved is what would leave the cluster without a master that can evaluate hosts. unconfirmed
-	// adds what would keep the detector from the verdict "failed", which takes confirmedAfter.
+	// unobserved lists what would leave the cluster without a master that can evaluate hosts. unconfirmed lists the
+	// same, plus what would keep the detector from reaching the verdict "failed". confirmedAfter is the time from the
+	// failure to that verdict.
 	unobserved, unconfirmed Obstacles
 	confirmedAfter          time.Duration
 	// noStore is set unless a store would certainly show that the heartbeats have stopped.

@@ -18,7 +18,8 @@ func (f *Facts) unreliableHosts() []haven.HostID {
 	})
 }
 
-// doubt returns the fault of a survivor that makes it uncertain whether a hold would last.
+// doubt looks for a surviving host whose unreliable connection makes it uncertain whether a hold with this reason
+// would last. If there is one, it returns a pending obstacle that names the host and its fault.
 func (f *failure) doubt(hold string) (Obstacle, bool) {
 	needsReport := slices.Contains([]string{haven.HoldStorageOutage, haven.HoldNoHost}, hold)
 	for _, id := range f.unreliable {
@@ -68,7 +69,7 @@ func (f *failure) couldEnd(hold string, h HostFacts) bool {
 	return hold == haven.HoldNoHost || hold == haven.HoldMaybeElsewhere
 }
 
-// doubted replaces each obstacle that depends on such a fault with a pending one that names the fault.
+// doubted replaces, in place, each obstacle that depends on an unreliable connection with the result of doubt.
 func (f *failure) doubted(all Obstacles) Obstacles {
 	for i, o := range all {
 		hold := o.Hold.Reason

@@ -27,28 +27,30 @@ func Causes() []Cause { return []Cause{Hung, PowerLost, MainsLost} }
 type Facts struct {
 	Hosts  map[haven.HostID]HostFacts
 	Voters []haven.HostID
-	// NextHops has those of each voter that has reported any.
+	// NextHops has the network next hops of each voter that has reported any.
 	NextHops map[haven.HostID]NextHops
 	// VotingStore names the store that votes besides two Voters, if any.
 	VotingStore string
 	Detector    detector.Config
-	// Living is the number of hosts of which a master must reach a majority.
+	// Living is the number of hosts that count when a master checks whether it reaches enough of the cluster.
 	Living int
 	// FailuresLeft is how many more hosts may fail within the mass-failure limit.
 	FailuresLeft int
-	// Election is how long the cluster is without a master after that fails. DiskIdle is how long
-	// disks must be unchanged to count as idle, and Probe how long a probe takes after a BMC's "off".
+	// Election is how long the cluster is without a master after the master fails. DiskIdle is how long disks must be
+	// unchanged to count as idle. Probe is how long the probe of a host takes once its BMC has reported "off".
 	Election, DiskIdle, Probe time.Duration
 }
 
 // HostFacts describes one host.
 type HostFacts struct {
-	// Levels are its fence devices, and Storage those of fencing.storage, as the other hosts see them.
+	// Levels are the host's fence devices, grouped by fencing level, and Storage are its devices in fencing.storage.
+	// Their test results come from the other hosts.
 	Levels  [][]Device
 	Storage []Device
-	// Reached is set if it counts for the master's majority of hosts.
+	// Reached is set if the master counts this host among those that it reaches; see Facts.Living.
 	Reached bool
-	// OnlyMasterMisses is set if only its link to the master is broken, so that it would report to the next one.
+	// OnlyMasterMisses is set if only the host's link to the current master is broken. It would report to a new
+	// master.
 	OnlyMasterMisses bool
 	// Flaps is set while its verdict keeps changing, and StoreFlaps while one of its stores keeps dropping out.
 	Flaps, StoreFlaps bool
@@ -66,7 +68,7 @@ type HostFacts struct {
 	StoreIDs map[string]string
 	// DisksUnseen is why no other host could tell that its VMs' disks are idle.
 	DisksUnseen string
-	// Dormant is what it answers before a start while its libvirt is stopped; otherwise nil.
+	// Dormant is the inventory with which the host answers queries while its libvirt is stopped, and otherwise nil.
 	Dormant *haven.Inventory
 }
 
@@ -77,14 +79,14 @@ type Device struct {
 	BMC bool
 	// DropsLocks means that its storage cut also ends the host's locks.
 	DropsLocks bool
-	// Completes means that only a completed command is a proof, and its status is not.
+	// Completes means that the device confirms a host off only by completing a command. Its status is no proof.
 	Completes bool
 	Tested    bool
 	Took      time.Duration
 	Failure   fencing.Failure
-	// NewPin is the pin of its public key, if the settings have another.
+	// NewPin is the fingerprint of the device's public key, if that differs from the one pinned in the settings.
 	NewPin string
-	// RefusedOn is the voter that has this failure, if the master does not.
+	// RefusedOn is the voter whose test produced Failure, if the master's own test did not fail.
 	RefusedOn haven.HostID
 	// Trusted means that its "off" would be a proof; Why is why not.
 	Trusted bool

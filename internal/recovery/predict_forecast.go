@@ -14,11 +14,12 @@ import (
 type Forecast struct {
 	// Placed has an answer for each VM that runs on the hosts now.
 	Placed []vmrestart.Placement
-	// Runs is how long after its release each VM runs again.
+	// Runs is the time from the proof that allows a VM's restart until the VM runs again.
 	Runs map[haven.VMID]time.Duration
 }
 
-// Stage says when a VM of a failed host is released, compared with the others.
+// Stage says which proof releases a VM of a failed host for its restart: the first, a later one, or none. The VMs
+// of one host can differ, because a storage cut may cover only some of them.
 type Stage int
 
 // The stages. VMs of an earlier stage are placed first, regardless of priority.
@@ -74,8 +75,9 @@ func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[hav
 // maxRounds bounds the plans for one stage. The rest of a longer start order is planned at once.
 const maxRounds = 8
 
-// startRounds returns, for each VM that waits for others, the length of the chain that starts before it.
-// Such a VM is placed only when its wait ends, so the others take the room first.
+// startRounds returns, for each VM with start_after dependencies, the length of the longest chain of VMs that must
+// start before it. Such a VM is placed only when its wait ends, so VMs of earlier rounds get the free memory
+// first.
 func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
 	if !slices.ContainsFunc(vms, func(w vmrestart.WaveVM) bool { return w.Phase == vmrestart.WaveQueued && len(w.After) > 0 }) {
 		return nil
@@ -98,7 +100,8 @@ func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
 	return rounds
 }
 
-// placeInTurns replaces the placements by those of one plan for each turn, lowest first.
+// placeInTurns plans again, and overwrites placed with the result. It groups the VMs by turnOf and plans one group
+// at a time, in ascending order, so that each group gets only the capacity that earlier ones have left.
 func (o Outlook) placeInTurns(placed []vmrestart.Placement, failed []haven.HostID, turnOf func(haven.VMID) int) {
 	hosts, answers := slices.Clone(o.Hosts), map[haven.VMID]vmrestart.Placement{}
 	running := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return slices.Contains(failed, vm.Last) })

@@ -14,7 +14,8 @@ import (
 // permitted returns what would prevent a power-off or a storage cut, whatever the devices do. check
 // is the machine's check for that command.
 func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
-	// The check returns only its first hold, so those of the whole cluster are listed apart.
+	// check returns only the first hold that it finds. So the cluster-wide holds are collected here, and hidden from
+	// check, which then finds the hold that is specific to this host.
 	s, safetyLimits := *f.s, f.m.in.Brakes
 	all := slices.Clone(f.unconfirmed)
 	if s.Disarm != nil {
@@ -69,7 +70,7 @@ func (f *failure) faulty(devices ...Device) (all Obstacles) {
 
 func (f *failure) unpowered(d Device) bool { return d.BMC && f.cause == MainsLost }
 
-// commandTook estimates the requests that one command and its verification take.
+// commandTook estimates how long a fence command and its verification take: three requests to the slowest device.
 func commandTook(devices []Device) (took time.Duration) {
 	for _, d := range devices {
 		took = max(took, 3*d.Took)
@@ -86,10 +87,10 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 		level := Route{After: max(f.fenceTook, commandTook(devices)), Obstacles: f.faulty(devices...)}
 		levels, faults = append(levels, level), append(faults, level.Obstacles...)
 		if slices.ContainsFunc(devices, func(d Device) bool { return f.unpowered(d) || d.Failure == fencing.FailureUnreachable }) {
-			silent = Unanswered // The proof waits for it, because it might report "on".
+			silent = Unanswered // The proof waits for the silent device to time out, because it might report "on".
 		}
 	}
-	if len(levels) == 0 { // A poison pill proves nothing.
+	if len(levels) == 0 { // The host has no device, or only a poison pill (a request to reset itself), which gives no proof.
 		levels = []Route{{Obstacles: Obstacles{f.noProof(haven.HoldNoDevice)}}}
 	}
 	level := best(levels[0], levels...)

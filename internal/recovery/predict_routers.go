@@ -93,7 +93,8 @@ func (f *failure) routerObstacle(host haven.HostID, reason string) Obstacle {
 	return o
 }
 
-// lostWith returns the failed host that runs a voter's last next hop to a destination, or "" if a route remains.
+// lostWith checks whether all of a voter's next hops to a destination are VMs on failed hosts. If so, it returns
+// one of those hosts. It returns "" if a route remains.
 func (f *failure) lostWith(voter haven.HostID, to Destination) (host haven.HostID) {
 	for _, mac := range f.f.NextHops[voter][to] {
 		if host = f.routers[mac].host; host == "" || f.survives(host) {

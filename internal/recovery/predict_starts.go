@@ -8,8 +8,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// askAboutAnyVM runs the check that no other host has a VM, with each host's latest report as its
-// answer. Hosts that list all their VMs always answer, so only the others take part.
+// askAboutAnyVM finds the hosts that would delay the start of any VM, and sets p.silent and p.dark. Before a real
+// start, the other hosts must confirm that they do not have the VM. This runs the same check for a blank VM, with
+// each host's latest report as its answer. Hosts that report a complete list of VMs would always answer, so they
+// are skipped.
 func (p *Predictor) askAboutAnyVM() {
 	ic := p.m.inventories
 	ic.survey.done = true
@@ -35,10 +37,11 @@ func (p *Predictor) askAboutAnyVM() {
 	p.silent, p.dark = p.awaitedBy(&ledger.VM{})
 }
 
-// awaitedBy returns the hosts that a start of the VM would wait for, and the dark ones that it would not.
+// awaitedBy returns an obstacle for each host whose answer a start of the VM would wait for. It also returns the
+// dark hosts (see Dark) whose answer the start would do without.
 func (p *Predictor) awaitedBy(vm *ledger.VM) (all Obstacles, dark []ledger.DarkHost) {
 	ic := p.m.inventories
-	ic.atOwner[vm.ID] = p.m.now.Add(-p.f.Detector.Silence - 2*p.m.cfg.AbsenceAge) // An older heartbeat has stopped.
+	ic.atOwner[vm.ID] = p.m.now.Add(-p.f.Detector.Silence - 2*p.m.cfg.AbsenceAge) // Heartbeats that are older than this count as stopped.
 	answers := ic.presenceOf(p.s, vm)
 	for i, id := range slices.Concat(answers.unanswered, answers.pending) {
 		o := obstacle(id, haven.HoldMaybeElsewhere, "")
@@ -83,7 +86,8 @@ func (f *failure) startObstacles(p *Prediction) (all Obstacles) {
 	return append(all, f.ofSurvivors(f.silent)...)
 }
 
-// askAboutEachVM adds what only some VMs would wait for.
+// askAboutEachVM adds to p the obstacles that apply only to individual VMs: an interrupted migration, or a silent
+// host that might have that VM.
 func (f *failure) askAboutEachVM(p *Prediction) {
 	vms, someUnknown := f.vms[f.h.ID], len(f.m.hostIDs)+len(f.m.inventories.survey.hosts) > 0
 	if !someUnknown && !slices.ContainsFunc(vms, migrationInterrupted) {

@@ -26,12 +26,13 @@ func usualStoreIDs(hosts map[haven.HostID]HostFacts) map[string]string {
 	return usual
 }
 
-// storeOf returns the store that a host has under a name. If it reports no ID, that is the usual one.
+// storeOf returns the store that a host has under a name. If the host reports no ID for it, the ID that most hosts
+// report is assumed.
 func (p *Predictor) storeOf(h HostFacts, name string) storeKey {
 	return storeKey{name, cmp.Or(h.StoreIDs[name], p.usualStores[name])}
 }
 
-// DifferentStores returns the names under which a host has another store than most hosts.
+// DifferentStores returns the names of the stores whose ID on this host differs from their ID on most hosts.
 func (p *Predictor) DifferentStores(host haven.HostID) (names []string) {
 	for name, id := range p.f.Hosts[host].StoreIDs {
 		if id != p.usualStores[name] {

@@ -11,10 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// survivors has the counts for the whole cluster from which each prediction subtracts its hosts.
+// survivors counts hosts by their state. The counts are made once for the whole cluster, and each prediction
+// subtracts the hosts that fail in it.
 type survivors struct {
 	reached, connected int
-	// agents are alive on the network. A host other than the master counts only those as reached.
+	// agents counts the hosts whose agent is alive on the network. A host that is not the master considers only these
+	// hosts reached.
 	agents int
 	// writers counts the hosts that should write heartbeats. unheard counts those that do, but do not report to the
 	// master or do not read their heartbeats back.
@@ -48,7 +50,7 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	if h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) {
 		c.writers += when(!h.Over() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
-		// It would be storage-lost, if others did not see its heartbeat.
+		// This host reads no store, but its writes must be arriving. Otherwise its verdict would be storage-lost.
 		c.unheard += when(view.Connected && view.Verdict == haven.VerdictHealthy && facts.readsNoStore())
 	}
 	for name, works := range facts.Stores {
@@ -101,12 +103,13 @@ func (c survivors) storeWorks() haven.Tri {
 	return works
 }
 
-// rejoins reports whether a host would be back in touch because the master is among the failed ones.
+// rejoins reports whether host id, which only the current master cannot reach, would report again because that
+// master fails and another is elected.
 func (f *Facts) rejoins(id, master haven.HostID, failed []haven.HostID) bool {
 	return f.Hosts[id].OnlyMasterMisses && slices.Contains(failed, master) && !slices.Contains(failed, id)
 }
 
-// staysAway reports whether a surviving host that does not report now would not after the failure either.
+// staysAway reports whether a host that does not report now would survive the failure, and still not report.
 func (f *failure) staysAway(id haven.HostID) bool {
 	return f.survives(id) && !f.f.rejoins(id, f.m.in.Self, f.failed)
 }
@@ -198,7 +201,7 @@ func (f *failure) detectByStorage(left survivors) {
 		case left.readers == 1 && f.cause == PowerLost && f.witnessMayBeElected():
 			f.unconfirmed = append(f.unconfirmed, o)
 			f.unobserved = append(f.unobserved, Obstacle{Host: o.Host, Hold: o.Hold, Fault: FaultWitnessMustLead, Pending: true})
-		default: // A lone reader distrusts itself.
+		default: // If the only host that reads the stores sees no heartbeats, it assumes a fault of its own.
 			f.unobserved = append(f.unobserved, o)
 		}
 	case (d.Stores > 0 || d.FenceWithoutStore) && !f.m.in.Hosts[f.h.ID].DisksActive():

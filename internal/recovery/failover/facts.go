@@ -1,5 +1,6 @@
-// Package failover builds readiness, plans and capacity from the predictions of package recovery. It
-// names each cause and its fix, and does not itself decide whether a proof would come.
+// Package failover reports whether a failover would work: the cluster's readiness, the plan for a host's failure,
+// and the spare capacity. Package recovery predicts whether a failed host could be confirmed off. This package
+// turns those predictions into problems for the operator, each with its cause and its fix.
 package failover
 
 import (
@@ -36,7 +37,7 @@ type Facts struct {
 	Platform []client.ReadinessProblem
 	// Planned is false until the planner has run once.
 	Planned bool
-	// Networks are those of the guests.
+	// Networks is the state of the networks that the VMs use.
 	Networks Networks
 }
 
@@ -44,13 +45,15 @@ type Facts struct {
 type Host struct {
 	ID      haven.HostID
 	Witness bool
-	// InService means that it has registered and is not known to be off.
+	// InService means that the host has registered and is not known to be off.
 	InService bool
 	// Down means that its agent does not report.
 	Down bool
-	// Dark means that it is silent and shows no sign of life, so that only its own VMs wait.
+	// Dark means that the host shows no sign of life, but is not confirmed off. Its own VMs cannot restart, but the
+	// restarts of other VMs do not wait for its answer.
 	Dark bool
-	// Draining means that a roll or its removal has it in maintenance, which an operator cannot simply end.
+	// Draining means that the host is in maintenance for a roll (a rolling update) or for its removal from the
+	// cluster. An operator cannot simply end such a maintenance.
 	Draining bool
 	VMs      int
 
@@ -61,7 +64,7 @@ type Host struct {
 	StoreWhy   string
 	// ConfigDiffers means that its shared settings are not the master's.
 	ConfigDiffers bool
-	// SettingsProblem is why it does not run, or has not saved, the ledger's settings.
+	// SettingsProblem is why the host has not applied, or has not saved, the settings in the ledger.
 	SettingsProblem string
 	CertificateEnds time.Time
 	// DataDisk is the state of the disk with its data directory, and DataDiskWhy the detail.
@@ -69,7 +72,7 @@ type Host struct {
 	DataDiskWhy string
 	// Health is what is wrong with its storage and helper.
 	Health Health
-	// DifferentStores are the names under which it has another store than most hosts.
+	// DifferentStores names the stores whose ID on this host differs from their ID on most hosts.
 	DifferentStores []string
 	// Routers names its VMs that are the next hop to a fence device, a store or a voter.
 	Routers string
@@ -77,10 +80,10 @@ type Host struct {
 	Impostor string
 	// OtherMaster is the master that it follows, if that is not this one.
 	OtherMaster haven.HostID
-	// OtherMasterFix is the way out, which depends on whose ledger is the newer one.
+	// OtherMasterFix tells the operator how to get back to one master. That depends on which ledger is newer.
 	OtherMasterFix string
 
-	// Hang and Mains are the predictions for a hang and for a loss of mains.
+	// Hang and Mains predict what would happen if the host hung, or if it lost all power, including its BMC's.
 	Hang, Mains recovery.Prediction
 	// Stranded are its VMs that would not start elsewhere.
 	Stranded []VM
@@ -94,7 +97,7 @@ type Host struct {
 	Locks []client.LockWait
 }
 
-// Predicted returns a host with the fields that the predictor knows.
+// Predicted returns a Host in which only the fields that come from the predictor are filled in.
 func Predicted(p *recovery.Predictor, id haven.HostID) Host {
 	h := Host{ID: id, InService: p.InService(id), Dark: p.Dark(id), VMs: p.VMs(id), DifferentStores: p.DifferentStores(id)}
 	h.Overcommitted = p.Overcommitted(id)
@@ -141,6 +144,6 @@ type VM struct {
 	Name string
 	// Hold is the hold that it would get.
 	Hold string
-	// MayBeReleased is set if its disks stay locked under only some of the possible next masters.
+	// MayBeReleased is set if the release of the locks on the VM's disks depends on which host becomes the master.
 	MayBeReleased bool
 }

@@ -16,25 +16,25 @@ import (
 
 // Health is what is wrong with a host's storage and helper.
 type Health struct {
-	// OwnStorage has the VMs that run on it while their storage does not work, by fault.
+	// OwnStorage maps each storage fault of the host to the affected VMs that run on the host.
 	OwnStorage map[haven.NeedCheck][]VM
-	// OtherStorage has the same for the VMs of other hosts.
+	// OtherStorage maps each such fault to the VMs of other hosts that could therefore not restart here.
 	OtherStorage map[haven.NeedCheck][]VM
 	// MissingDisks are the VMs whose disks it lacks, although other hosts have them.
 	MissingDisks []VM
-	// Overdue are its VMs about which no other host has answered for a minute.
+	// Overdue are the host's VMs for which, after a minute, no other host has answered whether it can start them.
 	Overdue []VM
 	// Stores are the heartbeat stores as it reports them.
 	Stores     []peer.StoreView
 	HelperDown bool
-	// Unguarded is why its start guard does not work, if it should be enforced.
+	// Unguarded is why the start guard, which checks manual VM starts, does not work although it should be enforced.
 	Unguarded string
 	// BadFile is why its agent would not start with its configuration file.
 	BadFile string
 }
 
-// healthFindings lists faults that do not decide what a host's failure would lead to. A VM that
-// cannot write fails the check, although a failover might even cure it.
+// healthFindings lists faults of the hosts that do not change the predicted outcome of a host's failure. Most are
+// warnings. A VM whose storage does not work fails the readiness check, although a failover might even cure that.
 func healthFindings(f Facts) (all []finding) {
 	for _, h := range f.Hosts {
 		warn := func(cause client.Cause, detail, fix string) {
@@ -58,7 +58,7 @@ func healthFindings(f Facts) (all []finding) {
 				"Mount or connect their storage on {host}, or leave it out of their allowed_hosts. For the paths: haven vms")
 		}
 		for _, s := range h.Health.Stores {
-			// A host without any store has the cause no-store.
+			// A host on which no store works at all is reported elsewhere, with the cause no-store.
 			if works, why := StoreWorks([]peer.StoreView{s}); works == haven.No && h.StoreWorks != haven.No {
 				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellWord(s.Store))
 			}
@@ -82,7 +82,7 @@ func healthFindings(f Facts) (all []finding) {
 	return all
 }
 
-// overdueFindings blocks for VMs that have been unchecked for too long to count as safe.
+// overdueFindings returns a blocking finding if the host has Overdue VMs, which can no longer count as safe.
 func overdueFindings(h Host) []finding {
 	if len(h.Health.Overdue) == 0 {
 		return nil

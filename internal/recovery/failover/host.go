@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// hostFindings lists what would keep a host's VMs down even with a proof that it is off.
+// hostFindings lists what would keep a host's VMs down even if the host were confirmed off, and related warnings.
 func hostFindings(h Host) (all []finding) {
 	if h.Dark {
 		all = append(all, blocking(client.CauseHostSilent, h.ID, "not responding, and not confirmed off; only its own VMs wait for it",
@@ -49,7 +49,7 @@ func hostFindings(h Host) (all []finding) {
 		}
 	}
 	for _, x := range overdueFindings(h) {
-		if len(h.Hang.OpenTarget) > 0 { // The host that cannot be asked may well start them.
+		if len(h.Hang.OpenTarget) > 0 { // A host with an unreliable connection may still be able to start these VMs.
 			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
 		}
 		all = append(all, x)

@@ -62,7 +62,8 @@ func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placemen
 	return all
 }
 
-// locksAfter returns the waits for locks that follow a route.
+// locksAfter returns the waits for locks that apply if the failed host's VMs are freed by the given route. If the
+// route allows no lock release, each wait for a release becomes a wait for the lock to expire.
 func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait {
 	if !route.LeavesLocks {
 		return waits
@@ -76,8 +77,9 @@ func locksAfter(route recovery.Route, waits []client.LockWait) []client.LockWait
 	return waits
 }
 
-// lockedAfterCut finds the storage on which a host's locks are released only once it is confirmed off,
-// and never expire, while a storage cut would be its only proof.
+// lockedAfterCut returns a finding for each storage on which VMs would stay locked after a storage cut. That
+// happens if the locks never expire and the host could not be confirmed off, which Haven requires before it
+// releases them.
 func lockedAfterCut(h *Host, p *recovery.Prediction) (all []finding) {
 	for _, w := range h.Locks {
 		onlyCut := func(vm haven.VMID) bool { return p.Of(vm).LeavesLocks }

@@ -16,7 +16,7 @@ type Networks struct {
 	guestnet.State
 	// Lost has the networks that are down on each host.
 	Lost map[haven.HostID][]recovery.NetworkFault
-	// Offline has the names of each host's VMs that its failure would restart without a network.
+	// Offline has, for each host, the names of the VMs that would restart without a network if that host failed.
 	Offline map[haven.HostID][]string
 }
 

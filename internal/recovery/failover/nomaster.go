@@ -7,8 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// WithoutMasterBecause is WithoutMaster for an agent that may know why it has no master. The
-// causes come after what blocks on its own host, which may have led to them.
+// WithoutMasterBecause is like WithoutMaster, but replaces the general problem "no master can be reached" with the
+// given causes, if there are any. Blocking problems of the agent's own host stay first in the list, because they
+// may have led to those causes.
 func WithoutMasterBecause(now time.Time, self Host, causes []client.ReadinessProblem) client.Readiness {
 	r := WithoutMaster(now, self)
 	if len(causes) == 0 {

@@ -59,8 +59,8 @@ func describe(o recovery.Obstacle) finding {
 	return x
 }
 
-// holdFinding describes a hold that the failure of a host would lead to or, without a host, one that
-// the cluster has.
+// holdFinding returns the finding for a hold that the failure of host would lead to. If host is empty, the hold is
+// already in force for the whole cluster.
 func holdFinding(host haven.HostID, hold haven.Hold) finding {
 	row := holds.Of(hold.Reason).Before
 	cause := cmp.Or(client.Cause(row.Cause), client.CauseSafetyLimit)
@@ -107,8 +107,9 @@ func failureText(f fencing.Failure) string {
 	}[f], fmt.Sprintf("fails its test (%s)", f))
 }
 
-// predictedFindings returns what would keep a host's VMs down after a hang and after a loss of
-// mains, and the warnings: faults that another proof makes up for, and a loss of mains that needs a person.
+// predictedFindings returns what would keep a host's VMs down after a hang, and after a loss of mains power. The
+// warnings include faults in one way of confirming the host off while another way still works, and the case that a
+// loss of mains power would need an operator.
 func predictedFindings(h *Host) (hang, mains, warnings []finding) {
 	for _, o := range h.Hang.Obstacles {
 		x := describe(o)

@@ -13,11 +13,12 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Failure is the prediction for some hosts that fail together. Plan, what-if and drill read it.
+// Failure is the prediction for some hosts that fail together. Failure plans, what-if answers and drills are all
+// built from it.
 type Failure struct {
 	Hosts       []haven.HostID
 	Predictions map[recovery.Cause]map[haven.HostID]*recovery.Prediction
-	// Election is how long there would be no master; 0 if it survives.
+	// Election is how long there would be no master. It is 0 if the master survives.
 	Election time.Duration
 	Locks    []client.LockWait
 	// Unchecked reports whether it is not known yet which hosts can start a VM.
@@ -59,7 +60,8 @@ func Fail(s *ledger.State, p *recovery.Predictor, o recovery.Outlook, hosts []ha
 	return f
 }
 
-// stages returns the VMs that their host's first proof would not release.
+// stages returns the VMs that could not restart after the first proof about their host, such as a storage cut that
+// does not cover their disks. The value says whether a later proof would let the VM restart.
 func (f *Failure) stages(cause recovery.Cause) map[haven.VMID]recovery.Stage {
 	stages := map[haven.VMID]recovery.Stage{}
 	for id, vm := range f.vms {
@@ -92,7 +94,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		case route.Obstacles.Clear() == haven.No:
 			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)
 			first, held = cmp.Or(first, o), held+1
-		case f.Unchecked(vm.ID) && len(open) > 0: // The check may never end on such a connection.
+		case f.Unchecked(vm.ID) && len(open) > 0: // Over an unreliable connection, the VM's check may never finish.
 			v.HeldBy, v.HeldWhy = haven.HoldNoHost, why(open.First(), vm.Last)
 		case f.Unchecked(vm.ID):
 		case placed.Host == "" && len(open) > 0 && v.Hold != haven.HoldActionNone && !recovery.Pinned(*vm):
@@ -114,7 +116,8 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 	return p
 }
 
-// addProofs adds the first proof of the host that takes longest.
+// addProofs records in the plan how and when the failed hosts would get their first proof, and which would get
+// none. With several hosts, the slowest determines the times.
 func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 	for _, id := range f.Hosts {
 		p.OffProved = max(p.OffProved, client.MillisOf(f.Predictions[recovery.PowerLost][id].First.After))
@@ -130,7 +133,7 @@ func (f *Failure) addProofs(p *client.FailurePlan, cause recovery.Cause) {
 	}
 }
 
-// addStart adds when a VM would run, or counts it as left behind.
+// addStart records in v when the VM would run again. A VM that would stay down is counted in p.Left instead.
 func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route recovery.Route) {
 	wait, never := lockWait(v.VM, locksAfter(route, f.Locks))
 	runs, timed := f.forecasts[recovery.Cause(p.Cause)].Runs[v.VM]
@@ -146,7 +149,7 @@ func (f *Failure) addStart(p *client.FailurePlan, v *client.PlannedVM, route rec
 		p.Locked++
 	case timed:
 		if route.Obstacles.Clear() != haven.No {
-			runs += max(0, route.After-p.Proved.Duration()) // The first proof may not cover it.
+			runs += max(0, route.After-p.Proved.Duration()) // This VM may have to wait for a later proof than the first.
 		}
 		v.Runs, v.LockWait = new(client.MillisOf(runs+wait)), client.MillisOf(wait)
 		p.All = max(p.All, *v.Runs)

@@ -2,7 +2,8 @@ package failover
 
 import "github.com/haven-ha/haven"
 
-// platformFindings returns the cloud manager's problems about one host, or with "" those about all.
+// platformFindings returns the problems with the cloud manager (OpenStack or CloudStack) that concern one host. If
+// host is empty, it returns the problems that concern the whole cluster.
 func platformFindings(f Facts, host haven.HostID) (all []finding) {
 	for _, p := range f.Platform {
 		var about haven.HostID

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// finding is a problem and the failures that it prevents recovery from.
+// finding is one problem that affects failover, with its fix. merge turns findings into the problems that users
+// see.
 type finding struct {
 	cause client.Cause
 	level client.ProblemLevel
@@ -20,10 +21,11 @@ type finding struct {
 	detail, fix string
 	// fixInFiles, if set, replaces fix where the settings are in files.
 	fixInFiles string
-	// risk marks a finding that fails the readiness check but is left out of each host's outcome, which the
-	// predictions determine.
+	// risk marks a finding that fails the cluster's readiness check, but does not count in the predicted outcome of
+	// any single host's failure.
 	risk bool
-	// agentStopped marks a cause, and tooFewHosts an effect, for oneProblemPerCause.
+	// agentStopped marks the finding about a stopped agent, and tooFewHosts a finding that may only be its
+	// consequence. oneProblemPerCause uses them to avoid reporting one fault twice.
 	agentStopped, tooFewHosts bool
 }
 
@@ -50,7 +52,7 @@ func Assess(f Facts) client.Readiness {
 	shared := clusterFindings(f)
 	all := slices.Concat(shared, stores(f), healthFindings(f), networkFindings(f))
 	shared = slices.CompactFunc(shared, func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
-	var effects []finding // They are listed after the faults that concern every host.
+	var effects []finding // findings about the failing host itself, which are listed after all others
 	for _, h := range f.Hosts {
 		if h.Witness || !h.InService {
 			continue
@@ -102,7 +104,8 @@ func WithoutMaster(now time.Time, self Host) client.Readiness {
 	return r
 }
 
-// outcome is no if anything blocks, else unknown if anything is pending.
+// outcome returns whether VMs would recover, given these findings: No if any finding is blocking, Unknown if any
+// is pending, and otherwise Yes.
 func outcome(groups ...[]finding) client.FailureOutcome {
 	causes := map[client.ProblemLevel][]client.Cause{}
 	for _, x := range slices.Concat(groups...) {

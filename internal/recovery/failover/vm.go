@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// DescribeVMs sets the Readiness of each VM that should fail over. It uses the findings of Assess,
-// less those about other VMs.
+// DescribeVMs sets the Readiness of each VM that should fail over. It uses the same findings as Assess, but leaves
+// out those that concern only other VMs.
 func DescribeVMs(f Facts, vms []client.VM) {
 	shared := slices.CompactFunc(clusterFindings(f), func(a, b finding) bool { return a.cause == b.cause && a.level == b.level })
 	hosts := map[haven.HostID]*Host{}
@@ -35,7 +35,7 @@ func vmReadiness(shared []finding, h Host, v *client.VM) *client.VMReadiness {
 	switch {
 	case v.Failover == client.FailoverUnchecked:
 		own = append(own, finding{cause: client.CauseVMsUnchecked, level: client.LevelPending, detail: "no other host has confirmed yet that it can start it"})
-	case v.Failover == client.FailoverBlocked && len(h.Stranded) == 0: // The planner has not run since.
+	case v.Failover == client.FailoverBlocked && len(h.Stranded) == 0: // The planner has not run since the VM became blocked.
 		own = append(own, holdFinding(h.ID, haven.Hold{Reason: haven.HoldNoHost, Detail: v.Name}))
 	}
 	hang, mains := slices.Clone(shared), slices.Clone(shared)

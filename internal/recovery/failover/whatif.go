@@ -13,13 +13,13 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// WhatIf describes the failure of one host by each cause. vms are all VMs of that host, and platform
-// is why a cloud manager would not recover its guests.
+// WhatIf describes what would happen if one host failed, with one case for each cause of failure. vms are all VMs
+// of that host. platform is why a cloud manager would not recover its guests, or "" if it would.
 func (f *Failure) WhatIf(vms []client.VM, names plain.Names, platform string) client.WhatIf {
 	return whatIf{host: f.Hosts[0], forecast: f, vms: vms, names: names, platform: platform}.answer()
 }
 
-// whatIf is what an answer is made from.
+// whatIf holds the inputs from which WhatIf builds its answer.
 type whatIf struct {
 	host     haven.HostID
 	forecast *Failure

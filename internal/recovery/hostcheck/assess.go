@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Assessment says whether one VM could start on another host, if that had room.
+// Assessment says whether one VM could start on another host, leaving free memory aside.
 type Assessment struct {
 	Name     string
 	Owner    haven.HostID
@@ -22,10 +22,10 @@ type Assessment struct {
 	Problems []client.FailoverProblem
 	// LocalDisk is a disk that no other host has, if there is one.
 	LocalDisk string
-	// Overdue means that it is unchecked, and that the answers have been awaited for a minute.
+	// Overdue means that the VM is still unchecked after the other hosts' answers have been awaited for a minute.
 	Overdue bool
-	// OwnStorage has a Problem if its storage does not work on the host that runs it, or has had no
-	// test result there for a minute.
+	// OwnStorage has a Problem if the VM's storage does not work on the host that runs the VM, or if the storage test
+	// there has had no result for a minute.
 	OwnStorage haven.NeedCheck
 	// Storage lists the other hosts that cannot use its disks.
 	Storage []StorageProblem
@@ -114,8 +114,8 @@ func (sv *Survey) assess(s *ledger.State, vm *ledger.VM, targets []haven.HostID,
 	return a
 }
 
-// assessOn notes a VM's problems on one host. It returns whether the host meets all its needs,
-// whether an answer is overdue, and the disks that the host lacks.
+// assessOn adds to a the problems that a VM would have on one host. It returns whether the host meets all of the
+// VM's needs, whether an answer is overdue, and the disks that the host lacks.
 func (sv *Survey) assessOn(a *Assessment, s *ledger.State, vm *ledger.VM, host haven.HostID, offers haven.HostOffers) (met haven.Tri, overdue bool, absent []string) {
 	met = haven.Yes
 	fails := func(c haven.NeedCheck, late bool) {
@@ -195,7 +195,7 @@ func (a *Assessment) note(vm *ledger.VM, host haven.HostID, c haven.NeedCheck, o
 	}
 }
 
-// ownProblems lists what keeps a VM from every other host.
+// ownProblems lists the problems of the VM itself, such as a local disk, that prevent its start on any other host.
 func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	for _, o := range vm.Obstacles() {
 		all = append(all, haven.NeedCheck{Problem: strings.TrimPrefix(o.Device+": "+o.Why, ": "), Remedy: obstacleRemedy(o, vm)})
@@ -276,7 +276,7 @@ func (a Assessment) notes() (notes []string) {
 	return notes
 }
 
-// WithoutUnchecked returns the VMs of which it is known whether they can fail over.
+// WithoutUnchecked returns vms without those whose ability to fail over has not been checked yet.
 func WithoutUnchecked(vms []vmrestart.PlanVM, all map[haven.VMID]Assessment) []vmrestart.PlanVM {
 	return slices.DeleteFunc(slices.Clone(vms), func(vm vmrestart.PlanVM) bool { return all[vm.ID].State == client.FailoverUnchecked })
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Departure is a running VM, with its host's report of what a migration would need.
+// Departure describes a running VM that is to migrate, with its host's report of what a target must provide.
 type Departure struct {
 	peer.MigrationNeeds
 	VM   haven.VMInfo
@@ -19,7 +19,8 @@ type Departure struct {
 // Results holds each host's answers about needs. A missing answer counts as Unknown.
 type Results map[haven.HostID]map[haven.Need]haven.NeedCheck
 
-// Check combines the source's answer with those of the other hosts.
+// Check returns to which hosts the VM can migrate. It compares the needs that the source host reported with the
+// other hosts' answers in results, and with their capabilities.
 func (d Departure) Check(results Results, hosts map[haven.HostID]recovery.HostView) recovery.MigrationCheck {
 	c := recovery.MigrationCheck{
 		At: d.At, From: d.From, DefinitionSHA: d.VM.DefinitionSHA, CanLeave: d.CanLeave,

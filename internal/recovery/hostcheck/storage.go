@@ -20,11 +20,12 @@ type StorageQuestion struct {
 	Host  haven.HostID
 	Boot  haven.BootID
 	Disks []storagewatch.Disk
-	SHA   string    // the peer.DisksSHA of those that fit into one request
+	SHA   string    // the peer.DisksSHA of as many of the Disks as fit into one request
 	At    time.Time // when it is asked
 }
 
-// diskLists are the latest questions of a round without urgent hosts, with what they were made from.
+// diskLists caches the last result of StorageQuestions without urgent hosts, with the ledger position and the
+// shared paths for which it is valid.
 type diskLists struct {
 	at        ledger.Position
 	shared    []string
@@ -37,17 +38,19 @@ type storageAnswer struct {
 	faults recovery.StorageFaults // immutable
 	// unknownSince is since when the state of some storage has been unknown without a break.
 	unknownSince time.Time
-	// doubted makes that count at once. Otherwise it counts after unknownFor: a slow probe is no fault.
+	// doubted is set by DoubtStorage, and makes an unknown state count against the host at once. Otherwise that takes
+	// unknownFor, because a slow test is not a fault.
 	doubted bool
 	// present are the mounts and devices on which it has disks.
 	present map[storagewatch.Storage]bool
 }
 
-// StorageQuestions returns a question for each host that runs a VM or could take one. With urgent
-// hosts, it returns only those that concern their VMs.
+// StorageQuestions returns, for each host that runs a VM or could take one, the disks that it should test. urgent
+// lists hosts for whose failure plan an operator is waiting. If there are any, only the hosts that run or could
+// take their VMs get a question.
 //
-// Disks below shared, which is restart.shared_paths, are tested only where their VM runs: elsewhere
-// they may be unusable until a hook activates them.
+// shared is the setting restart.shared_paths. Disks below those paths are tested only where their VM runs:
+// elsewhere they may be unusable until a hook activates them.
 func (sv *Survey) StorageQuestions(now time.Time, s *ledger.State, at ledger.Position, shared []string, urgent []haven.HostID) []StorageQuestion {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -96,8 +99,8 @@ func listDisks(s *ledger.State, targets targets, shared []string, urgent []haven
 	return all
 }
 
-// RecordStorage stores a host's answer, or with answered false that it gave none. It reports whether
-// the host's faults have changed.
+// RecordStorage stores the results of a host's storage test. answered is false if the host did not reply. It
+// reports whether the host's faults have changed.
 func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result, answered bool) (changed bool) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -127,7 +130,7 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	for disk, f := range next.faults {
 		switch {
 		case f.Met != haven.Unknown:
-		case last.faults[disk].Met == haven.No: // Only a result ends a fault.
+		case last.faults[disk].Met == haven.No: // A known fault stays until a test has a definite result.
 			next.faults[disk] = last.faults[disk]
 		default:
 			next.unknownSince, next.doubted = cmp.Or(last.unknownSince, q.At), last.doubted
@@ -145,8 +148,8 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	return true
 }
 
-// DoubtStorage stops assuming that a host's storage works where its latest test has no result.
-// It is for an operator who has waited for a fresh one in vain.
+// DoubtStorage makes storage without a test result count against a host at once, instead of after unknownFor. It
+// is called when an operator's request has waited for a fresh result in vain.
 func (sv *Survey) DoubtStorage(host haven.HostID) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -156,8 +159,9 @@ func (sv *Survey) DoubtStorage(host haven.HostID) {
 	}
 }
 
-// recheckDisks makes the needs for disks due, after something was mounted or unmounted. Only their
-// checks can tell whether a disk is the right one, or would appear with its storage pool.
+// recheckDisks expires the host's answers about disks, after something was mounted or unmounted there. The storage
+// test cannot replace those checks: only they tell whether a disk is the right one, or would appear once its
+// storage pool is started.
 func (a *answers) recheckDisks() {
 	for need, r := range a.results {
 		if need.HoldsData() || need.Kind == NeedReadable {

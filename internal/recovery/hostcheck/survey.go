@@ -1,5 +1,6 @@
-// Package hostcheck tracks, on the master, which hosts meet the needs of which VMs. It decides
-// what to ask and what the answers mean. It has no clock and does no I/O.
+// Package hostcheck tracks, on the master, which hosts meet the needs of which VMs. A need is something that a VM
+// requires of a host in order to start there, such as access to a disk. The package decides what to ask the hosts
+// and what their answers mean. It has no clock and does no I/O.
 package hostcheck
 
 import (
@@ -57,10 +58,11 @@ type Survey struct {
 	// unmet is replaced as a whole, so that recovery never waits for mu.
 	unmet atomic.Pointer[map[haven.HostID]map[haven.Need]haven.NeedCheck]
 
-	// No need is due before nextDue, while the ledger is at scanned.
+	// nextDue is when the first result expires. Until then Due has no work, unless the ledger's position differs from
+	// scanned.
 	nextDue time.Time
 	scanned ledger.Position
-	// assessed is reset by every change to hosts or unlisted that an assessment could show.
+	// assessed caches the result of Assess. Every change to hosts or unlisted that could affect it resets it.
 	assessed  assessed
 	diskLists diskLists
 }
@@ -74,9 +76,9 @@ type answers struct {
 
 type result struct {
 	check haven.NeedCheck
-	at    time.Time // of the answer; zero if another is due at once
-	open  time.Time // since when it has been due without a yes or no
-	round uint64    // the last one in which a VM had this need
+	at    time.Time // when the answer arrived; zero if the host must be asked at once
+	open  time.Time // since when a yes or no has been awaited
+	round uint64    // the last round (scan by Due) in which a VM had this need
 }
 
 // Question is what one host is to be asked.
@@ -86,8 +88,9 @@ type Question struct {
 	Needs []haven.Need
 }
 
-// Due returns the questions for the hosts that are reachable, and forgets what no VM needs
-// any more. The VMs of the urgent hosts are checked again even if their results are recent.
+// Due returns the questions to send to the reachable hosts now, and forgets the results that no VM needs any more.
+// urgent lists hosts for whose failure plan an operator is waiting. Their VMs are checked again even if the
+// results are recent.
 func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reachable func(haven.HostID) bool, urgent []haven.HostID) []Question {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -101,7 +104,7 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 	sv.follow(s, targets.all)
 	due := map[haven.HostID][]haven.Need{}
 	vms := watched(s)
-	// Urgent VMs come first: a need that two VMs share is looked at once.
+	// A need that several VMs share is handled only for the first of them, so the most urgent VMs must come first.
 	slices.SortStableFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(patience(a, urgent), patience(b, urgent)) })
 	unlisted := sv.unlisted
 	sv.unlisted = map[haven.VMID]time.Time{}
@@ -215,7 +218,7 @@ func (sv *Survey) Record(now time.Time, q Question, checks []haven.NeedCheck) {
 	sv.publish(q.Host)
 }
 
-// publish brings Unmet up to date for some hosts.
+// publish updates, for the given hosts, the snapshot that Unmet reads.
 func (sv *Survey) publish(hosts ...haven.HostID) {
 	next := map[haven.HostID]map[haven.Need]haven.NeedCheck{}
 	if old := sv.unmet.Load(); old != nil {
@@ -253,8 +256,8 @@ func (sv *Survey) answersOf(s *ledger.State, host haven.HostID) *answers {
 	return nil
 }
 
-// check returns the latest result, and whether a yes or no is overdue. An earlier yes is then
-// Unknown. The caller holds mu.
+// check returns a host's latest result for a need, and whether a definite answer is overdue. Once it is overdue,
+// an earlier Yes is returned as Unknown. The caller holds mu.
 func (sv *Survey) check(a *answers, need haven.Need) (c haven.NeedCheck, overdue bool) {
 	if a == nil {
 		return c, false

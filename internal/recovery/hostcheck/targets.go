@@ -30,8 +30,9 @@ func newTargets(s *ledger.State) targets {
 	return t
 }
 
-// of returns the hosts that the VM's policy allows, without its own. If these are too many, it
-// takes those that follow its own by name, so that each host's VMs have different ones.
+// of returns the hosts on which to check a VM: those that its policy allows, except its own host. If there are
+// more than t.most, it takes the ones that follow the VM's host in name order, which spreads the checks over the
+// cluster.
 func (t targets) of(vm *ledger.VM) []haven.HostID {
 	own, allowed := home(vm), t.s.PolicyOfMove(vm).AllowedHosts
 	first, _ := slices.BinarySearch(t.all, own)

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// BootWindow is how long steps may run after a host was reset.
-	// Later, the host may have booted far enough to hold new locks.
+	// BootWindow is how long after a host's reset its locks may still be released. Later, the host may have booted far
+	// enough to hold new locks.
 	BootWindow = 30 * time.Second
-	// afterClose is how long steps may start after the incident closed. An incident
-	// without protected VMs closes at once, but the host's other VMs held locks too.
+	// afterClose is how long after the end of an incident a release may still start. An incident without protected VMs
+	// closes at once, but the host's other VMs held locks too.
 	afterClose = time.Minute
 )
 
@@ -57,7 +57,7 @@ func Due(now time.Time, s *ledger.State) []*ledger.Incident {
 // Check returns the objection, if any, to releasing locks for an incident that
 // Due returned.
 func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation) Objection {
-	if in.On != nil { // The master that decided this waited for its own release, so it is no alarm.
+	if in.On != nil { // No alarm: the master that powered the host on waited for the release first.
 		return Objection{Why: "the host was switched on again and may have booted since", Final: true}
 	}
 	if why := mayRun(now, s.Hosts[in.Host], in, seen); why != "" {
@@ -73,7 +73,8 @@ func Check(now time.Time, s *ledger.State, in *ledger.Incident, seen Observation
 	case !seen.Dead:
 		return Objection{Why: "the master cannot confirm that the host is still down"}
 	case seen.Heartbeat && in.Proof.Kind != haven.ProofPowerOff:
-		// A power-off is proved before the last heartbeat goes stale, and only if none follows it.
+		// A power-off is exempt. It is confirmed while the last heartbeat is still fresh, and only if no further heartbeat
+		// was written.
 		return Objection{Why: "the host's heartbeat is still fresh"}
 	}
 	return Objection{}

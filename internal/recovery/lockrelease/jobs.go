@@ -10,13 +10,13 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Settings say which releases are in use.
+// Settings selects the ways in which a dead host's locks are released.
 type Settings struct {
 	Steps []config.LockRelease
-	NFS   bool // the built-in release
+	NFS   bool // use Haven's built-in release for NFSv4
 }
 
-// SettingsOf reads them from the configuration.
+// SettingsOf returns the Settings of a configuration.
 func SettingsOf(c *config.Config) Settings {
 	return Settings{Steps: c.LockRelease, NFS: c.Restart.ReleaseNFSLocks}
 }
@@ -75,8 +75,8 @@ func (c Settings) HasJobs(now time.Time, s *ledger.State, in *ledger.Incident) b
 	return len(c.coverages(now, s, in)) > 0
 }
 
-// Awaiting returns the VMs whose start would meet a lock that is about to be released. tried is from
-// the latest Output.
+// Awaiting returns the VMs whose start should wait, because a lock on their disks is about to be released. tried
+// is Output.Tried of the latest step.
 func (c Settings) Awaiting(now time.Time, s *ledger.State, tried map[Job]bool) map[haven.VMID]bool {
 	awaiting := map[haven.VMID]bool{}
 	for _, in := range Due(now, s) {
@@ -103,17 +103,18 @@ func (c Settings) Unfinished(now time.Time, s *ledger.State, finished map[Job]bo
 func awaits(disk string, all []coverage, tried map[Job]bool) bool {
 	covering := slices.DeleteFunc(slices.Clone(all), func(c coverage) bool { return !strings.HasPrefix(disk+"/", c.path+"/") })
 	if slices.ContainsFunc(covering, func(c coverage) bool { return c.Owner != "" && tried[c.Job] }) {
-		return false // A step for the same mount is only the fallback.
+		return false // The built-in release was tried. A configured step for the same mount is only its fallback.
 	}
 	if len(covering) == 0 && !strings.HasPrefix(disk, "/dev/") {
-		covering = all // A symbolic link may lead to any of them.
+		covering = all // The disk's path may be a symbolic link into any of the covered paths.
 	}
 	return slices.ContainsFunc(covering, func(c coverage) bool { return !tried[c.Job] })
 }
 
-// Releasable returns a host's NFS mounts whose identity was verified in its registered boot, and is no
-// other host's (P11). A later test may have failed: a host often loses its storage before it dies.
-// Mounts of unsafe servers are left out.
+// Releasable returns the NFS mounts on which the built-in release may drop a host's locks. The host's NFS client
+// identity must have been verified in its registered boot, and no other host may use the same identity (P11). A
+// test that failed after that does not matter, because a host often loses its storage before it dies. Mounts from
+// servers that failed the safety test are left out.
 func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
 	unsafe := s.UnsafeServers("")
 	return slices.DeleteFunc(slices.Clone(s.Hosts[host].CurrentLockTests().Mounts), func(m ledger.NFSMount) bool {
@@ -121,8 +122,8 @@ func Releasable(s *ledger.State, host haven.HostID) []ledger.NFSMount {
 	})
 }
 
-// sharedWith returns another host that may use an identity. Results from earlier boots count, because
-// a host mounts before it reports.
+// sharedWith returns another host that may use the NFS client identity owner, or "". Test results from earlier
+// boots count, because a rebooted host mounts its storage before it reports new results.
 func sharedWith(s *ledger.State, host haven.HostID, owner string) (first haven.HostID) {
 	for id, h := range s.Hosts {
 		if id != host && (first == "" || id < first) && slices.Contains(h.LockTests.Owners, owner) {

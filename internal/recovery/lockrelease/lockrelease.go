@@ -27,8 +27,8 @@ const (
 	// MaxAttempts limits how often one master runs one step for one incident. With
 	// the pauses, the attempts span about four minutes, enough for a server restart.
 	MaxAttempts = 10
-	// MaxRunning limits the commands that run at once. OpenSSH starts to drop
-	// connections when ten are waiting to authenticate. As many built-in releases run beside them.
+	// MaxRunning limits the commands that run at once. OpenSSH starts to drop connections when ten are waiting to
+	// authenticate. Built-in releases are counted separately, with the same limit.
 	MaxRunning = 8
 
 	maxPause = time.Minute
@@ -57,7 +57,7 @@ type Input struct {
 	Results []Result                     // of runs that ended since the last Step
 }
 
-// Report is a line for the incident.
+// Report is a line for the incident's timeline.
 type Report struct {
 	Job
 	Text string
@@ -76,7 +76,7 @@ type Output struct {
 	// Busy is true while some job is unfinished. Step must then be called
 	// regularly, and not only when the ledger changes.
 	Busy bool
-	// Tried are the jobs that no start should wait for any longer.
+	// Tried are the jobs that have run at least once or are finished. VM starts no longer wait for them.
 	Tried map[Job]bool
 	// Finished are the jobs that will not run again.
 	Finished map[Job]bool

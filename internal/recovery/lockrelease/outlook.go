@@ -17,7 +17,7 @@ type Outlook struct {
 	Shared bool
 	// MayWork is set if a step failed its test somewhere, but passed on every host that might run it.
 	MayWork bool
-	// DependsOnMaster is set if it passed on only some of those.
+	// DependsOnMaster is set if the step passed its test on only some of the hosts that might run it as the master.
 	DependsOnMaster bool
 	// UnsafeServer is set if the cause is an NFS server that failed the safety test.
 	UnsafeServer bool
@@ -35,7 +35,7 @@ func untested(s *ledger.State) Outlook {
 // NFSOutlook says whether the built-in release would end a host's locks on one of its NFS mounts.
 func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Outlook {
 	if !c.NFS {
-		if len(s.UnsafeServers("")) > 0 { // Switching it on may not help.
+		if len(s.UnsafeServers("")) > 0 { // Give no advice to enable the release, because it does not work with such a server.
 			return Outlook{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}
 		}
 		return Outlook{Why: "restart.release_nfs_locks is off", Advice: "Set restart.release_nfs_locks to true."}

@@ -11,14 +11,15 @@ import (
 )
 
 const (
-	// Settle is how long after the start of a cluster the hosts that stayed up have to show it.
+	// Settle is how long Recognise waits after the cluster has started, so that hosts that never went down can report.
 	Settle = 5 * time.Second
 	// recogniseFor is how long after that start an outage is looked for.
 	recogniseFor = time.Minute
 )
 
-// Recognise returns the outage of the whole cluster that ended when it started, unless that is recorded.
-// There was one if a hypervisor has rebooted and none shows that it stayed up.
+// Recognise returns a record and true if the whole cluster was down until the time started, and the ledger does
+// not have that outage yet. The cluster counts as having been down if at least one hypervisor has rebooted, and
+// none has been seen to continue in its old boot.
 func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, started, now time.Time) (ledger.ClusterOutage, bool) {
 	if age := now.Sub(started); age < Settle || age > recogniseFor {
 		return ledger.ClusterOutage{}, false
@@ -51,7 +52,7 @@ func Recognise(s *ledger.State, seen *lastalive.Tracker, self haven.HostID, star
 	return o, news && s.ClusterOutage(o.ID) == nil
 }
 
-// includes reports whether something that was noticed about a boot at a given time belongs to an outage.
+// includes reports whether the failure of boot b, noticed at the given time, is part of the cluster outage o.
 func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
 	if at.Before(o.BackAt.Add(-Settle)) || !o.ClosedAt.IsZero() && at.After(o.ClosedAt) {
 		return false
@@ -60,7 +61,7 @@ func includes(o *ledger.ClusterOutage, b ledger.HostBoot, at time.Time) bool {
 	return found && o.Boots[i] == b
 }
 
-// Covering returns the outage of the whole cluster that explains what was noticed about a boot, or nil.
+// Covering returns the cluster outage that includes the failure of boot b, noticed at the given time, or nil.
 func Covering(s *ledger.State, b ledger.HostBoot, at time.Time) *ledger.ClusterOutage {
 	for i := range s.ClusterOutages {
 		if o := &s.ClusterOutages[i]; includes(o, b, at) {

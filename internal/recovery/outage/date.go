@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	// maxGap is the longest time between a VM's last sign of life and the first sign of its failure. After a
-	// longer one it may have run unobserved, so its outage counts from the latter, as a lower bound.
+	// maxGap is the longest gap between a VM's last sign of life and the first sign of its failure for which the
+	// outage counts from the sign of life. In a longer gap the VM may have run unobserved. The outage then counts from
+	// the sign of failure, and its length is only a lower bound.
 	maxGap = 6 * time.Second
 	// startUp is how long a booting kernel may answer probes before a heartbeat shows that it is a new boot.
 	startUp = 30 * time.Second
@@ -62,7 +63,8 @@ func DateEnds(s *ledger.State, seen *lastalive.Tracker, now time.Time) (cmds []l
 	return cmds
 }
 
-// start returns the last sign of life before an outage or, if dated is false, a time when the VM was down.
+// start returns when a VM's outage began. If dated is true, from is the VM's last sign of life. Otherwise the
+// beginning is unknown, and from is the earliest time at which the VM is known to have been down.
 func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Outage) (from time.Time, dated bool) {
 	boot, _ := seen.Boot(o.Host, o.Boot)
 	failed, down := o.Noticed, earlier(o.From, boot.Gone)
@@ -97,8 +99,9 @@ func start(s *ledger.State, seen *lastalive.Tracker, vm haven.VMID, o ledger.Out
 	return down, false
 }
 
-// missedShutdown returns a time by which an announced shutdown was over, if this agent did not see it end, or
-// else zero. No verdict marks that end, so the VMs may have run for long after this agent last saw them.
+// missedShutdown handles a host that announced its shutdown, if this agent did not see the shutdown end. It
+// returns a time by which the host was down, or zero in all other cases. No verdict marks the end of a shutdown,
+// so the VMs may have run for long after this agent last saw them.
 func missedShutdown(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.Time {
 	announced := func(d ledger.Decision) bool {
 		return d.Host == o.Host && d.Boot == o.Boot && d.To == haven.VerdictShutdown
@@ -125,7 +128,8 @@ func idleSince(s *ledger.State, seen *lastalive.Tracker, o ledger.Outage) time.T
 	return time.Time{}
 }
 
-// finalStamp returns the stamp of a boot, unless the host is known to have run on for longer.
+// finalStamp returns the last-alive stamp of a boot: the host's own last record of the time and of its running
+// VMs. It returns the zero Stamp if the host is known to have kept running after that record.
 func finalStamp(s *ledger.State, seen *lastalive.Tracker, b ledger.HostBoot) lastalive.Stamp {
 	boot, stamp := seen.Boot(b.Host, b.Boot)
 	ranOn := func(d ledger.Decision) bool {

@@ -17,11 +17,11 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Message is one of the two messages about a failure.
+// Message is one of the two notifications about a failure: one when it begins, and one when it is over.
 type Message struct {
-	// Event has the same ID whichever master sends it. It is zero if there is only something to record.
+	// Event has the same ID whichever master sends it. It is zero if nothing is to be sent, and only Sent matters.
 	Event notify.Event
-	// Sent records that it needs no repeating.
+	// Sent are the commands that mark the message as sent in the ledger, so that it is not repeated.
 	Sent []ledger.Command
 }
 
@@ -120,13 +120,15 @@ func ofIncident(s *ledger.State, in *ledger.Incident, now time.Time) (all []Mess
 	return all
 }
 
-// coverLasts is how long an incident may outlast the wider problem that explains it, without a message.
+// coverLasts is how long an incident may stay open after the wider problem that explains it has ended, such as a
+// cluster outage, before the incident gets a message of its own.
 const coverLasts = time.Minute
 
 // coverBegins is how long after the cluster's return a new incident is still taken for part of its outage.
 const coverBegins = 10 * time.Minute
 
-// isCovered reports whether the messages about a shutdown, or an outage of the cluster or its storage, suffice.
+// isCovered reports whether an incident needs no messages of its own, because it is part of a cluster shutdown, or
+// of an outage of the whole cluster or its storage.
 func isCovered(s *ledger.State, in *ledger.Incident, now time.Time) bool {
 	end := cmp.Or(in.ClosedAt, now)
 	if d := s.Shutdown; d != nil && in.OpenedAt.After(d.At) && (d.Active() || in.OpenedAt.Before(d.Since) && end.Sub(d.Since) < coverLasts) {
@@ -182,7 +184,8 @@ func incidentEnded(s *ledger.State, in *ledger.Incident, down []Affected) notify
 	return e
 }
 
-// ofOutages is for a VM that stopped, or for the VMs of a host that rebooted before it had an incident.
+// ofOutages returns the messages for VM outages that have no incident: either of one VM that stopped, or of the
+// VMs of a host that rebooted before an incident was opened.
 func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 	first := down[0]
 	event := func(kind string) notify.Event {
@@ -236,7 +239,8 @@ func running(down []Affected) string {
 	return fmt.Sprintf("%d VMs run again", n)
 }
 
-// results has a sentence for each of the first VMs, each after a space.
+// results returns one sentence for each VM that says whether and where it restarted. VMs beyond the limit named
+// are only counted. Each sentence begins with a space.
 func results(down []Affected) string {
 	var b strings.Builder
 	for _, a := range down[:min(len(down), named)] {

@@ -18,7 +18,7 @@ type Lock struct {
 	// Wait is the length of the lease or, with Released, how long the release step takes.
 	Wait     time.Duration
 	Released bool
-	Forever  bool // they stay until the host boots again
+	Forever  bool // the locks stay until the host boots again
 }
 
 // lockEnd returns when a lock ends, counted from the failure. A host without power
@@ -30,8 +30,8 @@ func (p *simulation) lockEnd(l Lock) time.Duration {
 	return p.proved + l.Wait
 }
 
-// lockOn returns a lock that makes the VM's start fail at that time, or nil. The short wait for a release step is
-// returned as a delay instead.
+// lockOn returns a lock that would make the VM's start fail at the given time after the failure, or nil. A lock
+// that Haven is about to release only postpones the start, and that wait is returned as delay.
 func (p *simulation) lockOn(vm haven.VMID, after time.Duration) (refusing *Lock, delay time.Duration) {
 	for i, l := range p.s.Locks {
 		switch left := p.lockEnd(l) - after; {
@@ -47,7 +47,7 @@ func (p *simulation) lockOn(vm haven.VMID, after time.Duration) (refusing *Lock,
 	return refusing, delay
 }
 
-// refusal is the detail of a start that met the lock.
+// refusal returns the error text of a start that failed because of the lock.
 func (l Lock) refusal() string {
 	if l.Forever {
 		return "the dead host's locks on " + l.Place + " stay until it boots again"
@@ -80,7 +80,8 @@ func (p *simulation) onlyLockedForever(s *ledger.State, in *ledger.Incident) boo
 	return stuck
 }
 
-// addLockSteps puts the ends of the locks into the timeline of a recovery that got that far.
+// addLockSteps adds a step to the result's timeline for each lock that ends after the host is confirmed off and
+// before the recovery is over. It then recomputes the duration of each step.
 func (p *simulation) addLockSteps(r *Result) {
 	for _, l := range p.s.Locks {
 		if end := p.lockEnd(l); p.proved > 0 && !l.Forever && end > p.proved && end <= r.Took {

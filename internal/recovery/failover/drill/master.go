@@ -17,7 +17,8 @@ func (s *Scene) HandOver(successor haven.HostID, election time.Duration) {
 
 	in := &s.Evidence
 	in.Self.Host = successor
-	// If only the master is cut off from the others' heartbeats, the successor keeps its own view.
+	// Normally the old master's heartbeat readings are relabelled as the successor's. But if the successor sees other
+	// hosts' heartbeats and the old master does not, the successor keeps its own readings.
 	ownView := !seesHeartbeats(in, old) && seesHeartbeats(in, successor)
 	if !ownView {
 		in.Observers = slices.DeleteFunc(slices.Clone(in.Observers), func(o detector.Observer) bool { return o.Host == successor })
