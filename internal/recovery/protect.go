@@ -24,7 +24,7 @@ type protector struct {
 	// managers caches the cloud manager of each freed VM's definition, by digest.
 	managers map[string]haven.Manager
 
-	idleSince    map[haven.VMID]time.Time // since when a tracked unprotected VM's record has not been needed
+	idleSince    map[haven.VMID]time.Time // for each tracked VM (see stepTracked), since when its record has not been needed
 	nextReminder map[haven.VMID]time.Time // when to report that such a VM's autostart is still off
 }
 
@@ -124,27 +124,28 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
 }
 
-// lostLiveChanges reports whether a VM has ended although it is to run. libvirt has then dropped
-// what was changed live only, such as a switch to a new disk, and the restart needs that. It is also
-// true of a stopped VM whose persistent definition has disks that the VM had abandoned.
+// lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
+// and must not replace it. That is so if the VM should be running: when it ended, libvirt dropped its live-only
+// changes, such as a switch to a new disk, which the restart needs. It is also so for a stopped VM whose
+// persistent definition lists disks that the VM had stopped using, for example after a snapshot.
 func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
 	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Passenger
 	return (vm.Desired == ledger.DesiredRunning || abandoned) && !info.State.Present()
 }
 
-// foundOnArrival reports whether the owner's persistent definition has had the disks with this checksum
-// since the VM arrived there. Otherwise a user has chosen them for the next boot.
+// foundOnArrival reports whether the owner's persistent definition already listed the disks with this checksum
+// when the VM arrived on that host. If not, a user has since chosen those disks for the next boot.
 func foundOnArrival(vm *ledger.VM, sum haven.DiskSum) bool {
 	return vm != nil && (vm.Facts.Source.StoredSHA == "" || vm.Facts.Source.AbandonedSum == sum)
 }
 
-// ownershipKnownAfter is how long a newly registered agent needs to learn which VMs it owns. It restores the autostart only
-// of those.
+// ownershipKnownAfter is how long a newly registered agent needs to learn which VMs it owns. Protection must not
+// end sooner, because the agent restores libvirt's autostart only for VMs that it knows it owns.
 const ownershipKnownAfter = 2 * time.Second
 
-// unprotect releases a VM that is no longer to be protected. Its record stays until a host reports
-// the same definition as the ledger's, which may be the only one left. Meanwhile it is not started
-// if an operator opted it out.
+// unprotect removes a VM that is no longer to be protected from the ledger. It waits until a host reports the same
+// definition as the ledger's, because the ledger may have the only copy. Meanwhile, Haven does not start a VM that
+// an operator has opted out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
 	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
@@ -153,7 +154,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	for _, host := range pr.hostIDs {
 		view := pr.in.Hosts[host]
 		info, listed := view.Inventory.Find(vm.ID)
-		// A transient VM loses nothing that it would have without Haven.
+		// A transient VM that is active on its owner qualifies too: without Haven, it has no stored definition either.
 		kept := listed && (info.Persistent || host == vm.Owner && info.State.Present()) && info.DefinitionSHA == vm.Definition.SHA
 		// An operator may drop the last definition of a VM that is known only from a restored ledger, or that its user
 		// stopped and no host lists.
@@ -263,8 +264,8 @@ func (a FetchDefinition) Record(d Done, trackOnly bool) ledger.ProtectVM {
 	}
 }
 
-// doubtsNeeds reports whether some host does not meet a VM's needs. The list is then read
-// again now and then, because the operator's fix may be on the VM's own host.
+// doubtsNeeds reports whether some host does not meet a VM's needs. The list of needs is then fetched again
+// periodically, because the operator may fix the problem on the VM's own host, which changes the list.
 func (pr *protector) doubtsNeeds(vm *ledger.VM) bool { return len(unmetBy(vm, pr.lacking, pr.in)) > 0 }
 
 func (pr *protector) pruneFetches() {

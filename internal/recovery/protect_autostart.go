@@ -29,8 +29,8 @@ func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 	pr.propose(c)
 }
 
-// takeOverDone protects a VM that only an order can start from now on. After a failure the VM stays
-// unprotected until its next fetch.
+// takeOverDone records a VM as protected, now that its autostart is disabled. If the TakeOver failed, the VM stays
+// unprotected until its definition is fetched again.
 func (pr *protector) takeOverDone(act TakeOver, d Done) {
 	if d.Err != nil {
 		return
@@ -70,7 +70,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			Firmware: replicates, FirmwareDigest: digest, RestoreFirmware: vm.AwaitsFirmwareOn(host),
 		})
 		if isStale(s, vm, host) && inv.Has(vm.ID) == haven.No {
-			// The definition here may be the only one (P5), unless the owner has confirmed its own.
+			// Set this definition aside only if the owner has a persistent one. Otherwise it may be the last copy (P5).
 			if now, listed := latest(vm.Owner).Find(vm.ID); listed && now.Persistent || receivedInThisBoot(vm) {
 				to.SetAside = append(to.SetAside, vm.ID)
 			}

@@ -7,8 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// dropManaged takes the guests of cloud managers out of the ledger, where an older version put
-// them. It runs before anything else is decided about VMs, so that the ledger rejects the rest.
+// dropManaged removes VMs that belong to a cloud manager (OpenStack or CloudStack) from the ledger. Older versions
+// of Haven protected them like any other VM. It runs before the other decisions about VMs, so that the ledger
+// rejects any later command of this step about a removed VM.
 func (pr *protector) dropManaged(s *ledger.State) {
 	dropped := map[haven.VMID]bool{}
 	drop := func(vm *ledger.VM, manager haven.Manager) {
@@ -27,7 +28,8 @@ func (pr *protector) dropManaged(s *ledger.State) {
 	if pr.cfg.ManagerOf == nil {
 		return
 	}
-	// The host of one that waits for a start may be dead, so its stored definition has to tell.
+	// A VM that waits for a start may be in no report, because its host is dead. Its manager is read from the
+	// definition in the ledger instead.
 	read := pr.managers
 	pr.managers = map[string]haven.Manager{}
 	for _, id := range pr.vmIDs {
@@ -44,12 +46,12 @@ func (pr *protector) dropManaged(s *ledger.State) {
 	}
 }
 
-// dropGuest ends the protection of one guest, as soon as the ledger allows that. A host refuses
-// an order for it, so an order that is out ends by itself.
+// dropGuest ends the protection of one such VM, as soon as the ledger allows that. A pending start order only
+// delays this, because hosts refuse to start a cloud manager's VM, which ends the order.
 func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Manager) {
 	host := vm.Owner
 	if vm.Phase == ledger.PhaseFreed {
-		host = pr.in.Self // any host may say so of a VM that has no owner
+		host = pr.in.Self // The ledger accepts the command from any host if the VM has no owner.
 	}
 	h := s.Hosts[host]
 	if h == nil || !s.Boots(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.Underway() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {

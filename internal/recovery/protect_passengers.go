@@ -9,12 +9,13 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// keepTrackedFor is how long a tracked VM's record is kept after its migration, while all hosts report. By then its host
-// has learnt that it must restore the autostart, the other hosts that they must not (P1), and a waiting command
-// has seen the result.
+// keepTrackedFor is how long the record of a tracked VM (see stepTracked) is kept after its migration, while all
+// hosts report. In that time, the VM's new host learns that it must restore the VM's autostart, the other hosts
+// learn that they must not (P1), and a CLI command that waits for the migration sees the result.
 const keepTrackedFor = 15 * time.Second
 
-// WhyNoPassenger returns why an unprotected VM cannot be tracked and migrated for planned work, or "".
+// WhyNoPassenger returns why an unprotected VM cannot become a passenger, or "". A passenger, or tracked VM, is
+// recorded in the ledger only so that Haven can migrate it for planned work.
 func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":
@@ -117,8 +118,9 @@ func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// neverArrived reports whether a host's definition of a tracked VM was left by a migration whose source died and
-// has come back. No restart elsewhere will mark that definition as stale.
+// neverArrived reports whether a host's definition of a tracked VM is left over from a migration that failed
+// because its source died, and the source is running again. For a protected VM, the restart would mark that
+// definition as stale, but a tracked VM is not restarted.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	if !vm.Passenger || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
 		return false
@@ -138,8 +140,9 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 	return vm.Underway() || drainsUnprotected(s.Hosts[vm.Owner]) || vm.Runs() && (vm.Move != nil || returns)
 }
 
-// ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that it left has set its
-// definition aside. A host that is down restores no autostart in its next boot.
+// ownerKnownToAll reports whether every host can learn who owns a tracked VM, and the host that the VM left has
+// set its definition aside. A host that has shut down is not waited for, because it restores no autostart in its
+// next boot.
 func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
 	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false

@@ -7,9 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// isStale reports whether a host's definition of a VM may be set aside: the VM left it there, and
-// runs on its owner or was moved there while stopped. Any other definition is an operator's,
-// who may be about to start the VM from it.
+// isStale reports whether a host's definition of a VM is a leftover that may be set aside (saved to a file and
+// undefined). The VM must have left that host, and now either runs on its owner or was moved there while stopped.
+// Any other definition was made by an operator, who may be about to start the VM from it.
 func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 	if s.Disarm != nil {
 		return false
@@ -26,7 +26,7 @@ func hasOtherDisks(vm *ledger.VM, inv haven.Inventory) bool {
 	return info.DiskSum != 0 && last != 0 && info.DiskSum != last
 }
 
-// clearStale records which of the definitions that a VM left behind are gone.
+// clearStale removes from vm.StaleOn the hosts that no longer have a leftover definition of the VM.
 func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	if vm.Phase != ledger.PhaseOwned || vm.OnTheMove() {
 		return
@@ -34,7 +34,7 @@ func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	for _, host := range vm.StaleOn {
 		view := pr.in.Hosts[host]
 		_, listed := view.Inventory.Find(vm.ID)
-		// A report from before this epoch may not show yet what a failed start has left.
+		// A report from before the VM reached its current owner may not yet show a definition that a failed start left.
 		gone := view.Connected && view.Inventory.Complete && !listed && view.Reported.After(pr.inventories.phaseSince(vm.ID))
 		if gone || s.Hosts[host] == nil {
 			pr.propose(ledger.ClearStale{VM: vm.ID, Host: host, Epoch: vm.Epoch})
@@ -42,7 +42,8 @@ func (pr *protector) clearStale(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// sweep records that a host has none left of the definitions that VMs left there before level 3.
+// sweep clears a host's Unswept flag once the host has no definition of a VM that should run on another host. The
+// flag stands for leftover definitions from before ledger level 3, which were not recorded for each VM.
 func (pr *protector) sweep(s *ledger.State, h *ledger.Host) {
 	view := pr.in.Hosts[h.ID]
 	if !h.Unswept || !view.Connected || !view.Inventory.Complete {

@@ -11,15 +11,16 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Planning a rebalance takes too long for a step of the machine. So a loop of its own checks each
-// move against the failover plan and approves it in the ledger, and the migrator then makes it.
+// A rebalance, also called a run, is a series of migrations that evens out the hosts' load. Planning it takes too
+// long for a step of the Machine. A separate loop on the master therefore checks each move against the failover
+// plan, and approves it in the ledger. The migrator then carries out the approved move.
 
 const (
 	// approvalLasts is how long after its check a move may begin.
 	approvalLasts = 5 * time.Second
 	// rebalancePatience is how long a run waits for its next move to begin.
 	rebalancePatience = 5 * time.Minute
-	// failbackLead lets a failback that is due begin before an automatic run.
+	// failbackLead delays automatic runs beyond FailbackDelay, so that a failback that is due begins first.
 	failbackLead = time.Minute
 	// stoppedPause is how long automatic runs are suspended after a run has failed or was cancelled.
 	stoppedPause = time.Hour
@@ -121,8 +122,9 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 	return !approved(r, in), ""
 }
 
-// lacksHostSince reports whether a VM has begun to wait for a host since a migration began. That takes
-// memory on both of its hosts. An older wait has another cause, and would cancel every attempt.
+// lacksHostSince reports whether some VM has begun to wait for a host since a migration began. The migration may
+// be the cause, because it takes memory on both its source and its target. Older waits are ignored: they have
+// another cause, and would otherwise cancel every attempt.
 func lacksHostSince(s *ledger.State, begun time.Time) bool {
 	for _, vm := range s.VMs {
 		if h := vm.Hold; (h.Reason == haven.HoldCapacity || h.Reason == haven.HoldNoHost) && !h.Since.Before(begun) {

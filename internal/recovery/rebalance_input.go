@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// RebalanceCooldown is how long after a migration a VM is moved neither automatically nor for load.
+	// RebalanceCooldown is how long after a migration a VM counts as recently moved. Such a VM is not moved by an
+	// automatic rebalance, nor to even out the load.
 	RebalanceCooldown = 6 * time.Hour
-	// rebalanceRetry is how long proposals do without a VM whose migration in a rebalance failed.
+	// rebalanceRetry is how long a VM is left out of new plans after a rebalance has failed to migrate it.
 	rebalanceRetry = 10 * time.Minute
 	// availablePercent is the share of a host's memory that should stay unused.
 	availablePercent = 10
 )
 
-// Balance adds the hosts' load, and which VMs may move, to an outlook of the same state and input.
+// Balance returns the input for planning a rebalance: the outlook, plus the hosts' load and which VMs may move.
+// The outlook must have been made from the same s and in.
 func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
 	b := vmrestart.Balance{Limits: o.Limits, Failures: failures}
 	for _, h := range o.Hosts {
@@ -100,9 +102,9 @@ func balanceHost(plan vmrestart.PlanHost, view HostView, cfg Config) vmrestart.B
 	spare := int64(u.AvailableMiB) - int64(view.Load.MemoryMiB*availablePercent/100)
 	h.MemoryPressure = u.MemoryPressure && spare < 0
 	if h.Measured = measured == present && measured == len(u.VMs); !h.Measured {
-		return h // A VM has come or gone since.
+		return h // A VM has arrived or left since the load was measured.
 	}
-	// The sum is of the VMs that are there now. The host's own mean includes those that have left.
+	// Add up the load of the VMs that are on the host now. The host's own mean would include VMs that have left.
 	h.MilliCPU, h.SpareMiB = h.MilliCPU+u.Other, spare
 	if h.CPUPressure = u.Full && min(h.MilliCPU, u.Mean, u.Latest) > h.CPUs*10*vmrestart.OverloadedPercent; !h.CPUPressure {
 		h.MilliCPU = max(h.MilliCPU, u.Latest)

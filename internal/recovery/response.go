@@ -114,9 +114,9 @@ func (rp *responder) ownsHold(s *ledger.State, h *ledger.Host, in *ledger.Incide
 	return view.Verdict == haven.VerdictStorageLost && rp.now.Sub(rp.storageLostSince[h.ID]) >= rp.cfg.StorageLostDelay && rp.stopsAnyLost(s, h, in)
 }
 
-// freeReleased frees the VMs that an isolated host has stopped. The evidence is its heartbeat: a
-// complete list, newer than anything this master knows of the VM, that omits it. The host omits a
-// VM only when it is gone (P1).
+// freeReleased frees the VMs that an isolated host has stopped, so that they can restart elsewhere. The evidence
+// is the VM list in the host's storage heartbeat. The list must be complete, must be newer than the VM's last
+// change of phase, and must omit the VM. The host omits a VM only when its process is gone (P1).
 func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.Incident, view HostView) {
 	vms := slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return !rp.stopsIsolated(s, vm) })
 	if len(vms) > 0 {
@@ -151,8 +151,8 @@ func vmsOn(s *ledger.State, h *ledger.Host) []*ledger.VM {
 	return all
 }
 
-// beginResponse records a response before anything is done (P7). VMs that end on the host from then
-// on were not stopped by their users.
+// beginResponse records a response in the incident before anything is done (P7). From then on, the stop of a VM
+// that the response covers is attributed to Haven and not to the VM's user, so the VM is restarted.
 func (rp *responder) beginResponse(h *ledger.Host, in *ledger.Incident, response, what string) {
 	rp.propose(ledger.NoteIncident{ID: in.ID, Response: response, Entry: rp.entry(nil, "%s", what)})
 	rp.notice(Notice{Kind: "response", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.About(h.ID, what)})
@@ -242,8 +242,8 @@ func (rp *responder) stop(h *ledger.Host, vm *ledger.VM) {
 	}
 }
 
-// stopDone handles the result of a stop. Only proof that the VM is gone frees it, and hung storage
-// gives none (P1).
+// stopDone handles the result of a Stop. The VM is freed for a restart only if its host confirms that it is gone,
+// which the host cannot do while its storage hangs (P1).
 func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	vm, h := s.VMs[act.VM], s.Hosts[act.Host]
 	if vm == nil || h == nil || vm.Phase != ledger.PhaseOwned || vm.Epoch != act.Epoch || vm.Owner != act.Host || h.Boot != act.Boot {

@@ -13,9 +13,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// restarter starts freed VMs: it chooses a host for each, commits an order, and follows the
-// order to its end. Only Machine calls it, and the other parts see its work in the ledger and in
-// the step's commands. Another way to restart VMs can therefore take its place.
+// restarter starts freed VMs, which are VMs that no host owns any more, for example after their host was confirmed
+// off. It chooses a host for each, commits an order, and follows the order to its end. Only Machine calls it, and
+// the other parts see its work in the ledger and in the step's commands. Another way to restart VMs can therefore
+// take its place.
 type restarter struct {
 	*stepContext
 	inventories *inventoryCache
@@ -196,7 +197,8 @@ func (rs *restarter) startsLeft(s *ledger.State) int {
 	return max(0, left)
 }
 
-// due reports whether a freed VM waits only for the hosts to confirm that they do not have it.
+// due reports whether a freed VM could start as soon as the hosts confirm that they do not have it. If something
+// else keeps the VM waiting, due records the hold or timer for that.
 func (rs *restarter) due(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) bool {
 	hold := haven.Hold{}
 	switch {
@@ -268,7 +270,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case len(answers.present) == 1:
 		rs.locations.adopt(s, vm, answers, "already")
 		return presence{}, false
-	case !turn.Start: // It was due only because an outdated report listed it.
+	case !turn.Start: // due skipped its dependencies, because an outdated report showed it running.
 		rs.holdForDependencies(vm, turn)
 		return presence{}, false
 	case len(answers.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
@@ -277,12 +279,13 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	return answers, true
 }
 
-// contradictionHold returns the hold of a VM that a proof freed, while its host shows activity from
-// the boot that was confirmed off (P1). An order that was already sent cannot be recalled.
+// contradictionHold returns a hold if a VM's former host was confirmed off, but still shows activity from the same
+// boot, so that the VM may still run there (P1). It only prevents new orders: an order that was already sent
+// cannot be recalled.
 func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hold {
 	hosts := []haven.HostID{vm.Freed.Host}
 	if in := s.Incidents[vm.Incident]; in != nil {
-		hosts = append(hosts, in.Host) // another host may have had it since, and failed
+		hosts = append(hosts, in.Host) // Freed.Host may be a later host, on which the VM failed again.
 	}
 	for _, id := range hosts {
 		h, view := s.Hosts[id], rs.in.Hosts[id]
@@ -302,8 +305,9 @@ func (rs *restarter) contradictionHold(s *ledger.State, vm *ledger.VM) haven.Hol
 // booted and does not take VMs yet.
 const lastHostWait = 5 * time.Second
 
-// waitsForLastHost reports whether a VM waits for the host that it went down with. An agent accepts
-// VMs only once it knows that it is registered, a moment after its registration freed them.
+// waitsForLastHost reports whether a VM should wait briefly for its rebooted host. The registration of the new
+// boot frees the host's VMs at once, but the agent accepts starts only when it learns that it is registered.
+// Without the wait, the VMs would needlessly go to other hosts.
 func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
 	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))

@@ -20,7 +20,7 @@ const MaxAwaited = 256
 
 // Awaited returns the conditions that each host's agent should monitor: the dependencies of VMs that have no host,
 // or whose host has an open incident. Normally there are none. ReadyRunning is included for every dependency,
-// because delays count from its start.
+// because a start_after delay counts from when the dependency began to run.
 func Awaited(s *ledger.State) map[haven.HostID][]Condition {
 	waits := map[haven.VMID][]haven.StartAfter{}
 	for id, vm := range s.VMs {

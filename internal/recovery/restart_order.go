@@ -30,8 +30,8 @@ func (rs *restarter) order(s *ledger.State, vm *ledger.VM, p vmrestart.Placement
 	rs.wake(time.Millisecond)
 }
 
-// followOrder follows an order until it ends. It stays with its target until the target reports the
-// result or is confirmed off.
+// followOrder sends a start order to its target host, and records the status, until the order ends. The VM is not
+// given to another host until the target reports the result or is confirmed off.
 func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	o := vm.Order
 	h := s.Hosts[o.Target]
@@ -58,7 +58,7 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 		rs.holdVM(vm, haven.Hold{})
 	}
 	if h.State != o.TargetState {
-		return // The agent has lost the state to which the order is addressed.
+		return // The agent has lost its data directory since the order was addressed to it.
 	}
 	if last, ok := rs.lastSent[o.ID]; ok && rs.now.Sub(last) < sendEvery {
 		rs.wake(sendEvery - rs.now.Sub(last))
@@ -69,8 +69,8 @@ func (rs *restarter) followOrder(s *ledger.State, vm *ledger.VM) {
 	}
 }
 
-// foundRunning ends an order whose report was lost, from an inventory of the target requested after
-// the order.
+// foundRunning records an order as started if a fresh inventory of its target shows the VM running. That ends an
+// order whose own report was lost.
 func (rs *restarter) foundRunning(s *ledger.State, vm *ledger.VM) {
 	inv, ok := rs.inventories.query(vm.Order.Target, rs.inventories.phaseSince(vm.ID))
 	if !ok || inv.Boot != vm.Order.TargetBoot {
@@ -120,8 +120,8 @@ func (rs *restarter) report(s *ledger.State, vm *ledger.VM, r haven.OrderReport)
 	return true
 }
 
-// awaitsNotes reports whether the target is about to report a start that the inventory shows
-// already. Only that report says whether the VM had to be adapted to its new host.
+// awaitsNotes reports whether to wait for the target's report of a start, although its inventory already shows the
+// VM. Only that report has the notes on how the VM's definition was adapted to the new host.
 func (rs *restarter) awaitsNotes(vm *ledger.VM, target HostView) bool {
 	working := slices.ContainsFunc(target.Orders, func(r haven.OrderReport) bool {
 		return r.Order == vm.Order.ID && r.Status == haven.OrderAccepted
@@ -146,7 +146,8 @@ func whyOrderUnknown(h *ledger.Host, o *ledger.OrderRecord, view HostView, gener
 	case o.Status == haven.OrderNone:
 		return "which has not accepted the order"
 	case o.Term.Generation < generation:
-		// Only a retry would reveal the outcome, and the target does not retry an order of an old generation.
+		// Only a retry would reveal the outcome, and the target does not retry an order from before a restore of the
+		// ledger.
 		return "which does not know the outcome of a start from before the ledger was restored. Reboot that host or, if the VM runs nowhere, start it there by hand"
 	case o.Status == haven.OrderUnknown:
 		return "which does not know the outcome: " + o.Detail

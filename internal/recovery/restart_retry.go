@@ -15,11 +15,11 @@ func RetryDelays() []time.Duration {
 	return []time.Duration{0, 15 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute, 15 * time.Minute}
 }
 
-// LockRetry is the pause after a start that met a lock on the VM's disks.
+// LockRetry is the pause after a start that failed because the VM's disks were locked.
 const LockRetry = 2 * time.Second
 
-// releaseWait is how long a start waits for the release of its dead host's locks. A start that meets a lock costs
-// LockRetry, but the lock may also be gone already.
+// releaseWait is the longest time for which a start waits for the release of its dead host's locks. Waiting avoids
+// a failed start and the LockRetry after it. The wait is short, because the locks may be gone already.
 const releaseWait = 3 * time.Second
 
 // waitsForRelease reports whether a VM's first start waits for the release of its dead host's locks.
@@ -125,9 +125,10 @@ func (rs *restarter) giveUp(vm *ledger.VM, why string) {
 	rs.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: why})
 }
 
-// failures returns the hosts on which a VM failed lately, ranked by the latest failure on each. A
-// lock on its disks does not count against a host at first. Nor does a refusal by the VM's last host
-// once that host is healthy again, as after a late mount.
+// failures ranks the hosts on which a VM has recently failed: the more recent the failure, the higher the number.
+// Two kinds of failure are left out. One is a lock on the VM's disks, until it has lasted long enough to count as
+// a failed attempt. The other is a refusal by the VM's last host from before that host became healthy, for example
+// because its storage was not mounted yet.
 func (rs *restarter) failures(vm *ledger.VM) map[haven.HostID]int {
 	failed := map[haven.HostID]int{}
 	for i, a := range vm.Attempts {

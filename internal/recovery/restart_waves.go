@@ -33,7 +33,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	}
 	turns := vmrestart.Waves(rs.now, append(queue, rest...))
 	for _, w := range queue {
-		if w.Phase == vmrestart.WaveAbsent { // It still needs a turn, in which it gets its hold.
+		if w.Phase == vmrestart.WaveAbsent { // It will not start, but the restarter must still see it to record why.
 			turns = append(turns, vmrestart.Turn{VM: w.ID, Priority: w.Priority, Start: true})
 		}
 	}

@@ -12,15 +12,19 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Revise asks a host for a newer definition of a waiting VM. Its result is like that of a FetchDefinition, with
-// the file in which the host saved an outdated definition as the detail.
+// Revise asks a host for a newer definition of a VM that waits for a start. It sets the same fields of Done as a
+// FetchDefinition. If the definition is still outdated, Done.Detail names the file in which the host has saved it
+// for an operator to correct.
 type Revise struct {
 	Host  haven.HostID
 	VM    haven.VMID
 	Epoch haven.Epoch
-	// SHA is the digest of the ledger's definition, and OwnSHA that of the host's if it counts.
+	// SHA is the digest of the ledger's definition. OwnSHA is the digest of the host's own persistent definition, if
+	// that has changed since the ledger's was recorded.
 	SHA, OwnSHA string
-	// From is as in [ledger.VMRevision]; Want and DropMissing are as in peer.ReviseRequest.
+	// From is the host whose definition an operator has asked to use, if any. Want is the checksum of the disks that
+	// the VM was last seen with, if the ledger's definition has other disks. DropMissing is set if an operator has
+	// accepted changed disks; see peer.ReviseRequest.
 	From        haven.HostID
 	Want        haven.DiskSum
 	DropMissing bool
@@ -68,8 +72,8 @@ func newReviser(sc *stepContext, inventories *inventoryCache) *reviser {
 	return &reviser{stepContext: sc, inventories: inventories, results: map[haven.VMID]revisionResult{}, changing: map[haven.VMID]bool{}}
 }
 
-// step runs before the restarts. It also covers VMs that wait for another reason, because a repaired
-// definition may end that.
+// step records changes of disks, and requests newer definitions of freed VMs. It runs before the restarts. It also
+// covers VMs that are held for another reason, because a newer definition may end that hold.
 func (rv *reviser) step(s *ledger.State) {
 	for _, id := range rv.vmIDs {
 		vm := s.VMs[id]
@@ -83,8 +87,8 @@ func (rv *reviser) step(s *ledger.State) {
 	}
 }
 
-// noteDisks records a change of a VM's disks that a heartbeat shows. The next boot of its host
-// overwrites that heartbeat.
+// noteDisks records a change of a VM's disks that a heartbeat shows. The ledger must keep that fact, because the
+// host overwrites the heartbeat in its next boot.
 func (rv *reviser) noteDisks(vm *ledger.VM) {
 	for _, on := range [...]HostBoot{{vm.Owner, vm.OwnerBoot}, {vm.Revision.Seen.Host, vm.Revision.Seen.Boot}} {
 		sums := rv.in.DiskSums[on]
@@ -121,7 +125,8 @@ func (rv *reviser) storedSHA(vm *ledger.VM, host haven.HostID) string {
 		return ""
 	}
 	inv := view.Inventory
-	// The answer on which a start relies comes first, because a report may have been under way for long.
+	// Prefer the fresh inventory that was queried for this VM's start, because a periodic report may have been
+	// delayed.
 	if a := rv.inventories.replies[host]; a.queriedAt.After(rv.inventories.phaseSince(vm.ID)) && rv.now.Sub(a.queriedAt) <= rv.cfg.AbsenceAge {
 		inv = a.inv
 	}
@@ -166,7 +171,7 @@ func (rv *reviser) nextHypervisor(s *ledger.State, after haven.HostID) haven.Hos
 	return ""
 }
 
-// resultOf returns the result of the same question to any host.
+// resultOf returns the latest result for q's VM, if that request equalled q apart from the host that was asked.
 func (rv *reviser) resultOf(q Revise) (revisionResult, bool) {
 	last := rv.results[q.VM]
 	if q.Host = last.asked.Host; last.asked != q {
@@ -195,7 +200,8 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	})
 }
 
-// current reports whether a freed VM's definition may be started, and holds the VM if that will last.
+// current reports whether a freed VM's definition is up to date, so that the VM may start. If not, it puts a hold
+// on the VM, unless it is only waiting for a host's answer.
 func (rv *reviser) current(vm *ledger.VM) bool {
 	if vm.Facts.Source.DiskSum == 0 || rv.changing[vm.ID] {
 		return !rv.changing[vm.ID]

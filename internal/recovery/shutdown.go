@@ -120,7 +120,7 @@ func (sh *shutdownHandler) shutDownAll(s *ledger.State) {
 		}
 		every := stopEvery
 		if sh.in.Hosts[vm.Owner].Inventory.Has(id) == haven.No {
-			every = queryEvery // only its agent's report is missing
+			every = queryEvery // The VM has stopped already, and only the agent's confirmation is missing.
 		}
 		if left := every - sh.now.Sub(asked.last); !asked.last.IsZero() && left > 0 {
 			sh.wake(left)
@@ -166,9 +166,9 @@ func (sh *shutdownHandler) anyHostDrains(s *ledger.State) bool {
 	return s.Shutdown.Active()
 }
 
-// dependencies returns the VMs that another VM on the same host starts after, where both are to
-// shut down. The dependent VM goes first. A guest that ignores the request must not keep the others
-// up, so this order holds for only half of the timeout.
+// dependencies returns the VMs that must shut down later, because another VM on the same host names them in
+// start_after and has yet to shut down. A guest that ignores the request must not keep the others up, so
+// shutDownAll keeps this order for only half of the timeout.
 func (sh *shutdownHandler) dependencies(s *ledger.State) map[haven.VMID]bool {
 	going := map[haven.HostID][]vmrestart.WaveVM{}
 	for id, vm := range s.VMs {

@@ -47,8 +47,9 @@ func StopOrder(s *ledger.State, now time.Time) (groups [][]*ledger.VM) {
 	return groups
 }
 
-// notDue returns the VMs whose turn in a cluster shutdown has not come. The order holds for only
-// half of the time, so that a guest that ignores the request leaves enough for the most important ones.
+// notDue returns the VMs whose turn to stop in a cluster shutdown has not come yet. Every group gets its turn
+// within the first half of GuestTimeout. A guest that ignores the request thus leaves enough time for the most
+// important VMs, which stop last.
 func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 	d := s.Shutdown
 	if !d.Active() || d.Phase != ledger.ShutdownStopping {
@@ -75,13 +76,13 @@ func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
 		s.Boots(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
 }
 
-// stopsGuests reports whether a cluster shutdown still stops VMs. Later, power may have returned, and
-// the VMs of a host that missed the shutdown are left running.
+// stopsGuests reports whether a cluster shutdown still stops VMs, which it does until a minute after GuestTimeout.
+// After that, power may have returned, so the VMs of a host that missed the shutdown are left running.
 func (sh *shutdownHandler) stopsGuests(d *ledger.Shutdown) bool {
 	return d.Phase == ledger.ShutdownStopping && sh.now.Sub(d.At).Abs() < d.GuestTimeout+time.Minute
 }
 
-// guestsOverdue reports whether the guests have had their time in a cluster shutdown.
+// guestsOverdue reports whether the GuestTimeout of a cluster shutdown has passed.
 func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
 	d := s.Shutdown
 	return d.Active() && sh.now.Sub(d.At) >= d.GuestTimeout

@@ -9,11 +9,11 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// A stranded VM went down with a host that shut down cleanly, and still belongs to it. Its hold is
-// the record of that: the hold's start is in the ledger, so every master counts the same delay.
+// A stranded VM went down with a host that shut down cleanly, and still belongs to that host. It gets the hold
+// HoldHostShutDown. The delay before it restarts elsewhere counts from the start of that hold, which is in the
+// ledger, so every master computes the same deadline.
 
-// offPatience is how long a host may take to go off, and its BMC to report that, once its guests
-// had their time.
+// offPatience is how long after ShutdownTimeout a host may take to power off, and its BMC to report that.
 const offPatience = time.Minute
 
 // stranded reports whether a VM that should run went down with its host.
@@ -23,7 +23,7 @@ func (sh *shutdownHandler) stranded(s *ledger.State, vm *ledger.VM) bool {
 		vm.OwnerBoot == s.Hosts[vm.Owner].Boot && vm.Desired == ledger.DesiredRunning && s.PolicyOf(vm).Priority != haven.PriorityOff
 }
 
-// leftBehind reports whether a VM went down with a host that should have released it first.
+// leftBehind reports whether a VM is stranded although its host's shutdown policy should have moved it elsewhere.
 func (sh *shutdownHandler) leftBehind(s *ledger.State, vm *ledger.VM) bool {
 	return sh.stranded(s, vm) && sh.failsOver(s, s.Hosts[vm.Owner]) && len(vm.Obstacles()) == 0
 }
@@ -49,7 +49,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 	case !sh.stranded(s, vm):
 		return
 	case !held && sh.leftBehind(s, vm) && sh.cfg.Devices[h.ID]:
-		// The BMC's proof is about to restart it, so nobody has to be called yet.
+		// The BMC should soon confirm that the host is off, and the VM then restarts. A hold would raise a needless alarm.
 		since := sh.leavingSince[h.ID]
 		if left := sh.cfg.ShutdownTimeout + offPatience - sh.now.Sub(since); since.IsZero() || left > 0 {
 			return
@@ -96,7 +96,7 @@ func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[h
 	return overdue
 }
 
-// strandedIntervention is for a VM that went down with its host.
+// strandedIntervention returns the intervention that tells the operator about a stranded VM.
 func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Intervention {
 	h := s.Hosts[vm.Owner]
 	iv := Intervention{Host: h.ID, Down: true, Why: fmt.Sprintf("%s was shut down.", h.ID), Advice: plain.HoldAdvice(haven.HoldHostShutDown, h.ID, "")}

@@ -21,7 +21,7 @@ type stepContext struct {
 	hostIDs []haven.HostID // in the ledger, sorted
 	vmIDs   []haven.VMID   // in the ledger, sorted
 	lacking []haven.HostID // hosts that do not meet the needs of some VM
-	awaited map[Timer]bool // those in out.Timers, without their ends
+	awaited map[Timer]bool // the timers in out.Timers, with Until left zero
 
 	// These last from step to step.
 	firstStep     time.Time
@@ -97,7 +97,7 @@ func (sc *stepContext) holdVM(vm *ledger.VM, hold haven.Hold) {
 	if hold.Reason != "" {
 		hold.Since = sc.now
 	}
-	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // That is announced once for the whole host.
+	if hold.Reason != "" && hold.Reason != haven.HoldHostShutDown { // HoldHostShutDown is announced once for the whole host.
 		sc.notice(Notice{Kind: "vm-held", Alarm: hold.Reason != haven.HoldActionNone, VM: vm.ID, Host: vm.Owner, About: hold.Reason, Text: plain.About(vm.Name, plain.HoldClause(hold))})
 	}
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
@@ -116,7 +116,8 @@ func (sc *stepContext) refreshHold(vm *ledger.VM, hold haven.Hold) {
 	sc.propose(ledger.HoldVM{VM: vm.ID, Epoch: vm.Epoch, Hold: hold})
 }
 
-// trackSince keeps in since the time from which a condition has held for a host.
+// trackSince records in the map since when a condition has been true for a host, and deletes the entry if it is
+// false.
 func trackSince(since map[haven.HostID]time.Time, host haven.HostID, holds bool, now time.Time) {
 	if !holds {
 		delete(since, host)

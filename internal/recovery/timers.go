@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Timer is a running wait that delays a restart, for the status. docs/reference/timings.md gives the
-// reason for each kind.
+// Timer describes a wait that currently delays a restart, so that the status can show it.
+// docs/reference/timings.md gives the reason for each kind.
 type Timer struct {
 	Kind  TimerKind
 	Host  haven.HostID // empty for a VM or the whole cluster
@@ -75,7 +75,8 @@ func (t Timer) Then() string {
 	return string(t.Kind) + " ends"
 }
 
-// await reports a running timer once per step, and requests a step for its end.
+// await adds a timer that ends after left to the step's output, unless it is there already. It also requests a
+// step for when the timer ends.
 func (sc *stepContext) await(t Timer, left time.Duration) {
 	sc.wake(left)
 	if !sc.awaited[t] {

@@ -11,8 +11,9 @@ import (
 // election or the restart of an agent is shorter.
 const absentAfter = 10 * time.Second
 
-// WatchdogRule decides which hosts stop their watchdogs because a reset would not lead to a failover (P12). Proofs
-// do not depend on it: a host always withdraws its deadline before it stops the device.
+// WatchdogRule decides which hosts stop their watchdogs because a reset would not lead to a failover (P12). A
+// wrong decision cannot cause a false proof: before a host stops its watchdog, it always announces that the others
+// must no longer count on a reset.
 type WatchdogRule struct {
 	State *ledger.State
 	// Input is zero until the master has evaluated the hosts.
@@ -83,7 +84,7 @@ func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 	switch {
 	case view.Leave == haven.LeaveShutdown:
 		return false
-	case view.Connected, view.Verdict == haven.VerdictHealthy: // Perhaps only this master misses it.
+	case view.Connected, view.Verdict == haven.VerdictHealthy: // If it is healthy but not connected, perhaps only this master cannot reach it.
 		return true
 	case r.StoreVotes && (view.Verdict == haven.VerdictPartitioned || view.Verdict == haven.VerdictIsolated):
 		return true // It can lead with the store's vote.
@@ -91,8 +92,9 @@ func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
 	return h.Watchdog.Armed() && min(now.Sub(view.Reported), now.Sub(r.MasterSince)) < absentAfter
 }
 
-// WatchdogArmed reports whether the watchdog of this view's host would give a proof. While its agent
-// reports, the ledger is newer than the last reading of its heartbeat.
+// WatchdogArmed reports whether the host's watchdog would reset it after a failure, and so give a proof.
+// WatchdogWithdrawn comes from a heartbeat. It is ignored while the agent reports, because the ledger is then more
+// recent.
 func (v HostView) WatchdogArmed(h *ledger.Host) bool {
 	return h.Watchdog.Armed() && (v.Connected || !v.WatchdogWithdrawn)
 }

@@ -23,7 +23,7 @@ type writerTracker struct {
 	*stepContext
 
 	reported  diskid.Index[haven.HostID]
-	contested []*diskid.Writer // those that had a conflict when they were added, and still have
+	contested []*diskid.Writer // the writers that had a conflict when they were first reported, and still have one
 	alarms    map[[2]haven.VMID]conflictAlarm
 	conflicts map[haven.VMID][]diskConflict // of the current step
 	unlisted  map[haven.VMID]time.Time      // since when no report has shown the conflict of a held VM
@@ -82,8 +82,9 @@ func (wt *writerTracker) step(s *ledger.State) {
 	})
 }
 
-// orderConflict puts second the VM that a hold names, or else an unprotected one, or else the one
-// that was reported later.
+// orderConflict returns the conflict between two writers, with the one that is more likely wrong as second. That
+// is the VM that a hold already names as the writer, or else an unprotected VM, or else the VM that was reported
+// later.
 func orderConflict(s *ledger.State, a, b *diskid.Writer) diskConflict {
 	suspicion := func(w *diskid.Writer) int {
 		switch vm := s.VMs[w.VM]; {
@@ -146,7 +147,8 @@ func (wt *writerTracker) alarm(s *ledger.State, c diskConflict) conflictAlarm {
 	return conflictAlarm{since: a.since, raised: true}
 }
 
-// reportUnrecorded makes a conflict visible for which no protected VM can be held.
+// reportUnrecorded adds a conflict to Output.Unrecorded if the ledger cannot record it as a hold on either VM, for
+// example because neither is protected.
 func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since time.Time) {
 	iv := writerIntervention(wt.holdFor(s, c))
 	iv.Reason, iv.Since = haven.HoldRunsTwice, since
@@ -176,8 +178,8 @@ func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
 	return fmt.Sprintf("%s on %s (UUID=%s)", cmp.Or(info.Name, s.Claims[w.VM].Name, "a VM"), w.Host, w.VM)
 }
 
-// sharesDisk holds a running VM while another one writes to its disk, and ends that hold. It
-// reports whether it did either. Haven stops neither VM: it cannot know which is the right one.
+// sharesDisk puts a hold on a running VM while another VM writes to its disk, and clears the hold afterwards. It
+// returns true if it set, kept or cleared the hold. Haven stops neither VM: it cannot know which is the right one.
 func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	held := vm.Hold.Reason == haven.HoldRunsTwice && vm.Hold.Writer != ""
 	if !held && len(wt.conflicts[vm.ID]) == 0 || s.Level < writersLevel {

@@ -11,8 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-// checkNoClones returns an error if a VM would write to a backing file of another one (P10). Failovers
-// are not checked: that VM was writing there already, so holding it would save nothing.
+// checkNoClones returns an error if starting a stopped VM would write to a backing file of another VM (P10).
+// Restarts after a failure are not checked: the restarted VM was already writing to that file, so keeping it down
+// would prevent no damage.
 func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	var reported diskid.Index[haven.HostID]
 	for _, id := range wt.hostIDs {
@@ -61,8 +62,9 @@ func (wt *writerTracker) reportLags(vm *ledger.VM) bool {
 	})
 }
 
-// readDisks returns the images that a VM needs and does not write to. The ledger does not distinguish
-// backing files from read-only disks, so a writer that declares its disk shareable is no conflict.
+// readDisks returns the images that a VM needs and does not write to. The ledger does not distinguish backing
+// files from read-only disks, which may be shared on purpose. The images are therefore marked Shareable, so that
+// they do not conflict with a writer that declares its disk shareable too.
 func readDisks(vm *ledger.VM) (all []haven.DiskWriter) {
 	for _, need := range vm.Facts.Needs.Host {
 		written := slices.ContainsFunc(vm.Facts.Needs.Writes, func(w haven.WritableDisk) bool { return w.Name == need.Name })

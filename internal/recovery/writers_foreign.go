@@ -8,9 +8,12 @@ import (
 	"github.com/haven-ha/haven/internal/sys/diskid"
 )
 
-// ForeignImages returns the names of those images, as a host has identified them, that only pose as
-// overlays of a VM's disks. A guest can write a qcow2 header to its raw disk, so the file does not show
-// the difference. But if the header were real, the VM that has the image would have the backing file too.
+// ForeignImages examines images that host has found, and whose qcow2 headers name a disk of the VM id as their
+// backing file. It returns the names of those that are not real overlays, but disks of unrelated VMs.
+//
+// A guest can write a fake qcow2 header to its own raw disk, so the file does not show the difference. But a VM
+// that uses a real overlay also uses its backing file. An image is therefore foreign if other VMs use it, and none
+// of them also uses a disk of the VM id.
 func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, images []haven.WritableDisk) (names []string) {
 	vm := s.VMs[id]
 	if vm == nil {

@@ -20,7 +20,7 @@ type diskGuard struct {
 	answered diskid.Index[haven.HostID] // from inventory queries, which may be newer than reports
 	recorded diskid.Index[haven.VMID]   // from the ledger: starts in progress, and VMs on silent hosts
 	claimed  diskid.Index[haven.VMID]   // from starts by hand
-	current  bool                       // all were updated in this step
+	current  bool                       // the three indexes were updated in this step
 }
 
 func (g *diskGuard) beginStep() { g.current = false }
@@ -74,7 +74,7 @@ func (g *diskGuard) conflict(s *ledger.State, vm *ledger.VM) haven.Hold {
 		g.update(s)
 		w := &diskid.Writer{DiskWriter: haven.DiskWriter{VM: vm.ID, Disk: disk}, Host: cmp.Or(vm.LastHost, vm.Owner)}
 		others, recorded := append(g.writers.reported.Conflicts(w), g.answered.Conflicts(w)...), g.recorded.Conflicts(w)
-		if vm.ChangedDisksAccepted || g.in.Hosts[w.Host].Connected { // Such a start takes whichever file has the path.
+		if vm.ChangedDisksAccepted || g.in.Hosts[w.Host].Connected { // Such a start uses whichever file is at the path, so compare paths too.
 			others = slices.Concat(others, g.writers.reported.AtPath(w), g.answered.AtPath(w))
 			recorded = append(recorded, g.recorded.AtPath(w)...)
 		}
@@ -118,7 +118,8 @@ func (g *diskGuard) claim(s *ledger.State, vm *ledger.VM) bool {
 	return true
 }
 
-// checkDisksFree returns an error if another VM writes to a disk of a stopped VM, or is based on one.
+// checkDisksFree returns an error if another VM writes to a disk of a stopped VM, or uses that disk as a backing
+// file.
 func checkDisksFree(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	m := dryRun(s, in, cfg)
 	m.writers.step(s)

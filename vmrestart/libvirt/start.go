@@ -17,9 +17,9 @@ import (
 
 // StartOptions are the options of [Client.Start].
 type StartOptions struct {
-	// AsideDir is where a start saves a managed-save image, so that the VM boots instead of resuming, and
-	// any definition that it replaces; see SetAside. If it is empty, a VM with such an image is not
-	// started.
+	// AsideDir is the directory in which a start backs up what it discards: a managed-save image, which is dropped so
+	// that the VM boots instead of resuming, and any definition that is replaced; see SetAside. If it is empty, a VM
+	// with a managed-save image is not started.
 	AsideDir string
 }
 
@@ -140,8 +140,8 @@ func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
 	return changed(op, sent, err)
 }
 
-// startWith is Start. With an adaptation it runs an adapted copy if the definition does not
-// fit this host, and returns a note for each change.
+// startWith implements Start. If a is not nil and the definition does not fit this host, it boots an adapted copy
+// of the definition, and returns a note for each change.
 func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o StartOptions, a *Adaptation) ([]string, error) {
 	const op = "start VM"
 	p, err := Parse(xml)
@@ -157,7 +157,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	if !c.claim(id) {
 		return nil, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("an earlier start or migration of it has not ended")}
 	}
-	var notes []string // Read only after the call has succeeded, and so has ended.
+	var notes []string // The callback writes it on another goroutine, so it is read only after a success.
 	sent, err := c.change(ctx, op+" "+string(id), func(ctx context.Context, l *lv.Libvirt, send func() bool) error {
 		mine := false // Once send has succeeded, this goroutine must release the claim.
 		defer func() {
@@ -178,12 +178,12 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 	return notes, nil
 }
 
-// startAttempts bounds the attempts of one start. libvirt reports one clash at a time, and
-// a VM may have several.
+// startAttempts limits how often one start tries to boot an adapted definition. libvirt reports only one conflict
+// with the host at a time, such as a port that is in use, and a VM may have several.
 const startAttempts = 5
 
-// start is the part of a start that runs on the connection. From send on its
-// outcome is unknown until libvirt has answered.
+// start defines and boots the VM on the connection l. It calls send just before the first boot request, to mark
+// that request as sent; see change. If libvirt does not answer after that point, the VM may or may not be running.
 func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string, o StartOptions, a *Adaptation, send func() bool) ([]string, error) {
 	xml, persistent, err := splitDefinition(xml)
 	if err != nil {
@@ -192,7 +192,8 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	var remarks []string
 	d, err := prepare(ctx, l, p.ID, persistent, o.AsideDir)
 	if persistent != xml && fromLibvirt(err) {
-		// A device that the VM does not run with must not keep it down.
+		// libvirt has refused the persistent definition, perhaps for a device that the running VM did not have. That must
+		// not keep the VM down, so the live definition is stored instead.
 		remarks = []string{fmt.Sprintf("its live changes are now persistent, because libvirt refused its persistent definition: %v", err)}
 		persistent = xml
 		d, err = prepare(ctx, l, p.ID, xml, o.AsideDir)
@@ -219,7 +220,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 		}
 		return remarks, boot(xml)
 	}
-	// The copy is made of what libvirt stored, with the addresses that it generated.
+	// Adapt the definition as libvirt has stored it, so that the copy has the addresses that libvirt generated.
 	if xml == persistent {
 		if xml, err = l.DomainGetXMLDesc(d, definitionFlags); err != nil {
 			return nil, err
@@ -250,7 +251,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	}
 }
 
-// keepSavedIfAny reports whether the domain has a managed-save image, and keeps a copy of it.
+// keepSavedIfAny reports whether the domain has a managed-save image. If so, it backs the image up in dir.
 func (c *Client) keepSavedIfAny(ctx context.Context, l *lv.Libvirt, d lv.Domain, p Parsed, dir string) (bool, error) {
 	const op = "start VM"
 	saved, err := l.DomainHasManagedSaveImage(d, 0)
@@ -266,7 +267,7 @@ func (c *Client) keepSavedIfAny(ctx context.Context, l *lv.Libvirt, d lv.Domain,
 	return true, nil
 }
 
-// bootStored starts a domain by its stored definition.
+// bootStored starts a domain from its stored definition. saved says that it has a managed-save image to discard.
 func bootStored(l *lv.Libvirt, d lv.Domain, saved bool) error {
 	flags := uint32(0)
 	if saved {
@@ -276,11 +277,11 @@ func bootStored(l *lv.Libvirt, d lv.Domain, saved bool) error {
 	return startResult(l, d, err)
 }
 
-// bootCopy starts a defined domain by another definition. The domain stays persistent, so
-// libvirt keeps its UEFI variables and its TPM state when it stops.
+// bootCopy starts a defined domain from the adapted definition instead of the stored one. The domain stays
+// persistent, so libvirt does not delete its UEFI variables and its TPM state when it stops.
 func bootCopy(l *lv.Libvirt, d lv.Domain, stored, adapted string, saved bool) error {
 	if saved {
-		// This kind of start ignores the image, and the next plain start would resume it.
+		// DomainCreateXML ignores a managed-save image. Remove the image, or the next ordinary start would resume it.
 		if still, err := l.DomainHasManagedSaveImage(d, 0); err != nil {
 			return err
 		} else if still != 0 {
@@ -291,7 +292,7 @@ func bootCopy(l *lv.Libvirt, d lv.Domain, stored, adapted string, saved bool) er
 	}
 	_, err := l.DomainCreateXML(adapted, 0)
 	if err = startResult(l, d, err); answered(err) && !errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrAlreadyRunning) {
-		// After an early failure libvirt may hold on to the copy for the next start.
+		// After an early failure, libvirt may use the adapted definition for the next start. Restore the stored one.
 		_, _ = l.DomainDefineXMLFlags(stored, 0)
 	}
 	return err
@@ -318,7 +319,7 @@ func startResult(l *lv.Libvirt, d lv.Domain, err error) error {
 	return &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.Join(err, stateErr)}
 }
 
-// keepSaved keeps a managed-save image that libvirt is to drop.
+// keepSaved backs up a VM's managed-save image in dir, before libvirt deletes it.
 func (c *Client) keepSaved(ctx context.Context, p Parsed, dir string) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -385,8 +386,9 @@ const (
 	stageGivenUp
 )
 
-// change runs a modifying call, and reports whether its request may have been sent. fn must call send
-// right before that request. If send returns false, the caller has given up, and fn must not send it.
+// change runs fn, which modifies something in libvirt, and reports whether the modifying request may have been
+// sent. fn must call send right before that request. send transmits nothing itself: it marks the request as sent.
+// If it returns false, the caller has stopped waiting, and fn must not make the request.
 func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Context, l *lv.Libvirt, send func() bool) error) (sent bool, err error) {
 	var stage atomic.Int32
 	send := func() bool { return stage.CompareAndSwap(stageOpen, stageSent) }

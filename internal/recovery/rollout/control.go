@@ -27,7 +27,8 @@ func Pause(s *ledger.State, f *Facts, by string) (ledger.Command, error) {
 	return r.pause(by + " paused it").Command, nil
 }
 
-// Resume tries the current step again. A program runs again only if the roll has reported its failure.
+// Resume continues a paused roll at its current step. The step's program is started anew only if the roll has
+// recorded that it failed.
 func Resume(s *ledger.State, f *Facts, _ string) (ledger.Command, error) {
 	r, err := active(s, f)
 	if err != nil || r.State == ledger.RollRunning {
@@ -72,7 +73,7 @@ func Cancel(s *ledger.State, f *Facts, _ string) (ledger.Command, error) {
 	return r.commit(r.next(ledger.RollCancelled)).Command, nil
 }
 
-// Confirm lets the ledger level rise after a roll.
+// Confirm lets the ledger level rise after a roll. Until then the level is held, so that hosts can be downgraded.
 func Confirm(s *ledger.State, _ *Facts, _ string) (ledger.Command, error) {
 	switch r := s.Rollout; {
 	case r.Active():

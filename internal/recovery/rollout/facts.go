@@ -1,6 +1,8 @@
-// Package rollout decides the steps of a roll and of a cluster shutdown. Each decision follows from
-// the ledger and from what any master can find out, so a new master continues where the last one
-// stopped (P7). Package recovery moves, stops and starts the VMs.
+// Package rollout decides the steps of a roll and of a cluster shutdown. A roll is a rolling update: one host
+// after another is drained, runs the operator's program or reboots, and gets its VMs back.
+//
+// Each decision follows from the ledger and from what any master can find out, so a new master continues where the
+// last one stopped (rule P7 in docs/dev/safety-rules.md). Package recovery moves, stops and starts the VMs.
 package rollout
 
 import (
@@ -21,7 +23,7 @@ type Facts struct {
 	recovery.Input
 	Config    recovery.Config
 	MasterFor time.Duration
-	// Problems are those of readiness.
+	// Problems are the results of the failover readiness check.
 	Problems []client.ReadinessProblem
 	// Quorum has the voters and their state.
 	Quorum recovery.Facts
@@ -58,8 +60,9 @@ type Decision struct {
 	Waiting string
 }
 
-// waited returns for how long this master has watched something that began at since. Time without
-// a master does not count, and a clock that was reset does no harm.
+// waited returns the time that has passed since the given time, but at most how long this host has been the
+// master. Time without a master therefore does not count. If the clock was set back to before since, it returns
+// MasterFor.
 func (f *Facts) waited(since time.Time) time.Duration {
 	if d := f.Now.Sub(since); d >= 0 {
 		return min(d, f.MasterFor)
@@ -97,7 +100,8 @@ func (f *Facts) notReady(accepted []string) string {
 	return ""
 }
 
-// newFault returns a problem of the host's own services or devices that it did not have at the start, or "".
+// newFault returns a problem with a host's own services or devices that was not accepted when the roll began, or
+// "".
 func (f *Facts) newFault(host haven.HostID, accepted []string) string {
 	own := []client.Cause{
 		client.CauseNoStore, client.CauseStoreUnusable, client.CauseStorageUnusable, client.CauseHelperDown, client.CauseStartGuard,
@@ -112,10 +116,12 @@ func (f *Facts) newFault(host haven.HostID, accepted []string) string {
 	return ""
 }
 
-// problemKey has the level, because an accepted warning does not excuse a blocking problem with its cause.
+// problemKey identifies a problem in RollSpec.Accepted. It includes the level, so that an accepted warning does
+// not excuse a blocking problem with the same cause.
 func problemKey(p client.ReadinessProblem) string { return string(p.Level) + "/" + string(p.Cause) }
 
-// Accept returns the RollSpec.Accepted for a roll that starts now.
+// Accept returns the keys of the problems that a roll starting now will tolerate, for RollSpec.Accepted: the
+// current warnings or, with force, all current problems.
 func (f *Facts) Accept(force bool) (keys []string) {
 	for _, p := range f.Problems {
 		if force || p.Level == client.LevelWarning {
@@ -126,7 +132,7 @@ func (f *Facts) Accept(force bool) (keys []string) {
 	return slices.Compact(keys)
 }
 
-// cannotSpare returns why the cluster needs a host now, or "".
+// cannotSpare returns why the cluster would lose its quorum without a host, or "".
 func (f *Facts) cannotSpare(host haven.HostID) string {
 	if why := f.Quorum.NoQuorum(f.Self, host); why != "" {
 		return "without it, " + why

@@ -15,7 +15,8 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Order sorts the hosts of a roll: the emptiest first and the master last. None means all.
+// Order sorts the hosts of a roll: the one with the least VM memory first, and the master last. If hosts is empty,
+// it returns all hosts of the cluster.
 func Order(s *ledger.State, f *Facts, hosts []haven.HostID) ([]haven.HostID, error) {
 	if len(hosts) == 0 {
 		hosts = s.HostIDs()
@@ -79,8 +80,8 @@ func Problems(s *ledger.State, f *Facts, spec ledger.RollSpec) (all []string) {
 	return all
 }
 
-// PlanHost says what a roll would do with one host's VMs. The hosts can be planned one by one, because
-// all VMs are back in place before each.
+// PlanHost says what a roll would do with one host's VMs. Each host can be planned independently, because a roll
+// returns a host's VMs before it drains the next host.
 func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (plan client.RollHost, problems []string) {
 	moves := recovery.PlanDrain(s, f.Input, f.Config, host, stop)
 	slices.SortFunc(moves, func(a, b recovery.DrainMove) int { return natural.Compare(a.VM.Name, b.VM.Name) })

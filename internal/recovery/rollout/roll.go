@@ -16,7 +16,7 @@ import (
 // patience is how long a step without a timeout of its own may make no progress.
 const patience = 5 * time.Minute
 
-// roll is one decision in the making.
+// roll combines the ledger's record of a roll with the inputs for deciding its next step.
 type roll struct {
 	*ledger.Rollout
 	s *ledger.State
@@ -33,7 +33,7 @@ func StepRoll(s *ledger.State, f *Facts) Decision {
 	needed, waiting := recovery.NeededFromRoll(s, f.Input, f.Config)
 	switch {
 	case r.Step == ledger.RollDrain && r.Holds(r.h) && r.incident(f.Now) != "":
-		// A step back ends the maintenance, so that the host can be fenced or take a failed host's VMs.
+		// Going back to the prepare step ends the maintenance, so that the host can be fenced or take a failed host's VMs.
 		p := r.next(ledger.RollPaused)
 		p.Step, p.Why = ledger.RollPrepare, r.incident(f.Now)
 		return r.commit(p)
@@ -93,8 +93,9 @@ func (r roll) interruption(since time.Time) string {
 	return r.incident(since)
 }
 
-// incident describes an incident that is open or began after since, or returns "". The host that is
-// being worked on may look failed.
+// incident describes an incident that is open or began after since, or returns "". It ignores incidents that the
+// roll itself may cause: those of the host that is being updated or rebooted, and of skipped hosts that are still
+// in maintenance.
 func (r roll) incident(since time.Time) string {
 	atWork := slices.Contains([]ledger.RollStep{ledger.RollRun, ledger.RollReboot, ledger.RollReady}, r.Step)
 	var first *ledger.Incident
@@ -141,7 +142,7 @@ func obstacle(m recovery.DrainMove) string {
 	return fmt.Sprintf("%s cannot migrate: %s", m.VM.Name, m.Obstacle)
 }
 
-// onceEmpty waits until the host has no VMs.
+// onceEmpty returns the result of then if the current host has no VMs left, and otherwise a decision to wait.
 func (r roll) onceEmpty(then func() Decision) Decision {
 	if d, waits := r.awaitVMs("waiting for %s to leave", func(vm *ledger.VM) bool {
 		return vm.Owner == r.Host && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning ||
@@ -155,7 +156,7 @@ func (r roll) onceEmpty(then func() Decision) Decision {
 			return r.wait(r.lastMove(), patience, plain.Detailed(info.Name+" is still on it", recovery.WhyNoPassenger(r.s, info)))
 		}
 	}
-	// The program may restart the agent or libvirt.
+	// Check the host's health only in the drain step. Later, the operator's program may restart the agent or libvirt.
 	if why := cmp.Or(r.f.notWorking(r.h), r.f.cannotSpare(r.Host)); why != "" && r.Step == ledger.RollDrain {
 		return r.wait(r.lastMove(), patience, why)
 	}
@@ -192,7 +193,8 @@ func (r roll) awaitVMs(format string, pending func(*ledger.VM) bool) (d Decision
 	return r.wait(r.lastMove(), patience, text), true
 }
 
-// lastMove returns when a VM last moved from or to the host in this step. A migration has its own timeout.
+// lastMove returns when a VM last moved from or to the host in this step. During a migration it returns the
+// current time, so that the step does not time out; the migration has a timeout of its own.
 func (r roll) lastMove() time.Time {
 	last := r.Since
 	for _, vm := range r.s.VMs {
@@ -207,7 +209,8 @@ func (r roll) lastMove() time.Time {
 	return last
 }
 
-// job runs a program. One whose result is unknown is never started again without an operator.
+// job runs the operator's program on the current host, and pauses the roll if it fails. A program whose result is
+// unknown is never started again without an operator.
 func (r roll) job(argv []string) Decision {
 	unit, failure := fmt.Sprintf("haven-roll-%s-%d", r.ID, r.Job), r.f.Job.Failure
 	switch {
@@ -256,8 +259,8 @@ func (r roll) ready() Decision {
 	return r.nextStep()
 }
 
-// giveBack returns a host's VMs before the next host is drained. They then always fit, each moves
-// only twice, and none moves from an updated host to one that is not.
+// giveBack waits until a host's VMs have returned to it, before the next host is drained. That way the VMs always
+// fit, each moves only twice, and none moves from an updated host to one that is not.
 func (r roll) giveBack() Decision {
 	if d, waits := r.awaitVMs("waiting for %s to return", func(vm *ledger.VM) bool {
 		starts := vm.Phase != ledger.PhaseOwned && vm.Desired == ledger.DesiredRunning && slices.Contains(r.Stop, vm.ID)
@@ -271,7 +274,7 @@ func (r roll) giveBack() Decision {
 	return r.nextHost()
 }
 
-// wait pauses the roll when a wait that began at since has reached its limit.
+// wait returns a decision to keep waiting or, once limit has passed since the given time, to pause the roll.
 func (r roll) wait(since time.Time, limit time.Duration, what string) Decision {
 	if r.f.waited(since) >= limit {
 		return r.pause(fmt.Sprintf("timed out after %s: %s", plain.Duration(limit), what))
@@ -279,7 +282,7 @@ func (r roll) wait(since time.Time, limit time.Duration, what string) Decision {
 	return Decision{Waiting: what}
 }
 
-// act is wait with an action on the current host.
+// act is like wait, but also requests an action on the current host for as long as the limit has not passed.
 func (r roll) act(a Action, limit time.Duration, what string) Decision {
 	if r.f.Failure != "" {
 		what += " (" + r.f.Failure + ")"
@@ -307,7 +310,8 @@ func (r roll) next(state ledger.RollState) ledger.RollProgress {
 	return p
 }
 
-// levelCouldRise asks the hosts' records, because this master may itself be of the older version.
+// levelCouldRise reports whether all hosts support a higher ledger level than the current one. It reads the levels
+// from the hosts' records, because this master may itself still run the older version.
 func levelCouldRise(s *ledger.State) bool {
 	for _, h := range s.Hosts {
 		if h.Level <= s.Level {

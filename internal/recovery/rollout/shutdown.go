@@ -17,13 +17,14 @@ const (
 	PowerOffDelay = 15 * time.Second
 	// forceTakes is the time for destroying the VMs whose guests did not shut down.
 	forceTakes = 15 * time.Second
-	// A phase is late after lateAfter. Power may have gone and returned since.
+	// lateAfter is how far a phase may overrun before the master suspects that power was lost and has returned.
 	lateAfter = 45 * time.Second
 	// registerTakes is the time that a new master gives hosts to register a new boot.
 	registerTakes = 15 * time.Second
 	// powerOffPatience is how long a master tries to power off hosts that stay on.
 	powerOffPatience = 2 * time.Minute
-	// MinStartWait is how long a host in its old boot may still be about to power off.
+	// MinStartWait is how long VM starts wait for a host that has not rebooted, because it may still be about to power
+	// off.
 	MinStartWait = 3 * PowerOffDelay
 )
 
@@ -66,7 +67,8 @@ func StepShutdown(s *ledger.State, f *Facts) Decision {
 	return Decision{Action: PowerOff, Boots: old, Waiting: f.Failure}
 }
 
-// stop waits for the VMs and for hosts that are booting, but not beyond due: the battery does not wait either.
+// stop advances to the power-off once all VMs have stopped and no host is still booting. It does not wait beyond
+// due, because the cluster may be running on a UPS battery.
 func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 	var running []string
 	for _, vm := range s.VMs {
@@ -83,7 +85,8 @@ func stop(s *ledger.State, f *Facts, due time.Time) Decision {
 	return advance(s.Shutdown, f, ledger.ShutdownPoweringOff)
 }
 
-// start waits for the hosts, so that each VM starts where it was.
+// start ends the shutdown once all hosts are back, or the wait for them is over. Waiting lets each VM start on the
+// host where it ran before.
 func start(s *ledger.State, f *Facts) Decision {
 	d, waited := s.Shutdown, f.waited(s.Shutdown.Since)
 	var missing []haven.HostID

@@ -7,8 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// newcomer returns a hypervisor that has booted during a cluster shutdown and is to be powered off
-// too, or nil. Unless a host of the shutdown still reports, power may have gone and returned.
+// newcomer returns a hypervisor that has booted during a cluster shutdown and is to be powered off too, or nil. At
+// least one host must still report from the boot in which it was shutting down. Otherwise the new boot may mean
+// that power has returned, and the host must stay on.
 func newcomer(s *ledger.State, f *Facts) (found *ledger.Host) {
 	stillUp := false
 	for _, id := range s.MayHave() {
@@ -26,8 +27,8 @@ func newcomer(s *ledger.State, f *Facts) (found *ledger.Host) {
 	return found
 }
 
-// booting returns the hypervisors that have power and no running agent. Once the others are off,
-// nothing could tell them to follow.
+// booting returns the hypervisors that have power, but whose agent is not running or is about to stop. The
+// shutdown waits for them: once the other hosts are off, no master could tell them to power off too.
 func booting(s *ledger.State, f *Facts) (hosts []haven.HostID) {
 	if s.Level < ledger.JoinShutdownLevel {
 		return nil

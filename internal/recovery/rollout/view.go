@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// ViewRoll describes a roll, which may be nil. waiting is that of its latest decision.
+// ViewRoll describes a roll for the API. r may be nil. waiting is Decision.Waiting of the roll's latest decision.
 func ViewRoll(s *ledger.State, r *ledger.Rollout, waiting string) client.Roll {
 	if r == nil {
 		return client.Roll{State: client.StateNone, Summary: "No roll has been started."}
@@ -44,7 +44,8 @@ func ViewRoll(s *ledger.State, r *ledger.Rollout, waiting string) client.Roll {
 	return v
 }
 
-// ViewShutdown describes a cluster shutdown, which may be nil. waiting is that of its latest decision.
+// ViewShutdown describes a cluster shutdown for the API. d may be nil. waiting is Decision.Waiting of the
+// shutdown's latest decision.
 func ViewShutdown(d *ledger.Shutdown, waiting string) client.Shutdown {
 	if d == nil {
 		return client.Shutdown{State: client.StateNone, Summary: "The cluster is not shut down."}

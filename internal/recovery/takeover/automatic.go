@@ -8,13 +8,15 @@ import (
 )
 
 const (
-	// migrationWait is how long the step that recovers all guests waits for migrations to end.
+	// migrationWait is how long Haven waits for migrations to end before a call that makes the cloud manager recover
+	// all guests of a host at once.
 	migrationWait = 10 * time.Second
 	// automaticWait is how long the manager's own HA may show no activity before Haven steps in.
 	automaticWait = 20 * time.Second
 )
 
-// deferredFor reports whether a call is still put off, counting from the first time that it was.
+// deferredFor reports whether a call should still be postponed: it returns true until d has passed since the call
+// was first postponed.
 func (m *Machine) deferredFor(tr *track, d time.Duration) bool {
 	if tr.deferredAt.IsZero() {
 		tr.deferredAt = m.in.Now
@@ -22,15 +24,17 @@ func (m *Machine) deferredFor(tr *track, d time.Duration) bool {
 	return !m.reached(tr.deferredAt.Add(d))
 }
 
-// awaitsMigrations reports whether the step that recovers all guests should wait. The manager rolls
-// back a migration once it has dropped the dead host's connection, and the step then covers that guest too.
+// awaitsMigrations reports whether to postpone the call that recovers all guests, because a guest is migrating or,
+// with elsewhere, is present on another host. The manager rolls a migration back once it has dropped its
+// connection to the dead host. The call then covers that guest too.
 func (m *Machine) awaitsMigrations(tr *track, elsewhere bool) bool {
 	moving := slices.ContainsFunc(tr.answer.Guests, func(g vmrestart.Guest) bool { return g.Moving })
 	return (moving || elsewhere) && m.deferredFor(tr, migrationWait)
 }
 
-// leftToManager reports whether a guest is left to the manager's own HA for now. A call could
-// cancel that work. Its queue cannot be read, so it counts as busy while it works on any guest of the host.
+// leftToManager reports whether a guest is left to the manager's own HA for now, because a call from Haven could
+// cancel that work. Haven cannot read the manager's queue, so it assumes that the guest is queued for as long as
+// the manager works on any guest of the same host.
 func (m *Machine) leftToManager(g guest, p vmrestart.Progress) bool {
 	if g.Call.N != 0 {
 		return false

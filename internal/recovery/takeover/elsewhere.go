@@ -12,8 +12,8 @@ import (
 // reportWait is how long a new master waits for the first report of each hypervisor.
 const reportWait = 15 * time.Second
 
-// has reports whether a host has a guest's domain. For a host that does not report, its heartbeat
-// and its last report can only show that it does.
+// has reports whether a host has a guest's libvirt domain. If the host does not report, its heartbeat or its last
+// report can give the answer Yes, but never No.
 func (m *Machine) has(id haven.HostID, vm haven.VMID) haven.Tri {
 	h, view := m.hosts[id], m.in.Hosts[id]
 	switch {
@@ -38,8 +38,8 @@ func (m *Machine) presentElsewhere(vm haven.VMID, dead haven.HostID) haven.HostI
 	return ""
 }
 
-// lastSeenOn is presentElsewhere with a memory: a host that had the guest counts until it reports
-// that it does not, or is confirmed off (P5).
+// lastSeenOn is like presentElsewhere, but remembers its result. It keeps returning a host that had the guest
+// until that host reports that the guest is gone, or is confirmed off (P5).
 func (m *Machine) lastSeenOn(g guest) haven.HostID {
 	if other := m.presentElsewhere(g.VM, g.host.ID); other != "" || m.has(g.tr.seenOn, g.VM) == haven.No {
 		g.tr.seenOn = other
@@ -64,8 +64,9 @@ func (m *Machine) anyElsewhere(guests []vmrestart.Guest, dead haven.HostID) bool
 	return slices.ContainsFunc(guests, func(g vmrestart.Guest) bool { return m.presentElsewhere(g.VM, dead) != "" })
 }
 
-// mistakenFor returns the living host that has most running guests of a listing, or "". The name
-// then belongs to that host, and marking it down would start its guests a second time.
+// mistakenFor detects a wrong platform_name. guests are those that the manager lists under the dead host's name.
+// If most of the running ones are on one other host, the name belongs to that host, which is returned. Marking
+// that name down would start its guests a second time. Otherwise the result is "".
 func (m *Machine) mistakenFor(guests []vmrestart.Guest, dead haven.HostID) haven.HostID {
 	running, on := 0, map[haven.HostID]int{}
 	for _, g := range guests {

@@ -18,12 +18,12 @@ const (
 	// each doubles, from failurePause.
 	maxFailures  = 4
 	failurePause = 10 * time.Second
-	// maxLost is how many recovery calls for one guest may leave no trace.
+	// maxLost is how many recovery calls for one guest may get no reply and have no visible effect.
 	maxLost = 8
-	// maxAccepted ends a sequence of steps that goes round in circles.
+	// maxAccepted limits the accepted calls for one guest, in case the manager keeps asking for further steps.
 	maxAccepted = 12
-	// A recovery that the manager does not finish is a hold after stuckAfter, and is abandoned after
-	// abandonAfter. It is never sent again.
+	// If the manager does not finish a guest's recovery, the incident gets a hold after stuckAfter, and Haven abandons
+	// the guest after abandonAfter. The recovery call is never sent again.
 	stuckAfter   = 5 * time.Minute
 	abandonAfter = 30 * time.Minute
 	// After quickFor, a guest is read only every slowPoll.
@@ -31,7 +31,8 @@ const (
 	slowPoll = 3 * time.Second
 )
 
-// guest is a guest of a takeover, in one step.
+// guest combines the ledger's record of a guest with its failed host, its takeover and its in-memory state. It is
+// valid for one step.
 type guest struct {
 	*ledger.ManagedGuest
 	host *ledger.Host
@@ -40,8 +41,9 @@ type guest struct {
 	tr   *track
 }
 
-// recoverGuests follows the guests that the manager works on, and admits others by priority while
-// there is room. Members of a server group go in turn, or the scheduler's checks would race.
+// recoverGuests follows the guests that the manager is working on, and begins with others, by priority, while one
+// of the platform.parallel slots is free. Members of one server group are recovered one at a time, because the
+// affinity checks of the manager's scheduler would otherwise race.
 func (m *Machine) recoverGuests(s *ledger.State) {
 	var queue []guest
 	active, groups := 0, map[string]bool{}
@@ -89,8 +91,9 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 	}
 }
 
-// turn orders the queue before priorities do. Guests that have yielded their slot go last, and
-// those that keep waiting take turns, so that reading them starves nobody.
+// turn returns the primary sort key of a guest in the queue; priorities only break ties. Guests that have given up
+// their slot come after the others. Once they have waited for quickFor, they are sorted by when their next read is
+// due, so that polling one of them cannot starve the rest.
 func (m *Machine) turn(g guest) time.Time {
 	switch {
 	case !g.tr.yielded:
@@ -101,8 +104,8 @@ func (m *Machine) turn(g guest) time.Time {
 	return g.tr.notBefore
 }
 
-// pendingGuests returns the guests without a result. One that has just failed gives up its slot
-// and pauses.
+// pendingGuests returns the guests that have no result yet. If a guest's recovery has just failed, it also frees
+// that guest's slot and starts the pause before the retry.
 func (m *Machine) pendingGuests(s *ledger.State) (all []guest) {
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
@@ -138,7 +141,7 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 	m.explain(g)
 }
 
-// explain holds the incident of a guest that does not advance.
+// explain gives the incident a hold that says why a guest's recovery is not advancing, if that is the case.
 func (m *Machine) explain(g guest) {
 	switch why := m.trouble(g.tr); {
 	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
@@ -161,8 +164,8 @@ func suffix(why string) string {
 	return ": " + why
 }
 
-// resolve finds out whether a call without a reply has arrived. Only a read that began after the
-// call's last moment can show that it has not.
+// resolve decides from the guest's state p whether a call that got no reply has reached the manager. The call
+// counts as lost only if the read began after the last moment at which the call could arrive; see arrivedBy.
 func (m *Machine) resolve(g guest, p vmrestart.Progress) {
 	end := ledger.EndPlatformCall{Host: g.host.ID, N: g.Call.N}
 	switch {
@@ -191,7 +194,7 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	case m.leftToManager(g, p):
 		m.follow(g)
 	case m.settleIfMoved(g, p):
-	case p.Reconnected && g.host.Boot != g.of.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // A start has chosen the returned host.
+	case p.Reconnected && g.host.Boot != g.of.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // The manager has started it on its old host, which is back.
 		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
 	case p.Reconnected && g.host.Boot != g.of.Boot:
 		m.leave(g)
@@ -240,7 +243,8 @@ func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
 // ownerStopped is the reason for excluding a guest that was stopped after it was listed.
 const ownerStopped = "its owner has stopped it since the failure"
 
-// stays settles or delays a guest that must not leave its host now, and reports whether it did.
+// stays reports whether a guest must not be moved off its host now. If so, it records the guest's final result, or
+// schedules another read.
 func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.of.Incident].Proof.Kind), m.lastSeenOn(g)
 	switch {
@@ -259,8 +263,9 @@ func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
 	return true
 }
 
-// follow waits for the manager to finish with a guest. One without a call in effect yields its
-// slot meanwhile. A system guest keeps it at first, because the others depend on it.
+// follow schedules the next read of a guest that the manager is busy with, or abandons the guest after
+// abandonAfter. If no call of Haven's is in effect, the guest gives up its slot meanwhile. A system guest keeps
+// its slot for quickFor, because the other guests depend on it.
 func (m *Machine) follow(g guest) {
 	g.tr.tookEffect()
 	age := m.in.Now.Sub(g.tr.since)

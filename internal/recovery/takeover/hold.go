@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// Objection returns what forbids a call about the dead host of an incident now. The manager checks
-// nothing itself, so any sign of life counts, also from a boot that has not registered (P1).
+// Objection returns the hold that currently forbids calls to the cloud manager about an incident's dead host, or
+// the zero Hold. The manager does not verify that the host is off. So any sign of life forbids the calls, even
+// from a new boot that has not registered (P1).
 func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) haven.Hold {
 	if !s.AllowsTakeover(id) {
 		return haven.Hold{}
@@ -32,17 +33,19 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 	return haven.Hold{}
 }
 
-// holdBriefly stops calls until the detector's next results. It is not recorded.
+// holdBriefly is a hold reason that postpones calls until the detector's next results. It is not recorded in the
+// ledger.
 const holdBriefly = "evidence-pending"
 
-// wait notes why a takeover does not advance. The first reason of a step counts.
+// wait notes why a takeover does not advance, for recordHold. Only the first reason in each step is kept.
 func (m *Machine) wait(id haven.IncidentID, reason, format string, args ...any) {
 	if m.waits[id].Reason == "" {
 		m.waits[id] = haven.Hold{Reason: reason, Detail: fmt.Sprintf(format, args...)}
 	}
 }
 
-// recordHold keeps an incident's hold current. Only a new reason gets a line and a notice.
+// recordHold writes the hold that wait has noted to the incident. A timeline entry and a notice are added only if
+// the reason has changed.
 func (m *Machine) recordHold(in *ledger.Incident) {
 	hold, tr := m.waits[in.ID], m.track(Key{Host: in.Host, Guest: "hold/" + string(in.ID)})
 	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: m.entry("")}

@@ -16,8 +16,8 @@ import (
 const (
 	// poll is the pause between reads while the manager works.
 	poll = 500 * time.Millisecond
-	// repeatAfter is how long an accepted call about a host may show no effect. Unlike recovery
-	// calls, these are safe to repeat.
+	// repeatAfter is the delay before an accepted call about a host is repeated if it shows no effect. Unlike calls
+	// that recover a guest, these calls are safe to repeat.
 	repeatAfter = 10 * time.Second
 	// returnPoll is the pause between reads of a host that is back and still marked down.
 	returnPoll = 3 * time.Second
@@ -86,8 +86,8 @@ func Outcome(t *ledger.Takeover) string {
 	return strings.Join(parts, ", ")
 }
 
-// markDown lists a host's guests and has the manager mark it down. Each round lists them first,
-// because a manager may forget where a guest was as soon as it stops it.
+// markDown records a host's guests and has the manager mark the host down. The guests are listed before each call,
+// because a manager may forget where a guest was as soon as it stops that guest.
 func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident) {
 	key := Key{Host: h.ID}
 	tr, name, listed := m.track(key), m.in.Config.PlatformName(h.ID), s.TakingOver(in)
@@ -126,7 +126,8 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	case m.awaitsMigrations(tr, elsewhere):
 		state.DownStep, state.Detail = "", "a migration has not ended yet"
 	case elsewhere, tr.failedJobs >= maxHostFailures && last.Step == string(state.DownStep):
-		// The manager would restart a guest that runs elsewhere too, or keeps failing. They go one by one.
+		// Skip the call that recovers all guests at once: it would also restart a guest that runs elsewhere, or it keeps
+		// failing. The guests are recovered one by one instead.
 		state.Down = true
 	}
 	m.list(s, h, in, name, tr.answer, allowed && state.Down)
@@ -147,7 +148,7 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	}
 }
 
-// waitForTrouble holds an incident whose host the manager does not mark down.
+// waitForTrouble gives an incident a hold if requests to the manager fail, or if it is slow to mark the host down.
 func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
 	if why := m.trouble(tr); why != "" {
 		m.wait(id, haven.HoldPlatform, "%s", why)
@@ -156,7 +157,8 @@ func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
 	}
 }
 
-// seeHostCall notes the latest call about a host, and until when one without a reply may arrive.
+// seeHostCall notes the latest call about a host. If that call got no reply, it also notes until when the call may
+// still reach the manager.
 func (m *Machine) seeHostCall(tr *track, call ledger.PlatformCall) {
 	if m.see(tr, call); call.Open() && tr.idle() {
 		tr.quietAt = tr.arrivedBy(call)

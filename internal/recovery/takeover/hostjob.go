@@ -6,10 +6,12 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// maxHostFailures is how often the step that recovers all guests may fail before it is skipped.
+// maxHostFailures is how often the call that recovers all guests of a host at once may fail. After that, they are
+// recovered one by one.
 const maxHostFailures = 3
 
-// jobOf returns the job of a call that can still turn out to have failed, or "".
+// jobOf returns the ID of the asynchronous job that the manager started for an accepted call, or "". The job can
+// still fail.
 func jobOf(call ledger.PlatformCall) string {
 	if call.State != ledger.CallAccepted {
 		return ""
@@ -32,7 +34,8 @@ func (m *Machine) noteFailedJob(tr *track, h *ledger.Host, call ledger.PlatformC
 	m.propose(end)
 }
 
-// watchHostJob follows the job that marked a host down. It goes on to stop the guests, and can fail at one.
+// watchHostJob polls the manager's job that marked a host down. That job goes on to stop the host's guests, and
+// may still fail while it does.
 func (m *Machine) watchHostJob(h *ledger.Host) {
 	key, call := Key{Host: h.ID}, h.Platform.Call
 	if tr := m.track(key); tr.answer != nil {

@@ -1,9 +1,10 @@
-// Package takeover decides what a cloud manager is asked to do: mark a dead host down, recover its
-// guests, clear the mark when the host is back, and restart guests that crashed.
+// Package takeover decides what a cloud manager (OpenStack Nova or CloudStack) is asked to do: mark a dead host
+// down, recover its guests, clear the mark when the host is back, and restart guests that crashed. A guest is a VM
+// that belongs to the manager, and a takeover is the recovery of one dead host's guests.
 //
-// Like package recovery it is pure and level-triggered. Every changing call follows a fresh read
-// of the manager's state and is in the ledger before it leaves, so a new master continues without
-// repeating one.
+// Like package recovery, it does no I/O and derives each action from the current state. Every call that changes
+// something follows a fresh read of the manager's state, and is recorded in the ledger before it is sent. A new
+// master therefore continues without repeating a call.
 package takeover
 
 import (
@@ -17,7 +18,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Key names what a job is about: a host, or one guest of it. One job runs for a key at a time.
+// Key names what a Read or a Send is about: a host, or one of its guests. Only one request per key runs at a time.
 type Key struct {
 	Host  haven.HostID
 	Guest string     // a guest to recover
@@ -31,19 +32,20 @@ type Read struct {
 	// These select what is read.
 	OfHost, OfGuests bool
 	OfGuest          *vmrestart.Guest
-	Job              string // of the latest call about the guest, or else the host
-	// Reported are guests to look up by ID if the listing lacks them.
+	Job              string // the manager's job for the latest call about the guest or, without a guest, the host
+	// Reported are guests that the host last reported. They are looked up by ID if the manager does not list them
+	// there.
 	Reported []haven.VMID
 }
 
-// Send is a changing call. It may leave only once the ledger has accepted Record.
+// Send is a call that changes something in the manager. It may be sent only once the ledger has accepted Record.
 type Send struct {
 	Key
 	Record ledger.BeginPlatformCall
 	Call   vmrestart.Call
 }
 
-// Result ends a Read or a Send. Each gets exactly one.
+// Result is the outcome of a Read or a Send. Each produces exactly one.
 type Result struct {
 	Key
 	Err      error
@@ -80,7 +82,7 @@ type Output struct {
 type Machine struct {
 	in  Input
 	out Output
-	// hosts are the ledger's, in this step.
+	// hosts are the ledger's hosts in the current step.
 	hosts map[haven.HostID]*ledger.Host
 	// began is the time of the first step.
 	began time.Time
@@ -153,7 +155,7 @@ func (m *Machine) reached(t time.Time) bool {
 	return left <= 0
 }
 
-// serves reports whether the configured manager is still the one of a host's takeover.
+// serves reports whether a host is still configured for the cloud manager with which its takeover began.
 func (m *Machine) serves(h *ledger.Host) bool {
 	return m.in.Config.PlatformName(h.ID) != "" && m.cfg().Type == h.Takeover().Manager
 }

@@ -15,13 +15,13 @@ import (
 type hostReturn struct {
 	boot    haven.BootID
 	since   time.Time
-	asked   bool // to clear the mark
-	cleared bool // the mark was then seen gone, so a later one is an operator's
+	asked   bool // Haven has asked the manager to clear the mark
+	cleared bool // the mark was then seen to be gone, so an operator must have set any later mark
 	alarmed bool
 }
 
-// clearMark takes back the mark that Haven set, once the host is back, and follows the host until
-// the manager uses it again.
+// clearMark asks the cloud manager to clear the "down" mark that Haven set on a host, once the host is back. It
+// then polls the manager until the host is in service again.
 func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 	if h.Platform == nil || h.Platform.Marked == "" {
 		return
@@ -72,7 +72,8 @@ func (m *Machine) clearMark(s *ledger.State, h *ledger.Host) {
 	}
 }
 
-// handOverMark tells the operator of a mark in a manager that is no longer configured for the host.
+// handOverMark handles a host that is back, but is no longer configured for the manager in which Haven marked it
+// down. It asks the operator to clear the mark, and removes the mark from the ledger.
 func (m *Machine) handOverMark(h *ledger.Host) {
 	t := h.Takeover()
 	if h.Boot == t.Boot {

@@ -14,8 +14,8 @@ import (
 // maxGroups limits the server groups that are kept for one guest. Nova allows one.
 const maxGroups = 4
 
-// Plan returns the record of a guest whose host has a proof of this kind. Its result is set if it
-// is not to be moved.
+// Plan returns the ledger's record for a guest of a failed host. proof is how that host was confirmed off. If the
+// guest is not to be moved, the record's Result and Detail already say so.
 func Plan(cfg *config.Platform, g vmrestart.Guest, proof haven.ProofKind) ledger.ManagedGuest {
 	r := ledger.ManagedGuest{
 		ID: g.ID, VM: g.VM, Name: cmp.Or(clip(g.Name), g.ID), Domain: clip(g.Domain), State: g.State, Kind: g.Kind,
@@ -23,7 +23,7 @@ func Plan(cfg *config.Platform, g vmrestart.Guest, proof haven.ProofKind) ledger
 		Groups: slices.Clone(g.Groups[:min(len(g.Groups), maxGroups)]), Priority: cfg.Priority,
 	}
 	if len(r.Groups) == 0 {
-		r.Groups = nil // As it is after a snapshot was read.
+		r.Groups = nil // A ledger that is read from a snapshot has nil here, too.
 	}
 	if own := haven.Priority(strings.ToLower(strings.TrimSpace(g.Priority))); slices.Contains(haven.Priorities(), own) {
 		r.Priority = own
@@ -53,7 +53,8 @@ func replan(cfg *config.Platform, g *ledger.ManagedGuest, proof haven.ProofKind)
 	return Plan(cfg, *listed, proof)
 }
 
-// staysResult is the result of a guest that stays on its host. A stopped one must stay stopped.
+// staysResult returns the result for a guest that stays on its failed host. GuestLeft starts the guest when the
+// host is back, so a stopped guest gets GuestExcluded.
 func staysResult(g *ledger.ManagedGuest) ledger.GuestResult {
 	if g.Stopped {
 		return ledger.GuestExcluded

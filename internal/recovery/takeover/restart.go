@@ -107,7 +107,8 @@ func (m *Machine) restartCrashed(h *ledger.Host, vm haven.VMID, sawRunning bool)
 // resume starts a guest that stayed with its host, now that the host is back.
 func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	calls, due := m.restartsOf(g.host, g.VM)
-	// A call without a reply may never have arrived. Only resumeWithin limits those.
+	// Calls without a reply may never have arrived, so they do not count towards maxRestarts. Only resumeWithin limits
+	// them.
 	count := len(slices.DeleteFunc(calls, ledger.PlatformCall.Open))
 	info, _ := inv.Find(g.VM)
 	if a := g.tr.answer; a != nil && a.Progress.BeforeRestart == "" {

@@ -20,21 +20,21 @@ const (
 	firstPause    = time.Second
 	longestPause  = 15 * time.Second
 	maxRetryAfter = 5 * time.Minute
-	// slowAfter is how long a job may run before that is a hold.
+	// slowAfter is how long a request to the manager may take before the incident gets a hold.
 	slowAfter = 10 * time.Second
 )
 
-// maxText limits each text of the manager in the ledger.
+// maxText limits the length of each text from the manager that is stored in the ledger.
 const maxText = 255
 
 // track is this master's in-memory state for one Key, which is a host or a guest.
 type track struct {
-	used  bool      // in this step
+	used  bool      // the current step has used this track; see prune
 	since time.Time // when this master began to work on the key
-	// busy is set from the start of a job, at began, until its result.
+	// busy is set while a request (a Read or a Send) is in flight. began is when the latest request started.
 	busy  bool
 	began time.Time
-	// sending is the call of the running job, and outcome its result until the ledger has it.
+	// sending is the Send that is in flight. outcome holds its result until the ledger has recorded it.
 	sending *Send
 	outcome *ledger.EndPlatformCall
 	// answer is a successful read. It is valid only in the step in which it arrives.
@@ -42,11 +42,11 @@ type track struct {
 
 	notBefore time.Time
 	errors    int
-	problem   string // the latest error, until a job succeeds
+	problem   string // the latest error, until a request succeeds
 	// sendFailed keeps the pause growing while reads succeed and calls do not.
 	sendFailed bool
 
-	// call is the latest call that this master has seen in the ledger, and callSeen since when.
+	// call is the number of the latest call in the ledger, and callSeen is when this master first saw that call.
 	call     uint64
 	callSeen time.Time
 
@@ -59,7 +59,7 @@ type track struct {
 	seenOn   haven.HostID
 	yielded  bool      // the guest gave up its slot, because it had to wait with no call in effect
 	lost     int       // calls of this master that left no trace
-	lostWhy  string    // the error of the latest
+	lostWhy  string    // the error of the latest lost call
 	admitted bool      // the guest holds one of the parallel slots
 	accepted int       // calls of this master that the manager accepted
 	failures int       // failures of the guest that have already caused a pause
@@ -71,7 +71,7 @@ type track struct {
 	// These are about a host.
 	activeAt   time.Time // when the manager's own HA was last seen working on one of its guests
 	jobFailure string    // the step and error of its latest failed job
-	failedJobs int       // of its present step
+	failedJobs int       // how often the manager's job for the current step has failed
 	back       hostReturn
 }
 
@@ -85,16 +85,16 @@ func (m *Machine) track(k Key) *track {
 	return tr
 }
 
-// see notes the ledger's latest call for the key. Ages count on this master's clock, from when it
-// first saw the call, because the stamp may be another host's.
+// see notes the ledger's latest call for the key. The call's age counts from when this master first saw it,
+// because its timestamp in the ledger may come from another host's clock.
 func (m *Machine) see(tr *track, call ledger.PlatformCall) {
 	if tr.call != call.N || tr.callSeen.IsZero() {
 		tr.call, tr.callSeen = call.N, m.in.Now
 	}
 }
 
-// arrivedBy returns when a call without a reply can no longer take effect. Its sender gives up
-// after the timeout, and the manager gets as long again for what it has received.
+// arrivedBy returns the time after which a call without a reply can no longer take effect. It allows one timeout
+// for the sender to give up, and a second one for the manager to process what it has received.
 func (tr *track) arrivedBy(call ledger.PlatformCall) time.Time {
 	return tr.callSeen.Add(2 * call.Timeout)
 }
@@ -102,7 +102,7 @@ func (tr *track) arrivedBy(call ledger.PlatformCall) time.Time {
 // tookEffect clears the error of a call that the manager turns out to have carried out.
 func (tr *track) tookEffect() { tr.sendFailed, tr.errors, tr.problem = false, 0, "" }
 
-// idle reports whether no job runs for the key, and the ledger has the result of the last one.
+// idle reports whether no request is in flight for the key, and the ledger has the result of the last one.
 func (tr *track) idle() bool { return !tr.busy && tr.outcome == nil }
 
 // read starts a read, unless the key is busy or has to pause.
@@ -172,7 +172,7 @@ func (m *Machine) takeResult(r Result) {
 			end.Entry = m.entry("%s of %s was refused: %s", sent.Call.Step, sent.Call.Guest.Name, tr.problem)
 		}
 	default:
-		return // Only the manager's state can tell.
+		return // The call may or may not have arrived. A later read of the manager's state will tell.
 	}
 	tr.outcome = &end
 }
@@ -202,7 +202,7 @@ func (m *Machine) recordOutcomes(s *ledger.State) {
 	}
 }
 
-// trouble returns what keeps the key's jobs from succeeding, or "".
+// trouble returns what keeps the key's requests from succeeding, or "".
 func (m *Machine) trouble(tr *track) string {
 	manager := m.cfg().Type.Title()
 	switch {

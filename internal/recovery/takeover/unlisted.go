@@ -30,7 +30,8 @@ func (m *Machine) lastReported(h *ledger.Host, in *ledger.Incident) map[haven.VM
 	return domains
 }
 
-// toLookUp returns the reported guests that the takeover lacks, or whose migration it waits for.
+// toLookUp returns the guests to look up by ID: those from lastReported that the takeover has not recorded yet, or
+// has recorded as migrating.
 func (m *Machine) toLookUp(s *ledger.State, h *ledger.Host, in *ledger.Incident) []haven.VMID {
 	domains := m.lastReported(h, in)
 	for i := 0; s.TakingOver(in) && i < len(h.Takeover().Guests); i++ {
@@ -47,9 +48,9 @@ func unsettled(departed []vmrestart.Guest) []vmrestart.Guest {
 	return slices.DeleteFunc(slices.Clone(departed), func(g vmrestart.Guest) bool { return g.Stopped || g.State == "Running" })
 }
 
-// unlisted returns the guests that a failed host last ran, and that are neither listed nor running.
-// CloudStack may stop a VM before a late proof. Its owner may have done so as well, so Haven only
-// reports it.
+// unlisted returns a record for each guest that a failed host last ran, but that is neither in listed nor present
+// on another host. If the host was confirmed off late, CloudStack may have stopped such a guest already. But its
+// owner may have stopped it on purpose, so Haven only reports the guest and does not start it.
 func (m *Machine) unlisted(h *ledger.Host, in *ledger.Incident, listed []ledger.ManagedGuest, departed []vmrestart.Guest) (lost []ledger.ManagedGuest) {
 	domains := m.lastReported(h, in)
 	for i := range listed {

@@ -12,11 +12,13 @@ import (
 
 const (
 	voteBlock = storagebeat.VoteBlockSize
-	// latestVoteWrite is how long a write that was given up may stay under way, also across a reboot.
+	// latestVoteWrite is the longest delay with which a failed write may still reach the store, even if its host
+	// reboots.
 	latestVoteWrite = time.Minute
 )
 
-// ReadBlocks reads blocks of the store's vote.
+// ReadBlocks reads from the simulated blocks in which a store keeps its state as the third voter of a two-host
+// cluster.
 func (d device) ReadBlocks(ctx context.Context, first, count int) ([]byte, error) {
 	f, err := d.enter(ctx, d.voteNameRequests(first)+readRequests)
 	if err = errors.Join(err, storagebeat.CheckVoteRange(first, count*voteBlock)); err != nil {
@@ -31,8 +33,9 @@ func (d device) ReadBlocks(ctx context.Context, first, count int) ([]byte, error
 	return data, nil
 }
 
-// WriteBlocks writes blocks of the store's vote. They are torn while the write is under way. One that
-// fails, or whose agent dies, stays torn or arrives much later.
+// WriteBlocks writes to the blocks that ReadBlocks reads. While the write is in progress, each block is torn: only
+// its first half is new. If the write fails or its agent dies, the blocks either stay torn or are completed much
+// later.
 func (d device) WriteBlocks(ctx context.Context, first int, data []byte) error {
 	if err := errors.Join(d.l.gate(ctx), storagebeat.CheckVoteRange(first, len(data))); err != nil {
 		return err
@@ -85,6 +88,6 @@ func (h *Host) reachesVotingStore() bool {
 	a := h.Agent()
 	return a != nil && slices.ContainsFunc(h.c.stores, func(s *store) bool {
 		f := s.fault(h.ID)
-		return s.name == a.StoreVote().Name && (f.serves() || f == StoreTears) // That one accepts most writes.
+		return s.name == a.StoreVote().Name && (f.serves() || f == StoreTears) // A store that tears writes still completes most of them.
 	})
 }
