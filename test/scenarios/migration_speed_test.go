@@ -22,6 +22,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/haven-ha/haven"
+	"github.com/haven-ha/haven/internal/client"
 	"github.com/haven-ha/haven/test/lab"
 )
 
@@ -100,14 +102,14 @@ func (b *speedBench) watchEvents(h *lab.Host) {
 	}()
 }
 
-// pause returns for how many seconds the latest migration stopped the guest.
+// pause waits until the guest runs on the target, and returns for how many seconds it was stopped.
 func (b *speedBench) pause() float64 {
 	at := map[string]float64{}
 	for len(at) < 2 {
 		select {
 		case e := <-b.events:
 			at[e.name] = e.seconds
-		case <-time.After(10 * time.Second):
+		case <-time.After(3 * time.Minute):
 			b.t.Fatalf("QEMU reported only %v", at)
 		}
 	}
@@ -129,8 +131,12 @@ func (b *speedBench) measure(command string) map[string]float64 {
 	had := b.receivedMiB(b.to, "mgmt")
 	hosts, agents := b.cpuTime()
 	began := time.Now()
+	var pause float64
 	if command == byHaven {
-		b.migrateAll(b.to, b.guest)
+		to := haven.HostID(b.to.Name)
+		b.ok(b.api.Post(b.t.Context(), to, "/v1/vms/"+b.guest.Name+"/migrate", client.Act{By: "op", To: to}, nil))
+		pause = b.pause() // Polling the API during the copy would take CPU time from it.
+		b.arrived(b.to, b.guest)
 	} else {
 		const uri = "qemu+unix:///system?socket="
 		args := slices.Concat([]string{"-c", uri + b.from.LibvirtSocket()}, strings.Fields(command)[1:],
@@ -138,6 +144,7 @@ func (b *speedBench) measure(command string) map[string]float64 {
 		if out, err := exec.CommandContext(b.t.Context(), "virsh", args...).CombinedOutput(); err != nil {
 			b.t.Fatalf("%s: %v\n%s", command, err, out)
 		}
+		pause = b.pause()
 	}
 	took := time.Since(began)
 	hostsAfter, agentsAfter := b.cpuTime()
@@ -147,7 +154,7 @@ func (b *speedBench) measure(command string) map[string]float64 {
 	b.arrived(b.to, b.guest)
 	b.from, b.to = b.to, b.from
 	return map[string]float64{
-		"time": took.Seconds(), "pause": b.pause(), "hosts": (hostsAfter - hosts).Seconds(), "agents": (agentsAfter - agents).Seconds(),
+		"time": took.Seconds(), "pause": pause, "hosts": (hostsAfter - hosts).Seconds(), "agents": (agentsAfter - agents).Seconds(),
 	}
 }
 
