@@ -39,6 +39,9 @@ const (
 	FinishTimeout = 10 * time.Second
 	// keepResults is how long the result of a migration is remembered.
 	keepResults = time.Hour
+	// cleanUpWait bounds how long a status request waits for libvirt's clean-up. It is well below the
+	// master's timeout for that request.
+	cleanUpWait = time.Second
 )
 
 // outgoing tracks the migrations of which this host is the source.
@@ -57,6 +60,8 @@ type migration struct {
 	Report  haven.MigrationReport
 	Over    time.Time
 	Cancel  context.CancelCauseFunc
+	// cleanedUp is nil until the target is asked to resume the VM. It is closed when Report is final.
+	cleanedUp chan struct{}
 }
 
 // newOutgoing returns an empty tracker.
@@ -84,6 +89,49 @@ func (m *outgoing) Find(q peer.MigrateRequest) (haven.MigrationReport, bool) {
 		return haven.MigrationReport{VM: q.VM, N: q.N, State: haven.MigrationWaits, Detail: "an earlier migration of it is not over"}, true
 	}
 	return haven.MigrationReport{}, false
+}
+
+// awaitCleanUp waits briefly for the end of a migration whose VM is already being resumed on the
+// target. The master then learns of the end at once, instead of with its next request.
+func (m *outgoing) awaitCleanUp(ctx context.Context, vm haven.VMID) {
+	var cleanedUp <-chan struct{}
+	m.mu.Lock()
+	if l := m.all[vm]; l != nil {
+		cleanedUp = l.cleanedUp
+	}
+	m.mu.Unlock()
+	if cleanedUp == nil {
+		return
+	}
+	select {
+	case <-cleanedUp:
+	case <-time.After(cleanUpWait):
+	case <-ctx.Done():
+	}
+}
+
+// handOver records that the target has the whole VM. A user's pause is reported without delay,
+// because the master resumes the VM if this agent stops before it has reported that.
+func (m *outgoing) handOver(l *migration, resume bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l.Report.Paused = !resume
+	if resume {
+		l.cleanedUp = make(chan struct{})
+	}
+}
+
+// end records the result of a migration.
+func (m *outgoing) end(l *migration, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
+	if err != nil {
+		l.Report.Detail = err.Error()
+	}
+	if l.cleanedUp != nil {
+		close(l.cleanedUp)
+	}
 }
 
 // Add queues a migration. It returns false if the queue is full.
@@ -137,10 +185,11 @@ func (mg *Migrations) checkRequest(from haven.HostID, boot haven.BootID, term ha
 }
 
 // ServeMigrate begins a migration for the master, or returns its status.
-func (mg *Migrations) ServeMigrate(_ context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
+func (mg *Migrations) ServeMigrate(ctx context.Context, from haven.HostID, q peer.MigrateRequest) (haven.MigrationReport, error) {
 	if err := mg.checkRequest(from, q.Boot, q.Term); err != nil {
 		return haven.MigrationReport{}, err
 	}
+	mg.moves.awaitCleanUp(ctx, q.VM)
 	if r, known := mg.moves.Find(q); known {
 		return r, nil
 	}
@@ -196,12 +245,7 @@ func (mg *Migrations) migrate(ctx context.Context, l *migration) {
 	if err == nil || !errors.Is(ctx.Err(), context.Canceled) {
 		mg.failures.record(q, mg.infoOf(q.VM).DefinitionSHA, err, time.Now())
 	}
-	mg.moves.change(l, func(l *migration) {
-		l.Over, l.Report.State, l.Report.Arrived = time.Now(), haven.MigrationOver, err == nil
-		if err != nil {
-			l.Report.Detail = err.Error()
-		}
-	})
+	mg.moves.end(l, err)
 	log.Info("migration ended", "error", err)
 }
 
@@ -231,7 +275,7 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 			}
 		},
 		HandOver: func(resume bool) {
-			mg.moves.change(l, func(l *migration) { l.Report.Paused = !resume })
+			mg.moves.handOver(l, resume)
 			if resume {
 				mg.resumeOnTarget(context.WithoutCancel(ctx), q, log)
 			} else {

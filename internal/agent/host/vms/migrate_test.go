@@ -2,6 +2,7 @@ package vms
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/haven-ha/haven"
@@ -9,8 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// The way to a host's VM manager is open to the source of a migration to it, and to
-// nobody else, whatever certificate he has.
+// Only the source of a migration may reach the target's libvirt. A host certificate is not enough.
 func TestMigrationStands(t *testing.T) {
 	const vm = haven.VMID("11111111-2222-4333-8444-555555555555")
 	s := ledger.New("c")
@@ -47,8 +47,8 @@ func TestMigrationStands(t *testing.T) {
 	}
 }
 
-// A VM that is protected anew counts its migrations anew: what became of an earlier one
-// is no answer for it.
+// The count of a VM's migrations restarts when it is protected again, so an earlier result with the
+// same number must not be returned.
 func TestMigrationOfAnEarlierProtection(t *testing.T) {
 	m := newOutgoing()
 	first := peer.MigrateRequest{VM: "vm", Epoch: 3, N: 1, Boot: "a1"}
@@ -64,5 +64,34 @@ func TestMigrationOfAnEarlierProtection(t *testing.T) {
 	second.Epoch = 5
 	if r, known := m.Find(second); known {
 		t.Errorf("one that never began: %+v", r)
+	}
+}
+
+func TestStatusWaitsOnlyForCleanUp(t *testing.T) {
+	const soon = cleanUpWait / 4
+	for _, tt := range []struct {
+		name                string
+		handedOver, resume  bool
+		endsAfter, wantWait time.Duration
+	}{
+		{"still copying", false, false, soon, 0},
+		{"paused by its user", true, false, soon, 0},
+		{"quick clean-up", true, true, soon, soon},
+		{"slow hook", true, true, time.Minute, cleanUpWait},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, l := newOutgoing(), &migration{request: peer.MigrateRequest{VM: "vm"}}
+			m.Add(l)
+			if tt.handedOver {
+				m.handOver(l, tt.resume)
+			}
+			defer time.AfterFunc(tt.endsAfter, func() { m.end(l, nil) }).Stop()
+			began := time.Now()
+			m.awaitCleanUp(t.Context(), "vm")
+			report, _ := m.Find(l.request)
+			if waited := time.Since(began); waited != tt.wantWait || report.Arrived != (waited == tt.endsAfter) {
+				t.Errorf("%s: got %+v after %s, want an answer after %s", tt.name, report, waited, tt.wantWait)
+			}
+		})
 	}
 }
