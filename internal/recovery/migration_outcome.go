@@ -39,50 +39,6 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	return true
 }
 
-// migrationEnd is what one end of a migration reports about the VM.
-type migrationEnd struct {
-	known  bool // it was queried after the job ended, and knew
-	has    haven.Tri
-	info   haven.VMInfo
-	absent []ledger.Absence // its confirmation, if it does not have the VM
-}
-
-// runs reports whether the VM is there and not about to leave.
-func (e migrationEnd) runs() bool {
-	return e.has == haven.Yes && (e.info.State == haven.VMRunning || e.info.State == haven.VMPaused && e.info.Standing() != haven.StandingMoving)
-}
-
-// copied reports whether the target has a migrated copy that it does not run. A VM that a disk
-// error or its guest's watchdog paused has run there, so it is the VM and no copy.
-func (e migrationEnd) copied() bool {
-	if standing := e.info.Standing(); standing == haven.StandingIOError || standing == haven.StandingHung {
-		return false
-	}
-	return e.has == haven.Yes && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
-}
-
-// stranded reports whether the VM is paused for the switch-over with no job left to finish it.
-// A libvirtd that restarts at that moment leaves it so on purpose, because it does not know
-// whether the target runs it.
-func (e migrationEnd) stranded() bool {
-	waits := e.has == haven.Yes && e.info.Reason == "migration" && (e.info.State == haven.VMPaused || e.info.State == haven.VMIncoming)
-	return waits || e.resumeFailed()
-}
-
-// resumeFailed reports whether libvirt gave the migration up, and could not resume the VM at its
-// source. With newer versions, the target's paused copy holds the locks on the images.
-func (e migrationEnd) resumeFailed() bool {
-	return e.has == haven.Yes && e.info.State == haven.VMPaused && e.info.Reason == "api-error"
-}
-
-// String describes what an end has.
-func (e migrationEnd) String() string {
-	if e.has == haven.No && e.info.State == "" {
-		return "nothing"
-	}
-	return fmt.Sprintf("%s (%s)", cmp.Or(string(e.info.State), "a process of it"), cmp.Or(e.info.Reason, "no reason given"))
-}
-
 // queryEnd asks one end of a migration about a VM. A boot that has ended has no VMs.
 func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, boot haven.BootID, since time.Time) migrationEnd {
 	if !s.Boots(host, boot) {
@@ -106,12 +62,12 @@ func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, 
 // corrupt the disks (P1).
 func (mg *migrator) resolveCopy(vm *ledger.VM, seen *migrationProgress, discard bool) {
 	mig := vm.Moving()
-	mg.requestLand(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
+	mg.requestFinish(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.To, Boot: mig.ToBoot, Discard: discard})
 }
 
-// requestLand repeats a request to one end of a migration, and holds the VM when that does not
+// requestFinish repeats a request to one end of a migration, and holds the VM when that does not
 // help.
-func (mg *migrator) requestLand(vm *ledger.VM, seen *migrationProgress, act FinishMigration) {
+func (mg *migrator) requestFinish(vm *ledger.VM, seen *migrationProgress, act FinishMigration) {
 	if seen.landFirstAt.IsZero() {
 		seen.landFirstAt = mg.now
 	}
@@ -143,7 +99,7 @@ const retryResumeFor = 2 * time.Minute
 // locks are gone, which can be long before the target reports that.
 func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
 	mig := vm.Moving()
-	if mg.now.Sub(seen.retriedAt) < moveEvery || mg.thirdHost(vm) != "" {
+	if mg.now.Sub(seen.retriedAt) < moveEvery {
 		return
 	}
 	if mg.begin(FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot}) {
@@ -151,69 +107,95 @@ func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
 	}
 }
 
-// conclude ends a migration whose job is over, from what both ends report.
-func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProgress) {
+// gatherFacts queries both ends of a migration whose job is over, and updates the times in seen that
+// depend on their answers.
+func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationProgress) migrationFacts {
 	mig := vm.Moving()
 	since := later(seen.overAt, seen.landDoneAt)
 	from := mg.queryEnd(s, vm.ID, mig.From, mig.FromBoot, since)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
-	over := ledger.EndMigration{VM: vm.ID, N: mig.N, Result: ledger.MoveFailed, Detail: cmp.Or(seen.detail, "it is still on its host"), Absent: to.absent, At: mg.now}
-	if known := from.known && to.known; known {
+	if from.known && to.known {
 		seen.unclearSince = time.Time{}
 	} else if seen.unclearSince.IsZero() {
 		seen.unclearSince = mg.now
 	}
-	gaveAway := from.has == haven.No && (seen.arrived || from.info.Standing() == haven.StandingMoved)
-	stays := from.stranded() && !seen.arrived && !seen.ran
 	if to.copied() {
 		seen.notResumedAt = mg.now
 	}
-	mayRetry := from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor
-	neverRanOnTarget := to.info.Reason != "shutdown" && (mayRetry || s.Boots(mig.To, mig.ToBoot) && to.info.Reason != "crashed")
-	if stays && mayRetry && (!to.known || to.copied()) {
-		mg.retryResume(vm, seen)
-	}
-	switch {
-	case !from.known || !to.known:
-		if mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter {
-			mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("it was migrating from %s to %s, and one of them has not reported the outcome", mig.From, mig.To)})
-		}
-	case to.copied() && gaveAway && !seen.ran:
-		mg.resolveCopy(vm, seen, false)
-	case to.copied() && (from.has == haven.No || from.runs() || stays) && !seen.ran:
-		mg.resolveCopy(vm, seen, true)
-	case from.runs() && to.runs():
-		mg.locations.runsTwice(s, vm)
-	case to.runs() && from.has == haven.No, gaveAway && to.has == haven.No && to.info.State != "" && (seen.arrived || mg.locations.reachedCluster(vm)):
-		// What arrived may have ended since. As its owner the target says whether its user wanted that.
-		mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: from.absent, At: mg.now})
-		text := fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)
-		if to.info.Standing() == haven.StandingPaused {
-			text = fmt.Sprintf("%s is now on %s, and stays paused", vm.Name, mig.To)
-		}
-		mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: text})
-		mg.wake(time.Millisecond)
-	case stays && mg.thirdHost(vm) != "": // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(
-			"it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s", mig.From, mg.thirdHost(vm), plain.ShellWord(vm.Name))})
-	case stays && to.has == haven.No && neverRanOnTarget:
-		mg.requestLand(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
-	case from.has == haven.Yes && to.has == haven.No && !from.stranded() && (from.runs() || mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter):
-		if mg.cancelReason(s, vm) != "" {
-			over.Result = ledger.MoveCancelled
-		}
-		mg.moveFailed(vm, over)
-	case from.has == haven.No && to.has == haven.No:
-		over.Result, over.Detail = ledger.MoveLost, cmp.Or(seen.detail, "it is on neither host")
-		mg.lostInTransit(s, vm, over, from.info, seen.arrived || mg.locations.reachedCluster(vm))
-	case from.stranded() && to.has == haven.No && mg.now.Sub(since) > mg.cfg.UnknownAfter:
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration has ended, and left it on %s: %s; it may have run on %s since. Destroy it and start it again, or resume it if you know that it did not", mig.From, from, mig.To)})
-	case from.info.State != haven.VMMigrating && mg.now.Sub(since) > mg.cfg.UnknownAfter:
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration has ended, but both hosts have a copy: %s: %s, %s: %s; Haven waits until one is gone", mig.From, from, mig.To, to)})
+	return migrationFacts{
+		from:           from,
+		to:             to,
+		thirdHost:      mg.thirdHost(vm),
+		handedOver:     seen.arrived,
+		ranOnTarget:    seen.ran,
+		reachedCluster: seen.arrived || mg.locations.reachedCluster(vm),
+		targetSameBoot: s.Boots(mig.To, mig.ToBoot),
+		mayRetryResume: from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor,
+		reportOverdue:  !seen.unclearSince.IsZero() && mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter,
+		cleanUpOverdue: mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter,
+		stuck:          mg.now.Sub(since) > mg.cfg.UnknownAfter,
 	}
 }
 
-// thirdHost returns a host that lists a VM and is no end of its migration, or "".
+// conclude acts on the outcome of a migration whose job is over.
+func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProgress) {
+	mig := vm.Moving()
+	facts := mg.gatherFacts(s, vm, seen)
+	if facts.shouldRetryResume() {
+		mg.retryResume(vm, seen)
+	}
+	hold := func(format string, args ...any) {
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf(format, args...)})
+	}
+	ended := ledger.EndMigration{VM: vm.ID, N: mig.N, Absent: facts.to.absent, At: mg.now}
+	switch facts.classify() {
+	case outcomePending:
+	case outcomeUnreported:
+		hold("it was migrating from %s to %s, and one of them has not reported the outcome", mig.From, mig.To)
+	case outcomeCompleteCopy:
+		mg.resolveCopy(vm, seen, false)
+	case outcomeStaleCopy:
+		mg.resolveCopy(vm, seen, true)
+	case outcomeRunsTwice:
+		mg.locations.runsTwice(s, vm)
+	case outcomeMoved:
+		mg.recordMove(vm, facts)
+	case outcomeCopyOnThirdHost: // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
+		hold("it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s",
+			mig.From, facts.thirdHost, plain.ShellWord(vm.Name))
+	case outcomeSourceResumable:
+		mg.requestFinish(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
+	case outcomeStayed:
+		ended.Result, ended.Detail = ledger.MoveFailed, cmp.Or(seen.detail, "it is still on its host")
+		if mg.cancelReason(s, vm) != "" {
+			ended.Result = ledger.MoveCancelled
+		}
+		mg.moveFailed(vm, ended)
+	case outcomeLost:
+		ended.Result, ended.Detail = ledger.MoveLost, cmp.Or(seen.detail, "it is on neither host")
+		mg.lostInTransit(s, vm, ended, facts.from.info, facts.reachedCluster)
+	case outcomeSourceInDoubt:
+		hold("its migration has ended, and left it on %s: %s; it may have run on %s since. Destroy it and start it again, or resume it if you know that it did not",
+			mig.From, facts.from, mig.To)
+	case outcomeTwoCopies:
+		hold("its migration has ended, but both hosts have a copy: %s: %s, %s: %s; Haven waits until one is gone",
+			mig.From, facts.from, mig.To, facts.to)
+	}
+}
+
+// recordMove makes the target of a migration the VM's owner.
+func (mg *migrator) recordMove(vm *ledger.VM, facts migrationFacts) {
+	mig := vm.Moving()
+	mg.propose(ledger.MoveVM{VM: vm.ID, Epoch: vm.Epoch, Host: mig.To, Boot: mig.ToBoot, Absent: facts.from.absent, At: mg.now})
+	text := fmt.Sprintf("%s is now running on %s", vm.Name, mig.To)
+	if facts.to.info.Standing() == haven.StandingPaused {
+		text = fmt.Sprintf("%s is now on %s, and stays paused", vm.Name, mig.To)
+	}
+	mg.notice(Notice{Kind: "vm-moved", Host: mig.To, VM: vm.ID, About: fmt.Sprint(mig.N), Text: text})
+	mg.wake(time.Millisecond)
+}
+
+// thirdHost returns a host that lists a VM and is neither source nor target of its migration, or "".
 func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 	mig := vm.Moving()
 	for _, id := range mg.hostIDs {
@@ -228,7 +210,7 @@ func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 
 // lostInTransit handles a VM that neither end of its migration has: one end died with it, or its
 // guest shut down. The source may no longer have its definition.
-func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, cameIn bool) {
+func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, reachedCluster bool) {
 	mig := vm.Moving()
 	if hung := cmp.Or(mg.in.Hosts[mig.From].Hung, mg.in.Hosts[mig.To].Hung); hung != "" {
 		mg.holdVM(vm, mayWrite(hung))
@@ -236,9 +218,9 @@ func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.En
 	}
 	mg.moveFailed(vm, over)
 	if !s.Boots(mig.From, mig.FromBoot) {
-		return // It went down with its host, and what becomes of those VMs is decided for all of them.
+		return // The VM went down with its host, and is recovered with the other VMs of that host.
 	}
-	if info.Standing() == haven.StandingMoved && !cameIn { // Somebody was quicker, and took it elsewhere by hand.
+	if info.Standing() == haven.StandingMoved && !reachedCluster { // Somebody migrated it elsewhere by hand first.
 		mg.locations.giveUpOutside(vm, fmt.Sprintf("it was migrated away from %s, and was seen on no host of the cluster since; it may run outside", vm.Owner))
 		return
 	}
