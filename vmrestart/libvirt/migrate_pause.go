@@ -15,6 +15,7 @@ const (
 // pauseWatch finds out whether a user has paused a VM that migrates. libvirt gives that pause the
 // same state, reason and event as the one for the switch-over. But after QEMU has paused a guest
 // itself, it begins exactly one more pass. After a user's pause it needs another to decide on that.
+// A stall at the switch-over adds no pass: QEMU's timer for periodic passes stops with the guest.
 type pauseWatch struct {
 	mu     sync.Mutex
 	paused bool
