@@ -72,8 +72,8 @@ snapshots, and stays off.`,
 	return cmd
 }
 
-// waitMoved shows how a VM moves, line by line, until that is over. Last is when its
-// migration before began.
+// waitMoved prints the progress of a VM's migration until it ends. last is when the VM's previous
+// migration began.
 func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.Time) error {
 	told := ""
 	for {
@@ -130,7 +130,7 @@ func (a *app) showArrival(ctx context.Context, to *target, vm client.VMDetail) (
 	return nil
 }
 
-// oneVM asks for one VM, in a conversation of its own.
+// oneVM fetches one VM over a new connection.
 func (t *target) oneVM(ctx context.Context, name string) (vm client.VMDetail, err error) {
 	s, err := t.dial(ctx)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 type MigrateOptions struct {
 	// To is the URI at which this host's libvirtd reaches the target's, such as
 	// qemu+tls://h2/system, or qemu+unix:///system?socket=/run/x.sock for a socket
-	// whose bytes somebody carries to the target's own.
+	// that the caller forwards to the target's socket.
 	To string
 	// Tunnel sends the VM's memory through that connection too. Without, the
 	// target's QEMU listens on a port for this host's.
@@ -26,10 +26,9 @@ type MigrateOptions struct {
 	Data string
 }
 
-// migrateFlags are those of every migration. libvirt never lets the VM run at the
-// target: when the target's last answer is lost, it lets the VM go on at the source
-// without knowing whether it runs at the target too (P1). Nor is memory ever left
-// behind to be fetched later: a VM with two halves dies with either host.
+// migrateFlags apply to every migration. The VM arrives paused: when the target's last answer is lost,
+// libvirt resumes the source without knowing whether the target runs the VM too (P1). Post-copy is
+// never used, because the VM would then be lost with either host.
 //
 // The definition stays at the source, shut off, until SetAside is told that the VM
 // has another owner.
@@ -43,16 +42,16 @@ const (
 	throttleStep  = 20
 )
 
-// recallLimit is how long a migration is waited for that was told to stop. libvirtd
-// gives up a target that has gone silent after half a minute.
+// recallLimit bounds the wait for an aborted migration to end. libvirtd gives up on a target that has
+// not answered for half a minute.
 const recallLimit = 45 * time.Second
 
 // goneLimit is how long the source is asked whether a VM that arrived is gone.
 const goneLimit = 10 * time.Second
 
-// MostMigrations is how many VMs may leave the host at once: each keeps a connection to
-// libvirtd. More would share one wire, and each would take longer. Migrate has those
-// beyond it wait, and the time that its caller gives them runs.
+// MostMigrations is how many VMs may leave the host at once. Each needs a connection to libvirtd, and
+// more would only slow each other down on the link. Further calls of Migrate wait, and that wait
+// counts against their deadlines.
 const MostMigrations = 2
 
 // moveHold bounds how long a migration keeps its connection.
@@ -63,27 +62,26 @@ const moveHold = 12 * time.Hour
 // definition, and paused. If it ran before, resume is true, and the target's Resume
 // must be called now: nobody else lets it run.
 //
-// When ctx ends, the migration is called back and the VM goes on here; that takes
-// at most 45 seconds. A definite error means that the VM is here, as it was.
-// ErrOutcomeUnknown means that it may be at either end, or still on its way: the
-// inventories of both tell. In both cases a paused copy may be left at the target,
-// and the VM runs nowhere but here. While there is such a copy, the next attempt
-// returns ErrAlreadyRunning; see Discard.
+// When ctx ends, the migration is aborted and the VM continues here; that takes at most 45 seconds. A
+// definite error means that the VM is here, unchanged. ErrOutcomeUnknown means that it may be on
+// either host, or still migrating; the inventories of both hosts show which. In both cases a paused
+// copy may be left at the target, and the VM runs nowhere but here. While there is such a copy, the
+// next attempt returns ErrAlreadyRunning; see Discard.
 func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (resume bool, err error) {
 	const op = "migrate VM"
 	if !c.claim(id) {
 		return false, &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.New("an earlier start or migration of it has not ended")}
 	}
-	patience, leave := context.WithCancel(context.WithoutCancel(ctx))
+	waiting, leave := context.WithCancel(context.WithoutCancel(ctx))
 	defer leave()
 	var stage atomic.Int32
 	defer context.AfterFunc(ctx, func() {
 		if !stage.CompareAndSwap(stageOpen, stageGivenUp) {
-			c.recall(patience, id)
+			c.recall(waiting, id)
 		}
 		leave()
 	})()
-	resume, err = call(patience, c.moves, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (bool, error) {
+	resume, err = call(waiting, c.moves, op+" "+string(id), func(_ context.Context, l *lv.Libvirt) (bool, error) {
 		mine := false // From send on, this goroutine gives the claim back.
 		defer func() {
 			if mine {
@@ -106,7 +104,7 @@ func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (
 	return resume, nil
 }
 
-// left makes sure that a VM which has arrived elsewhere is gone from here.
+// left returns ErrOutcomeUnknown unless a migrated VM is confirmed gone from this host.
 func (c *Client) left(ctx context.Context, id haven.VMID) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goneLimit)
 	defer cancel()
@@ -117,7 +115,8 @@ func (c *Client) left(ctx context.Context, id haven.VMID) error {
 	return &Error{Op: "migrate VM", Kind: ErrOutcomeUnknown, Err: errors.Join(errors.New("it was migrated, but is not confirmed gone from this host"), err)}
 }
 
-// migrate is the part that runs on the connection, for as long as it takes.
+// migrate makes the blocking libvirt call, unless send returns false. ran reports whether the VM was
+// running before.
 func migrate(l *lv.Libvirt, id haven.VMID, o MigrateOptions, send func() bool) (ran bool, err error) {
 	d, err := lookup(l, id)
 	if err != nil {
@@ -135,7 +134,7 @@ func migrate(l *lv.Libvirt, id haven.VMID, o MigrateOptions, send func() bool) (
 	if !answered(err) {
 		return lv.DomainState(before) == lv.DomainRunning, err
 	}
-	// libvirt says that it failed. It did so for good when the VM is as it was.
+	// libvirt reported a failure. The failure is definite only if the VM's state is unchanged.
 	kind := classify(err)
 	after, _, stateErr := l.DomainGetState(d, 0)
 	switch {
@@ -161,8 +160,8 @@ func (o MigrateOptions) arguments() (lv.DomainMigrateFlags, []lv.TypedParam) {
 	return flags, params
 }
 
-// recall stops a migration whose caller has left, and asks again until it has
-// ended: at first it may not have begun.
+// recall aborts a migration whose context has ended. It repeats the request until Migrate returns,
+// because the job may not have begun at first.
 func (c *Client) recall(ctx context.Context, id haven.VMID) {
 	ctx, cancel := context.WithTimeout(ctx, recallLimit)
 	defer cancel()
@@ -179,9 +178,9 @@ func (c *Client) recall(ctx context.Context, id haven.VMID) {
 	}
 }
 
-// AbortMigration tells libvirtd to end the migration of a VM away from this host.
-// The VM goes on here. That it was told is all that success says: Migrate returns
-// when it has ended. Without such a migration it does nothing.
+// AbortMigration asks libvirtd to abort a VM's outgoing migration, so that the VM continues here.
+// Success means only that libvirtd accepted the request; Migrate returns once the job has ended.
+// Without such a migration it does nothing.
 func (c *Client) AbortMigration(ctx context.Context, id haven.VMID) error {
 	_, err := onJob(ctx, c, "abort migration", id, func(l *lv.Libvirt, d lv.Domain) (struct{}, error) {
 		if job, err := jobOperation(l, d); err != nil || job != lv.DomainJobOperationStrMigrationOut {
@@ -230,8 +229,8 @@ func (c *Client) MigrationProgress(ctx context.Context, id haven.VMID) (Progress
 	})
 }
 
-// onJob asks about, or acts on, the jobs, snapshots or checkpoints of a VM. A QEMU that hangs
-// keeps such a call, so there is only one for each VM at a time.
+// onJob runs a call about the jobs, snapshots or checkpoints of a VM. A hung QEMU blocks such a call,
+// so each VM may have only one at a time.
 func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn func(*lv.Libvirt, lv.Domain) (T, error)) (T, error) {
 	var none T
 	c.mu.Lock()
@@ -255,11 +254,11 @@ func onJob[T any](ctx context.Context, c *Client, op string, id haven.VMID, fn f
 	return v, failed(op, err)
 }
 
-// Resume lets a paused VM run. One that came by a migration may run only after Migrate
-// at its source has succeeded or handed it over, or when the source says that it is shut off, migrated
-// (P1). That it is gone there, or that the source is dead, is not enough: after a
-// migration that failed it ran on there, and the memory of the copy is older than its
-// disks. A VM that runs already is success.
+// Resume resumes a paused VM, and succeeds if it already runs. A VM that migrated here may be resumed
+// only after Migrate at its source has succeeded or handed it over, or when the source reports it as
+// shut off with the reason "migrated" (P1). It is not enough that the source is dead or no longer has
+// the VM: after a failed migration the VM continued there, so this copy's memory is older than the
+// disks.
 func (c *Client) Resume(ctx context.Context, id haven.VMID) error {
 	const op = "resume VM"
 	return c.onPaused(ctx, op, id, func(state lv.DomainState) error {
@@ -276,10 +275,9 @@ func (c *Client) Resume(ctx context.Context, id haven.VMID) error {
 	})
 }
 
-// Discard ends a paused VM at once: the copy that a failed migration left at its
-// target, which never ran. A VM that is not there is success. One that runs is
-// ErrAlreadyRunning and stays as it is. As with DestroyCopy, the VM at the source
-// keeps access to its files.
+// Discard destroys the paused copy that a failed migration left at its target. It succeeds if the VM
+// is not there. If the VM runs, it changes nothing and returns ErrAlreadyRunning. As with DestroyCopy,
+// the VM at the source keeps access to its files.
 func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 	const op = "discard copy of VM"
 	err := c.onPaused(ctx, op, id, func(state lv.DomainState) error {
@@ -303,7 +301,7 @@ func (c *Client) Discard(ctx context.Context, id haven.VMID) error {
 	return err
 }
 
-// onPaused does something to a paused VM, and asks otherwise what to make of its state.
+// onPaused calls do if the VM is paused. In any other state it returns the result of otherwise.
 func (c *Client) onPaused(ctx context.Context, op string, id haven.VMID, otherwise func(lv.DomainState) error, do func(*lv.Libvirt, lv.Domain) error) error {
 	sent, err := c.change(ctx, op+" "+string(id), func(_ context.Context, l *lv.Libvirt, send func() bool) error {
 		d, err := lookup(l, id)

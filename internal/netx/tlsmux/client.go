@@ -33,18 +33,16 @@ const (
 	maxConnsPerHost = 16 // HTTP/1.1 only; HTTP/2 needs one
 )
 
-// ErrNotConnected is returned when no connection to the host came about: nothing was sent
-// there but greetings.
+// ErrNotConnected means that connecting or the TLS handshake failed, so no request was sent.
 var ErrNotConnected = errors.New("no connection")
 
-// notConnected is an error that is ErrNotConnected, and says only what it wraps.
+// notConnected matches ErrNotConnected, and keeps the message of the error that it wraps.
 type notConnected struct{ error }
 
 func (e notConnected) Unwrap() error      { return e.error }
 func (notConnected) Is(target error) bool { return target == ErrNotConnected }
 
-// Resolver tells the API address (ip:port) of a host. It returns false for a
-// host it does not know.
+// Resolver returns the API address (ip:port) of a host, or false if the host is unknown.
 type Resolver func(haven.HostID) (addr string, ok bool)
 
 // NewTransport makes the HTTP client side: URLs name hosts

@@ -6,8 +6,8 @@
 //	haven-report/1      to the stream of reports; likewise
 //	haven-standing/1    to the stream on which a host asks whether it is a member;
 //	                    certificates of hosts, also of removed ones
-//	h2, http/1.1        to the HTTP server; anybody, who has to prove there who
-//	                    he is if he showed no certificate
+//	h2, http/1.1        to the HTTP server; any client; one without a
+//	                    certificate authenticates there
 //
 // A peer is known by its certificate, not by its address. Handshakes are
 // bounded in time and number, in all and per address, so that a peer that
@@ -47,11 +47,11 @@ const (
 	protoHTTP1     = "http/1.1"
 )
 
-// lapseEvery is how often the certificates of open connections are looked at again.
+// lapseEvery is how often the certificates of open connections are checked again.
 const lapseEvery = 10 * time.Second
 
-// hostConns is how many connections one host has to the master: for its reports, for all else that
-// it asks, and one that broke and was not noticed yet.
+// hostConns is how many connections one host has to the master: one for reports, one for other
+// requests, and one that has broken unnoticed.
 const hostConns = 3
 
 // Config configures a Mux. Zero bounds take the defaults named beside them.
@@ -60,8 +60,8 @@ type Config struct {
 	Addr        string // address to listen on, host:port
 	Credentials *pki.Credentials
 	Log         *slog.Logger
-	// Known says whether a host is one of the cluster's. The certificate of one that was
-	// taken out is good until it ends, and lets nobody in. Nil: every host is.
+	// Known reports whether a host is a member of the cluster. It keeps out a removed host, whose
+	// certificate stays valid until it expires. If Known is nil, every host is a member.
 	Known func(haven.HostID) bool
 
 	// HandshakeTimeout bounds one handshake: 5 s. It is far more than any
@@ -76,11 +76,11 @@ type Config struct {
 	// MaxConns bounds all open connections: 1024, and hostConns for each of Hosts.
 	Hosts    int
 	MaxConns int
-	// MaxGuests and MaxGuestsPerIP bound the open connections of whoever is no host:
-	// 512 and 64. So operators, browsers and unknown clients never take the hosts' place.
+	// MaxGuests and MaxGuestsPerIP bound the open connections of clients that are not hosts: 512 and 64.
+	// So operators, browsers and unknown clients cannot use up the hosts' connections.
 	MaxGuests      int
 	MaxGuestsPerIP int
-	// Refusals notes who is turned away; nil: a record of its own.
+	// Refusals records refused connections. If it is nil, the Mux creates its own.
 	Refusals *obs.Refusals
 }
 
@@ -122,7 +122,7 @@ type Mux struct {
 	conns   int            // open connections
 	shaking []net.Conn     // handshakes under way, the oldest first
 	perIP   map[string]int // the same by address
-	guests  int            // open connections that are no host's
+	guests  int            // open connections of clients that are not hosts
 	guestIP map[string]int // the same by address
 	// proved are the open connections that showed a certificate, with its chains.
 	proved map[*countedConn][][]*x509.Certificate
@@ -161,7 +161,7 @@ func (m *Mux) HTTP() net.Listener { return m.http }
 // Raft is the stream for Raft.
 func (m *Mux) Raft() *Stream { return &Stream{mux: m, proto: ProtoRaft, queue: m.raft} }
 
-// Migrations is the stream for what VM managers say to each other.
+// Migrations is the stream for the libvirt and QEMU connections of live migrations.
 func (m *Mux) Migrations() *Stream { return &Stream{mux: m, proto: ProtoMigration, queue: m.move} }
 
 // Reports is the stream on which hosts report to the master.
@@ -270,7 +270,7 @@ func (m *Mux) drop(conn net.Conn) {
 	}
 }
 
-// gone gives the connection's slots back.
+// gone frees the slots of a closed connection.
 func (m *Mux) gone(c *countedConn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -284,7 +284,7 @@ func (m *Mux) gone(c *countedConn) {
 	}
 }
 
-// welcome takes a slot for a connection that is no host's, if the bounds allow one more.
+// welcome takes a slot for a client that is not a host. It returns false if none is free.
 func (m *Mux) welcome(c *countedConn) bool {
 	ip := remoteIP(c.Conn)
 	m.mu.Lock()
@@ -298,8 +298,8 @@ func (m *Mux) welcome(c *countedConn) bool {
 	return true
 }
 
-// handshake proves who the peer is and hands the connection over. When ctx
-// ends in the middle, the connection is closed.
+// handshake authenticates the peer, and passes the connection to the queue for its protocol. If ctx
+// ends first, the connection is closed.
 func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	counted := &countedConn{Conn: raw, gone: m.gone}
 	conn := tls.Server(counted, m.tls)
@@ -310,10 +310,10 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		answerPlainHTTP(ctx, raw)
 		err = errors.New("the client sent plain HTTP to this HTTPS port")
 	}
-	m.release(raw) // from here on it makes room for nobody
+	m.release(raw) // makeRoom can no longer close this connection.
 	if err != nil {
 		if vanished(err) {
-			// Whoever only looks whether the port is open, as neighbours do, is no trouble.
+			// Other hosts probe whether the port is open, so this does not count as a refusal.
 			m.cfg.Log.Debug("connection closed during the TLS handshake", "remote", raw.RemoteAddr().String(), "err", err)
 		} else {
 			m.cfg.Refusals.Refuse(remoteIP(raw), "handshake", "err", err)
@@ -351,7 +351,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 	}
 }
 
-// vanished says whether a handshake failed because the peer went away, or this agent does.
+// vanished reports whether a handshake failed because the peer disconnected or this agent is stopping.
 func vanished(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) || errors.Is(err, context.Canceled)
 }
@@ -359,7 +359,7 @@ func vanished(err error) bool {
 // countedConn reports once when it is closed.
 type countedConn struct {
 	net.Conn
-	guest bool          // set before anybody else has it
+	guest bool          // not a host; set before the connection is shared
 	host  haven.HostID  // likewise; empty for a guest
 	ahead *bufio.Reader // likewise; nil unless it carries a migration
 	once  sync.Once
@@ -439,7 +439,7 @@ func (s *Stream) Accept() (net.Conn, haven.HostID, error) {
 			return nil, "", err
 		}
 		peer, err := pki.PeerIdentity(conn.(*tls.Conn).ConnectionState())
-		if err != nil || !peer.IsHost() { // The handshake saw to it; trust nothing twice.
+		if err != nil || !peer.IsHost() { // The handshake has checked this too.
 			_ = conn.(*tls.Conn).NetConn().Close()
 			continue
 		}

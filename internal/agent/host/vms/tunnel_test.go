@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FuzzMigrationHello: whatever is said first on the way for a migration, the answer is one
-// short line and the way is closed, as nothing was asked for that the ledger has. And
-// whatever is answered, only an empty line opens the way.
+// FuzzMigrationHello checks both ends of the greeting. The target answers any hello for an unknown
+// migration with at most one short line, and closes the tunnel. The source accepts only an empty line
+// as the answer.
 func FuzzMigrationHello(f *testing.F) {
 	f.Add(`{"vm":"00000000-0000-4000-8000-000000000001","n":3}` + "\n")
 	f.Add("\nrest")
