@@ -172,7 +172,7 @@ func (s *suite) recipients(t *testing.T) {
 		}
 	}
 	server := hook.Listener.Addr().String()
-	add("notify.webhook", 1000, "name", "first", "format", "slack", "url", hook.URL+"/first")
+	add("notify.webhook", 1000, "name", "first", "format", "slack", "url_file", hook.URL+"/first")
 	add("notify.webhook", 1001, "name", "chat", "url", hook.URL+"/chat", "secret_file", key)
 	add("notify.email", 1000, "name", hostile, "to", "a@example.com"+kb.Enter+"b@example.com", "from", "haven@example.com", "server", server)
 	add("notify.snmp", 1000, "name", "nms", "address", server, "version", "v2", "community_file", "private-community")
