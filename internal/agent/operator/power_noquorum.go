@@ -114,6 +114,7 @@ func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answe
 		ended := cm.runPowerCommand(ctx, answer, q, levels, permit)
 		if len(skipped) > 0 {
 			ended.Detail += fmt.Sprintf("; not switched without a quorum: %s", strings.Join(skipped, ", "))
+			ended.DetailText = ended.Detail
 		}
 		record(ledger.Outcome(ended.Status), ended.Detail)
 		return ended
