@@ -42,7 +42,7 @@ func permissionAdvice(path string) string {
 		where, exported = where+", with the server's path of this directory for DIRECTORY", "DIRECTORY"
 	}
 	return fmt.Sprintf("The export probably has root_squash, which maps root to user 65534 (or to its anonuid and anongid). "+
-		"Run this on %s, then try again: %s%s", where, command, plain.ShellWord(exported))
+		"Run this on %s, then try again: %s%s", where, command, plain.ShellQuote(exported))
 }
 
 // serverPath returns the server of the mount that holds path, and the path's name there.

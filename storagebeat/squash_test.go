@@ -36,7 +36,7 @@ func TestServerPath(t *testing.T) {
 		{"/mnt/v4x/a", "", "''"},
 		{"/mnt/gluster/a", "", "''"},
 	} {
-		if server, path := serverPath(mountinfo, tt.path); server != tt.server || plain.ShellWord(path) != tt.word {
+		if server, path := serverPath(mountinfo, tt.path); server != tt.server || plain.ShellQuote(path) != tt.word {
 			t.Errorf("%s: %q on %q, want %s on %q", tt.path, path, server, tt.word, tt.server)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 const cacheCheck = time.Second
 
 // followCache applies each version of the settings that the agent saves, until ctx ends.
-func followCache(ctx context.Context, live *config.Live, web *helper.Server, beats *helper.Beats, log *slog.Logger) {
+func followCache(ctx context.Context, live *config.Live, web *helper.Server, beats *helper.Heartbeats, log *slog.Logger) {
 	tick := time.NewTicker(cacheCheck)
 	defer tick.Stop()
 	var seen os.FileInfo

@@ -161,7 +161,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 	running.Go(func() {
 		ended <- web.Run(parts, func(addr string) {
 			log.Info("answering", "address", addr, "tls", !cfg.Helper.Plain, "stores", len(cfg.Heartbeat.Stores), "version", buildversion.Of(version))
-			service.Tell(log, service.Ready)
+			service.Notify(log, service.Ready)
 		})
 	})
 	select {
@@ -169,7 +169,7 @@ func serve(ctx context.Context, cfg *config.Config, at hostFlags, reloads <-chan
 		return err
 	case <-ctx.Done():
 		log.Info("stopping")
-		service.Tell(log, service.Stopping)
+		service.Notify(log, service.Stopping)
 		beats.Farewell()
 		stop()
 		return <-ended

@@ -19,7 +19,7 @@ func reloadOnSignal(ctx context.Context, signals <-chan os.Signal, web *helper.S
 			return
 		case <-signals:
 		}
-		service.Tell(log, service.Reloading())
+		service.Notify(log, service.Reloading())
 		if web.Protected() {
 			changed, err := password.Reload()
 			if err != nil {
@@ -32,6 +32,6 @@ func reloadOnSignal(ctx context.Context, signals <-chan os.Signal, web *helper.S
 		if !certs.plain {
 			certs.reload()
 		}
-		service.Tell(log, service.Ready)
+		service.Notify(log, service.Ready)
 	}
 }

@@ -261,13 +261,13 @@ func serve(cfg *config.Config, path, name, bootID string, log *slog.Logger) erro
 	watchers.Go(func() { watchShutdown(watching, a, log.With("self", host)) })
 	reload := reloader{path: path, running: cfg, agent: a, log: log.With("self", host)}
 	go reload.run(watching, reloads) // It is not waited for: the file system may hang.
-	service.Tell(log, service.Ready)
+	service.Notify(log, service.Ready)
 	select {
 	case err := <-ended:
 		return err
 	case sig := <-signals:
 		signal.Stop(signals) // A second signal terminates the process immediately.
-		service.Tell(log, service.Stopping)
+		service.Notify(log, service.Stopping)
 		reason := leaveReason(ctx, a, log)
 		unwatch()
 		log.Info("stopping", "signal", sig.String(), "reason", reason)
@@ -369,7 +369,7 @@ func printFacts(path, name string, stdout io.Writer) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), system.ExamineTimeout)
 	defer cancel()
-	data, err := json.MarshalIndent(parts.See(ctx, path), "", "  ")
+	data, err := json.MarshalIndent(parts.CollectFacts(ctx, path), "", "  ")
 	if err != nil {
 		return fmt.Errorf("cannot format the results: %w", err)
 	}

@@ -33,9 +33,9 @@ func (r reloader) run(ctx context.Context, signals <-chan os.Signal) {
 			return
 		case <-signals:
 		}
-		service.Tell(r.log, service.Reloading())
+		service.Notify(r.log, service.Reloading())
 		r.agent.Reload(r.compare())
-		service.Tell(r.log, service.Ready)
+		service.Notify(r.log, service.Ready)
 	}
 }
 

@@ -33,7 +33,7 @@ func leaveVMs(ctx context.Context, a *agent.Agent, log *slog.Logger) {
 // watchShutdown notifies the cluster as soon as this host begins to shut down, before any service is
 // stopped, and again if the shutdown is cancelled.
 func watchShutdown(ctx context.Context, a *agent.Agent, log *slog.Logger) {
-	w := logind.Watcher{Log: log, Told: func(ctx context.Context, coming bool) {
+	w := logind.Watcher{Log: log, OnShutdown: func(ctx context.Context, coming bool) {
 		reason := haven.LeaveNone
 		if coming {
 			reason = haven.LeaveShutdown
@@ -83,5 +83,5 @@ func askSystemd(ctx context.Context, log *slog.Logger, question func(context.Con
 
 // extendStopTimeout asks systemd for more time, and for the time to leave the cluster afterwards.
 func extendStopTimeout(log *slog.Logger, more time.Duration) {
-	service.Tell(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (more+leaveTimeout).Microseconds()))
+	service.Notify(log, fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (more+leaveTimeout).Microseconds()))
 }

@@ -49,7 +49,7 @@ func TestReportsGoOnWhileTheVMManagerHangs(t *testing.T) {
 	d.Hypervisor.Libvirt = h
 	a := run(t, d)
 	<-h.asked
-	guard := time.After(vms.KeepTimeout - time.Second)
+	guard := time.After(vms.DefinitionTimeout - time.Second)
 	seen := map[*evidence.HostReport]bool{}
 	for len(seen) < 4 {
 		rep := a.ev.ReportOf("kvm-01")
@@ -117,7 +117,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 		if all, err := file.Load(); err != nil || all[id] != (vms.Taken{Name: "vm1", Autostart: true, Here: true, Boot: d.Boot}) {
 			t.Errorf("on disk: %+v, %v", all, err)
 		}
-		if _, err := a.vms.Definitions.ServeTakeOver(t.Context(), "kvm-02", peer.TakeOverRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
+		if _, err := a.vms.Definitions.ServeDisableAutostart(t.Context(), "kvm-02", peer.DisableAutostartRequest{VM: id}); !errors.Is(err, haven.ErrNotMaster) {
 			t.Errorf("a host that does not lead took a VM's start over: %v", err)
 		}
 	}
@@ -126,7 +126,7 @@ func TestNotProtectedBeforeItsStartIsTakenOver(t *testing.T) {
 // A witness has no VMs, and a VM that is not here cannot be taken over.
 func TestTakeOverOfNothing(t *testing.T) {
 	a := run(t, partsWith(t, 80, 1))
-	if _, err := a.vms.Definitions.ServeTakeOver(t.Context(), a.d.Host, peer.TakeOverRequest{VM: autostartVM}); !errors.Is(err, haven.ErrNotFound) {
+	if _, err := a.vms.Definitions.ServeDisableAutostart(t.Context(), a.d.Host, peer.DisableAutostartRequest{VM: autostartVM}); !errors.Is(err, haven.ErrNotFound) {
 		t.Errorf("%v", err)
 	}
 }

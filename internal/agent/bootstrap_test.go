@@ -23,7 +23,7 @@ import (
 func TestNoPromiseBeforeTheSearch(t *testing.T) {
 	d := parts(t, 87)
 	d.Stores = []heartbeat.Store{{Name: "nfs1", Device: &numbered{}}, {Name: "nfs2", Device: &numbered{}}}
-	for i := range members.ManyReaders { // They come first by name, and so have the first turn.
+	for i := range members.MaxHeartbeatReaders { // They come first by name, and so have the first turn.
 		h := d.Config.Hosts["kvm-02"]
 		h.ID, h.Address = haven.HostID(fmt.Sprintf("first-%02d", i)), netip.AddrFrom4([4]byte{127, 0, 1, byte(1 + i)})
 		d.Config.Hosts[h.ID] = h

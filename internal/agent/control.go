@@ -36,8 +36,8 @@ func (a *Agent) Leaving() haven.LeaveReason { return a.report.Leaving() }
 // Ledger returns this agent's copy of the ledger, for reading.
 func (a *Agent) Ledger() *ledger.Store { return a.ledger }
 
-// Reign returns the term in which this agent is the master, if it is and is ready.
-func (a *Agent) Reign() (haven.Term, bool) { return a.consensus.MasterTerm() }
+// MasterTerm returns the term in which this agent is the master, if it is and is ready.
+func (a *Agent) MasterTerm() (haven.Term, bool) { return a.consensus.MasterTerm() }
 
 // StoreVote returns the store's vote as this agent sees it.
 func (a *Agent) StoreVote() election.StoreStatus { return a.consensus.Election.Store() }

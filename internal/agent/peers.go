@@ -52,7 +52,7 @@ func (a *Agent) serveMastersCalls() {
 	p.Definition.Serve = a.vms.Orders.ServeDefinition
 	p.Revise.Serve = a.vms.Orders.ServeRevise
 	p.Order.Serve = a.vms.Orders.ServeOrder
-	p.TakeOver.Serve = a.vms.Definitions.ServeTakeOver
+	p.DisableAutostart.Serve = a.vms.Definitions.ServeDisableAutostart
 	p.Migrate.Serve = a.vms.Migrations.ServeMigrate
 	p.MigrationNeeds.Serve, p.PrepareMigration.Serve = a.vms.Migrations.ServeMigrationNeeds, a.vms.Migrations.ServePrepareMigration
 	p.FinishMigration.Serve = a.vms.Migrations.ServeFinishMigration

@@ -102,7 +102,7 @@ func TestLight(t *testing.T) {
 	}
 	var acts []string
 	a.ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range s.Acts {
+		for _, act := range s.AuditLog {
 			acts = append(acts, fmt.Sprintf("%s %s: %s", act.Action, act.Host, act.Reason))
 		}
 	})

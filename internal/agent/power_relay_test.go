@@ -113,7 +113,7 @@ func TestPowerThroughAnother(t *testing.T) {
 	if answer, err := a.power.ServePower(t.Context(), "kvm-03", q); err != nil || answer.Failed != "not-permitted" || b.sent != 1 {
 		t.Errorf("for a host that is not the master: %+v, %v, sent %d", answer, err, b.sent)
 	}
-	if answer, err := a.power.ServePermit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Stands {
+	if answer, err := a.power.ServePermit(t.Context(), "kvm-03", peer.PermitRequest{Permit: name}); err != nil || answer.Valid {
 		t.Errorf("a permit asked for by another delegate: %+v, %v", answer, err)
 	}
 	q.Device = "bmc-9"

@@ -123,8 +123,8 @@ func (a *Agent) runMembershipParts(part func(name string, run func(context.Conte
 	part("addresses", a.paths.Follow)
 	part("network paths", infallible(a.paths.Run))
 	part("transition", a.transition.Run)
-	part("membership questions", infallible(a.membership.ServeStandings))
-	part("membership", a.membership.WatchStanding)
+	part("membership questions", infallible(a.membership.ServeMembershipQueries))
+	part("membership", a.membership.WatchMembership)
 }
 
 // runVMParts starts the loops that only a hypervisor has.

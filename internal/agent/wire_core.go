@@ -44,7 +44,7 @@ func (a *Agent) newConsensus() *consensus.Node {
 		DataDiskProblem: func() *peer.DataDisk { return a.datadisk.Problem() },
 		Redirect:        func() { a.report.Redirect() },
 		ReportSoon:      func() { a.report.Soon() },
-		Searched:        func() error { return a.heartbeat.Searched() },
+		Searched:        func() error { return a.heartbeat.CheckSearched() },
 		Snapshots:       func() []storagebeat.Snapshot { return a.heartbeat.Snapshots() },
 		Wake:            func() { a.detect.Loop.Wake() },
 	})

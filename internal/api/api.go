@@ -96,8 +96,8 @@ type Call struct {
 	At     time.Time // when the request came in
 	// Credential is the token or certificate that the caller authenticated with.
 	Credential Credential
-	// Act holds the request's details for the audit log. The handler that decodes the body sets it.
-	Act client.Act
+	// AuditDetails holds the request's details for the audit log. The handler that decodes the body sets it.
+	AuditDetails client.Act
 	// Role is the caller's role.
 	Role  pki.Role
 	Body  []byte

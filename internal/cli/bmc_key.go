@@ -68,7 +68,7 @@ func commandWithPin(args []string, pin string) string {
 	}
 	words := slices.Concat([]string{"haven"}, args[:end], []string{"--bmc-pin", pin}, args[end:])
 	for i, word := range words {
-		words[i] = plain.ShellWord(word)
+		words[i] = plain.ShellQuote(word)
 	}
 	return strings.Join(words, " ")
 }

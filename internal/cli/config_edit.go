@@ -56,7 +56,7 @@ write secret:NAME for a new one, and it is asked for.`,
 		if done {
 			return errors.Join(err, os.RemoveAll(filepath.Dir(e.path)))
 		}
-		fmt.Fprintf(a.Stderr, "Your edit is saved. To continue, run: haven config edit --resume %s\n", plain.ShellWord(e.path))
+		fmt.Fprintf(a.Stderr, "Your edit is saved. To continue, run: haven config edit --resume %s\n", plain.ShellQuote(e.path))
 		return err
 	}
 	return cmd

@@ -105,8 +105,8 @@ func (s *session) localAgentIsDown(err error) bool {
 }
 
 // examineAlone runs "havend --examine", which needs no running agent.
-func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Duration) (doctor.Seen, error) {
-	return askProgram[doctor.Seen](ctx, a, limit, "--examine", "--config", configPath)
+func (a *app) examineAlone(ctx context.Context, configPath string, limit time.Duration) (doctor.Collected, error) {
+	return askProgram[doctor.Collected](ctx, a, limit, "--examine", "--config", configPath)
 }
 
 // askProgram runs havend, and decodes the JSON that it prints.

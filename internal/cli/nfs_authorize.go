@@ -79,9 +79,9 @@ func (q authorizeRequest) plan(ctx context.Context, server nfsd.Server, clients 
 	if !q.undo {
 		program, notFound := os.Executable()
 		err = cmp.Or(server.Check(clients), err, sshd.Check(), notFound, nfsd.CheckProgram(program))
-		words := []string{plain.ShellWord(program), "nfs fence --ssh --allow", plain.ShellWord(strings.Join(q.allow, ","))}
+		words := []string{plain.ShellQuote(program), "nfs fence --ssh --allow", plain.ShellQuote(strings.Join(q.allow, ","))}
 		for _, path := range q.exports {
-			words = append(words, "--export", plain.ShellWord(path))
+			words = append(words, "--export", plain.ShellQuote(path))
 		}
 		command = strings.Join(words, " ")
 	}

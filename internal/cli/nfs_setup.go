@@ -42,7 +42,7 @@ server's address if the hosts use several, and the port of SSH unless it is 22.`
 		}
 		a.printf("NFS fencing takes two more commands. Install the package haven-cli on the\nNFS server, and run this there as root:\n\n")
 		a.printf("  %s\n", clean(fmt.Sprintf("haven nfs authorize %s --address %s --allow %s --clients %s",
-			found.PublicKey, plain.ShellWord(found.Server), strings.Join(found.Networks, ","), strings.Join(clients, ","))))
+			found.PublicKey, plain.ShellQuote(found.Server), strings.Join(found.Networks, ","), strings.Join(clients, ","))))
 		return nil
 	}
 	return cmd
@@ -84,7 +84,7 @@ func (a *app) showNFS(found client.NFSFencing) {
 func nfsEnableCommand(server, fingerprint string) string {
 	command := "haven nfs enable"
 	if server != "" {
-		command += " " + plain.ShellWord(server)
+		command += " " + plain.ShellQuote(server)
 	}
 	if fingerprint != "" {
 		command += " --fingerprint " + fingerprint

@@ -71,7 +71,7 @@ func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.
 	}
 	h.ConfigOptions, h.StoreChild, h.Now, h.Progress, h.Get = a.ConfigOptions, a.StoreChild, a.Now, a.progress, a.getLocal
 	h.DialBMC = netx.Real{}.DialContext
-	h.Examine = func(ctx context.Context, path string) (doctor.Seen, error) {
+	h.Examine = func(ctx context.Context, path string) (doctor.Collected, error) {
 		return a.examineAlone(ctx, path, defaultTimeout)
 	}
 	return h, address, nil

@@ -188,7 +188,7 @@ can unmount it. The storage need not work, and is not changed.`,
 		}
 		done := fmt.Sprintf("No host relies on store %s now.", stores[i].Name)
 		if stores[i].Path != "" {
-			done += " To erase it, run: haven store delete " + plain.ShellWord(stores[i].Path)
+			done += " To erase it, run: haven store delete " + plain.ShellQuote(stores[i].Path)
 		}
 		act := client.SettingsAct{Act: f.signedAct(), Base: base.Version, Changes: changesOf(base.Values, next)}
 		return f.changeStores(cmd.Context(), act, done, "Keep the storage mounted until 'haven config show' no longer warns")

@@ -200,8 +200,8 @@ func (a *app) changePolicy(cmd *cobra.Command, f *actFlags, vm string, act clien
 
 func (a *app) showPolicy(v client.VMDetail) {
 	a.showVM(v.VM)
-	if v.Wish != nil {
-		a.field("Changed", fmt.Sprintf("by %s, %s", v.Wish.By, v.Wish.At.UTC().Format(clock)))
+	if v.Override != nil {
+		a.field("Changed", fmt.Sprintf("by %s, %s", v.Override.By, v.Override.At.UTC().Format(clock)))
 	}
 	a.printf("\n")
 	t := newTable("FIELD", "VALUE", "FROM")

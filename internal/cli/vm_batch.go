@@ -157,7 +157,7 @@ func followHint(name string, waits bool) string {
 	if waits {
 		return "."
 	}
-	return fmt.Sprintf("; follow that with 'haven vms %s'.", plain.ShellWord(name))
+	return fmt.Sprintf("; follow that with 'haven vms %s'.", plain.ShellQuote(name))
 }
 
 // completeSeveralVMs offers the VMs for every argument.

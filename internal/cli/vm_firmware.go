@@ -91,7 +91,7 @@ The replaced state is kept. Restore that one to undo the command.`,
 		vm, err := f.waitFirmware(cmd.Context(), args[0])
 		for _, s := range vm.FirmwareStates {
 			if s.SavedAt.Equal(before.FirmwareSaved) && s.N != q.FirmwareState {
-				a.progress(fmt.Sprintf("To undo this, run: haven vm firmware restore %s %d", plain.ShellWord(args[0]), s.N))
+				a.progress(fmt.Sprintf("To undo this, run: haven vm firmware restore %s %d", plain.ShellQuote(args[0]), s.N))
 				break
 			}
 		}
@@ -123,7 +123,7 @@ func hostIsAway(v client.VM) bool {
 
 // showRestored says how to start a VM with its restored state.
 func (a *app) showRestored(v client.VM) error {
-	switch r, name := v.FirmwareRestore, plain.ShellWord(v.Name); {
+	switch r, name := v.FirmwareRestore, plain.ShellQuote(v.Name); {
 	case v.Phase != "owned":
 		a.progress("Haven uses the state when it starts the VM. To follow that, run: haven vms " + name)
 	case r == nil && v.Desired == "running":
@@ -165,7 +165,7 @@ admin role.`,
 func firmwareAct(args []string) (client.Act, error) {
 	n, err := strconv.Atoi(args[1])
 	if err != nil || n < 1 {
-		return client.Act{}, usageError{fmt.Errorf("%q is not the number of a state; to list them, run: haven vm firmware list %s", args[1], plain.ShellWord(args[0]))}
+		return client.Act{}, usageError{fmt.Errorf("%q is not the number of a state; to list them, run: haven vm firmware list %s", args[1], plain.ShellQuote(args[0]))}
 	}
 	return client.Act{FirmwareState: n}, nil
 }

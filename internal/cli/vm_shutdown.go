@@ -64,7 +64,7 @@ func shutdownText(j *vmJob, force, waits bool) string {
 	case j.vm.Phase == "freed":
 		return j.name + " is not running, and stays off."
 	case force:
-		return fmt.Sprintf("%s is powered off, and stays off until 'haven vm start %s'.", j.name, plain.ShellWord(j.name))
+		return fmt.Sprintf("%s is powered off, and stays off until 'haven vm start %s'.", j.name, plain.ShellQuote(j.name))
 	}
 	return j.name + " was asked to shut down" + followHint(j.name, waits)
 }
@@ -89,7 +89,7 @@ func (b *vmBatch) awaitRecords(ctx context.Context) {
 
 // awaitOff is one step of --wait.
 func (b *vmBatch) awaitOff(ctx context.Context, j *vmJob, vm client.VM, forced bool) (done bool, err error) {
-	waited, name := b.a.Now().Sub(j.requested), plain.ShellWord(j.name)
+	waited, name := b.a.Now().Sub(j.requested), plain.ShellQuote(j.name)
 	switch {
 	case isOff(vm):
 		b.a.progress(vm.Name + " is shut off.")

@@ -57,7 +57,7 @@ func (b *vmBatch) awaitStart(_ context.Context, j *vmJob, vm client.VM) (done bo
 	if !isOff(vm) || vm.Starting || j.offSince.IsZero() {
 		j.offSince = b.a.Now()
 	}
-	placed, name := vm.Phase != "freed" && vm.Phase != "ordered" && !isOff(vm), plain.ShellWord(j.name)
+	placed, name := vm.Phase != "freed" && vm.Phase != "ordered" && !isOff(vm), plain.ShellQuote(j.name)
 	switch {
 	case placed && vm.State == haven.VMRunning:
 		b.a.progress(fmt.Sprintf("%s runs on %s.", vm.Name, vm.Owner))

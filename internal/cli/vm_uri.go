@@ -106,7 +106,7 @@ func locateVM(s *session, name string) (v client.VM, host client.Host, err error
 			return v, host, err
 		}
 	}
-	return v, host, fmt.Errorf("cannot locate %s: %s. For details, run: haven vms %s", name, why, plain.ShellWord(name))
+	return v, host, fmt.Errorf("cannot locate %s: %s. For details, run: haven vms %s", name, why, plain.ShellQuote(name))
 }
 
 // libvirtURI returns the URI of the system daemon at an agent's address.

@@ -203,7 +203,7 @@ func (a *app) showVM(v client.VM) {
 	a.printf("\n")
 	a.showVMFields(v)
 	if v.Stale && v.Protected {
-		a.field("Definition", fmt.Sprintf("haven vm show %s --xml", plain.ShellWord(v.Name)))
+		a.field("Definition", fmt.Sprintf("haven vm show %s --xml", plain.ShellQuote(v.Name)))
 	}
 }
 
@@ -252,7 +252,7 @@ func (a *app) showVMFields(v client.VM) {
 	}
 	if v.Hold.Reason != "" {
 		a.field("Held", a.hold(v.Hold, v.HoldText))
-		name := plain.ShellWord(v.Name)
+		name := plain.ShellQuote(v.Name)
 		if v.Hold.Writer != "" { // The other VM often has the same name.
 			name = string(v.VM)
 		}
@@ -270,7 +270,7 @@ func (a *app) showVMFields(v client.VM) {
 	if v.Incident != "" {
 		a.field("Incident", string(v.Incident))
 	}
-	for _, t := range v.Treated {
+	for _, t := range v.Remediations {
 		a.field("Remedy", fmt.Sprintf("%s: %s on %s for %s, %s %s", t.At.UTC().Format(clock), t.Do, t.Host, t.For, t.Result, t.Detail))
 	}
 }

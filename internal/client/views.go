@@ -218,8 +218,8 @@ type VM struct {
 	Failback string `json:"failback,omitempty"`
 	// MigrationTargets says where it could migrate. It is set only if the request asked for that check.
 	MigrationTargets []MigrationTargets `json:"migration_targets,omitempty"`
-	// Treated lists the remediations of the VM while it was paused or hung, newest first.
-	Treated []Treatment `json:"treated,omitempty"`
+	// Remediations lists the remediations of the VM while it was paused or hung, newest first.
+	Remediations []Treatment `json:"treated,omitempty"`
 	// Crashes are those of the last hour, and CrashesText describes them.
 	Crashes     *Crashes `json:"crashes,omitempty"`
 	CrashesText string   `json:"crashes_text,omitempty"`

@@ -27,9 +27,9 @@ type VMAct struct {
 type VMDetail struct {
 	VM
 	// Policy is the effective policy. The part from the VM's definition is known only for protected VMs.
-	Policy haven.EffectivePolicy `json:"policy"`
-	Needs  haven.VMNeeds         `json:"needs,omitzero"`
-	Wish   *VMWish               `json:"wish,omitempty"`
+	Policy   haven.EffectivePolicy `json:"policy"`
+	Needs    haven.VMNeeds         `json:"needs,omitzero"`
+	Override *VMWish               `json:"wish,omitempty"`
 	// Configured has the values that the settings give to the fields that Policy leaves empty.
 	Configured haven.Policy `json:"configured,omitzero"`
 	// Problems lists the errors in the policy.

@@ -133,11 +133,11 @@ func (c EndAct) apply(s *State, _ Position) error {
 
 // findAudit finds an entry in the audit log.
 func (s *State) findAudit(a Act) *Act {
-	i := slices.IndexFunc(s.Acts, func(o Act) bool { return o.At.Equal(a.At) && o.By == a.By })
+	i := slices.IndexFunc(s.AuditLog, func(o Act) bool { return o.At.Equal(a.At) && o.By == a.By })
 	if i < 0 {
 		return nil
 	}
-	return &s.Acts[i]
+	return &s.AuditLog[i]
 }
 
 // addAudit adds an entry to the audit log. If the entry exists but has no Action, it fills in Action,
@@ -146,7 +146,7 @@ func (s *State) addAudit(a Act) {
 	known := s.findAudit(a)
 	switch {
 	case known == nil:
-		s.Acts = trimActs(append(s.Acts, a))
+		s.AuditLog = trimActs(append(s.AuditLog, a))
 	case known.Action == "":
 		known.Action, known.Host, known.Force = a.Action, a.Host, a.Force
 	}
@@ -159,7 +159,7 @@ func (s *State) auditMigration(vm *VM, policy string, outcome Outcome, detail st
 		by += " policy"
 	}
 	a := Act{
-		By: by + " of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Errand.Reason,
+		By: by + " of " + vm.Name, Via: "policy", At: m.BegunAt, Host: m.To, Reason: m.Request.Reason,
 		What: fmt.Sprintf("migrate from %s to %s", m.From, m.To), Outcome: outcome, Detail: detail,
 	}
 	if s.Level >= policyMigrationLevel {

@@ -50,13 +50,13 @@ func TestOutcomeOfActs(t *testing.T) {
 	}
 	var got []string
 	st.View(func(s *State, _ Position) {
-		for _, a := range s.Acts {
+		for _, a := range s.AuditLog {
 			got = append(got, fmt.Sprintf("%s %s%s %s", a.What, a.Action, a.Host, a.Outcome))
 			if a.By != "maria" || a.From != "10.0.0.9" || a.Agent != "b" {
 				t.Errorf("who and from where: %+v", a)
 			}
 		}
-		if why := s.Acts[1].Detail; !strings.Contains(why, "host nobody is not registered") {
+		if why := s.AuditLog[1].Detail; !strings.Contains(why, "host nobody is not registered") {
 			t.Errorf("why it was refused: %q", why)
 		}
 	})
@@ -81,8 +81,8 @@ func TestActsAreBounded(t *testing.T) {
 	for range MaxRefusedActs + 50 {
 		add(Act{Outcome: OutcomeRefused})
 	}
-	if len(s.Acts) != MaxRefusedActs+2 || s.Acts[0].Action != haven.ActionOff || s.Acts[1].Outcome != OutcomeDone {
-		t.Fatalf("%d acts are left, the first is %+v", len(s.Acts), s.Acts[0])
+	if len(s.AuditLog) != MaxRefusedActs+2 || s.AuditLog[0].Action != haven.ActionOff || s.AuditLog[1].Outcome != OutcomeDone {
+		t.Fatalf("%d acts are left, the first is %+v", len(s.AuditLog), s.AuditLog[0])
 	}
 	for range MaxOtherActs + 50 {
 		add(Act{Outcome: OutcomeDone})
@@ -91,8 +91,8 @@ func TestActsAreBounded(t *testing.T) {
 		add(Act{Action: haven.ActionBlink, Host: "a", Outcome: OutcomeDone})
 		add(Act{Action: ActCapReset, Outcome: OutcomeDone})
 	}
-	if len(s.Acts) != MaxRefusedActs+MaxOtherActs+2*MaxLesserActs+1 || s.Acts[0].Action != haven.ActionOff {
-		t.Fatalf("%d acts are left, the first is %+v", len(s.Acts), s.Acts[0])
+	if len(s.AuditLog) != MaxRefusedActs+MaxOtherActs+2*MaxLesserActs+1 || s.AuditLog[0].Action != haven.ActionOff {
+		t.Fatalf("%d acts are left, the first is %+v", len(s.AuditLog), s.AuditLog[0])
 	}
 }
 

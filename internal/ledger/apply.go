@@ -49,7 +49,7 @@ func (c Found) apply(s *State, _ Position) error {
 		s.invalidateProofs(h)
 	}
 	first := FirstEpoch(c.Generation)
-	s.Forgotten = max(s.Forgotten, first)
+	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, first)
 	for _, vm := range s.VMs {
 		vm.Epoch = max(vm.Epoch, first) // an open order is no longer valid
 	}
@@ -183,7 +183,7 @@ func (s *State) freeOwned(host haven.HostID, boot haven.BootID, why Freed, incid
 		}
 		s.beginOutage(vm, why, incident)
 		vm.free(why)
-		if vm.Passenger {
+		if vm.Unprotected {
 			continue // The VM is tracked but not protected, so the incident does not wait for its restart.
 		}
 		if incident != "" {
@@ -259,7 +259,7 @@ func (s *State) checkCurrentBoot(host haven.HostID, boot haven.BootID) error {
 		return reject("host %s is registered with boot %s, not %s", host, h.Boot, boot)
 	case h.ProvedDead():
 		return reworded(oldHostDead, "%[2]s is confirmed off until it reboots", boot, host)
-	case h.Over():
+	case h.ConfirmedOff():
 		return reworded(oldHostOff, "%[2]s shut down and is confirmed off", boot, host)
 	}
 	return nil

@@ -276,10 +276,10 @@ func TestApply(t *testing.T) {
 		{name: "powered off in maintenance, which is over", before: with(kept(), SetMaintenance{Host: "a", By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
 		{name: "powered off in maintenance, and booted", before: with(kept(), register("a", "a2", "sa", 2)), do: order(vm1, 2, "b", "b1", append(absent, not("a", "a2"))...), check: phase(vm1, PhaseOrdered, "b", 2)},
 		{name: "in maintenance after its proof", before: with(dead(), SetMaintenance{Host: "a", On: true, By: "op"}), do: order(vm1, 2, "b", "b1", absent...), check: phase(vm1, PhaseOrdered, "b", 2)},
-		{name: "P1: free by a beat of an old boot", before: three(), do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a0", By: FreedByBeat}, reject: "registered with boot a1"},
-		{name: "free by a beat is no failure of the VM", before: with(three(), opened("i1", "a", "a1")), do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByBeat}, check: func(s *State) string {
+		{name: "P1: free by a beat of an old boot", before: three(), do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a0", By: FreedByHeartbeat}, reject: "registered with boot a1"},
+		{name: "free by a beat is no failure of the VM", before: with(three(), opened("i1", "a", "a1")), do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByHeartbeat}, check: func(s *State) string {
 			vm := s.VMs[vm1]
-			return want(vm.Phase == PhaseFreed && len(vm.Attempts) == 0 && vm.Incident == "i1" && vm.Freed.By == FreedByBeat, "%+v", vm)
+			return want(vm.Phase == PhaseFreed && len(vm.Attempts) == 0 && vm.Incident == "i1" && vm.Freed.By == FreedByHeartbeat, "%+v", vm)
 		}},
 		{name: "P2: a proof is no word of the owner", before: three(), do: FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByProof}, reject: "is not freed by"},
 		// CommitOrder.

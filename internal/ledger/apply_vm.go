@@ -15,7 +15,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 	if err := checkDefinition(c.VM, c.Definition, c.Facts); err != nil {
 		return err
 	}
-	if c.Passenger && !s.TakesPassengers() {
+	if c.Unprotected && !s.CanTrackUnprotected() {
 		return reworded(oldUnprotectedLevel, "tracking unprotected VMs needs ledger level %d, but the cluster is at level %d; upgrade all hosts first", passengerLevel, s.Level)
 	}
 	if s.Hosts[c.Host].HasStaleCopy(c.VM) {
@@ -26,10 +26,10 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		if len(s.VMs) >= MaxVMs {
 			return reject("%d VMs are protected, the limit", MaxVMs)
 		}
-		epoch := s.Forgotten + 1
+		epoch := s.MaxRemovedEpoch + 1
 		s.VMs[c.VM] = &VM{
 			ID: c.VM, Name: c.Name, MemoryMiB: c.MemoryMiB, VCPUs: c.VCPUs, Definition: c.Definition, Facts: c.Facts, Autostart: c.Autostart,
-			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch, Passenger: c.Passenger,
+			Desired: DesiredRunning, Phase: PhaseOwned, Owner: c.Host, OwnerBoot: c.Boot, Epoch: epoch, Unprotected: c.Unprotected,
 		}
 		if c.Stopped {
 			s.VMs[c.VM].Desired = DesiredStopped
@@ -42,7 +42,7 @@ func (c ProtectVM) apply(s *State, _ Position) error {
 		return reject("VM %s is not owned by host %s in boot %s", c.VM, c.Host, c.Boot)
 	}
 	vm.Name, vm.MemoryMiB, vm.VCPUs, vm.Definition, vm.Facts = c.Name, c.MemoryMiB, c.VCPUs, c.Definition, c.Facts
-	vm.Passenger = vm.Passenger && c.Passenger
+	vm.Unprotected = vm.Unprotected && c.Unprotected
 	s.factsRead(vm)
 	s.sourceRead(vm)
 	if s.Claimable(vm) { // its host has handed autostart over to Haven
@@ -62,7 +62,7 @@ func (c ForgetVM) apply(s *State, _ Position) error {
 	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
-	s.Forgotten = max(s.Forgotten, vm.Epoch)
+	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, vm.Epoch)
 	delete(s.VMs, c.VM)
 	return nil
 }
@@ -184,15 +184,15 @@ func (c FreeVM) apply(s *State, _ Position) error {
 	switch by {
 	case FreedByGone:
 		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Ended: true, Detail: s.text(textCrashed, c.Detail)})
-	case FreedByRemedy:
-		if r, ok := vm.Treated(); !ok || r.Do != TreatStop {
+	case FreedByRemediation:
+		if r, ok := vm.CurrentRemediation(); !ok || r.Action != RemediationStop {
 			return reject("VM %s was not to be stopped", c.VM)
 		}
 		vm.addAttempt(Attempt{Epoch: vm.Epoch, Host: c.Host, Status: haven.OrderFailed, At: c.At, Detail: s.text(textRemediated, c.Detail)})
-		r := &vm.Remedies[len(vm.Remedies)-1]
+		r := &vm.Remediations[len(vm.Remediations)-1]
 		r.EndedAt, r.Detail = c.At, c.Detail
 	case FreedByShutdown:
-	case FreedByBeat, FreedByStop:
+	case FreedByHeartbeat, FreedByStop:
 		vm.Incident = s.Hosts[c.Host].Incident
 	case FreedByProof, FreedByFence, FreedByReboot, FreedByOperator, FreedByRefusal, FreedByFailure:
 		fallthrough

@@ -173,7 +173,7 @@ func (c RetryVM) apply(s *State, _ Position) error {
 func (c StartVM) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
 	switch {
-	case vm == nil || vm.Passenger:
+	case vm == nil || vm.Unprotected:
 		return reject("VM %s is not protected", c.VM)
 	case c.By == "":
 		return reject("no operator is named")
@@ -183,7 +183,7 @@ func (c StartVM) apply(s *State, _ Position) error {
 		return nil
 	case vm.Phase != PhaseOwned || vm.Desired == DesiredRunning:
 		return reworded(oldNotStopped, "%s is already running, or about to be started", vm.Name)
-	case s.Boots(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
+	case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && s.Level < LifecycleLevel:
 		return reworded(oldStartThere, "host %s, where VM %s was stopped, is not confirmed off. Start the VM there with 'virsh start'", vm.Owner, vm.Name)
 	}
 	if err := vm.checkNotMigrating(); err != nil {

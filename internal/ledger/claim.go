@@ -78,7 +78,7 @@ func (h *Host) Guarded() bool { return h.Guard.Boot == h.Boot && h.Guard.Enforce
 // ClaimOn returns the claim on a VM. It returns the zero Claim if there is none, or if the
 // claimant can no longer write.
 func (s *State) ClaimOn(id haven.VMID) Claim {
-	if c, ok := s.Claims[id]; ok && s.Boots(c.Host, c.Boot) && !s.Hosts[c.Host].HasStaleCopy(id) {
+	if c, ok := s.Claims[id]; ok && s.IsLiveBoot(c.Host, c.Boot) && !s.Hosts[c.Host].HasStaleCopy(id) {
 		return c
 	}
 	return Claim{}

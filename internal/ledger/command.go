@@ -89,8 +89,8 @@ type ProtectVM struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Autostart is set if the VM had autostart in libvirt before Haven took that over.
 	Autostart bool `json:"autostart,omitempty"`
-	// Passenger tracks the VM without protecting it; see [VM.Passenger]. A protected VM stays protected.
-	Passenger bool `json:"passenger,omitempty" level:"2"`
+	// Unprotected tracks the VM without protecting it; see [VM.Unprotected]. A protected VM stays protected.
+	Unprotected bool `json:"passenger,omitempty" level:"2"`
 	// Stopped says that a VM which the ledger does not have yet is shut off.
 	Stopped bool `json:"stopped,omitempty" level:"5"`
 }

@@ -123,7 +123,7 @@ func (h *Host) nextCut(incident haven.IncidentID, names []string, at time.Time, 
 // MayHaveForgottenCopies reports whether a host is cut off, and a restore of the ledger may have
 // dropped the list of its stale copies.
 func (h *Host) MayHaveForgottenCopies() bool {
-	if h.Cut == nil || h.Over() {
+	if h.Cut == nil || h.ConfirmedOff() {
 		return false
 	}
 	return h.Cut.Boot == "" || h.Cut.Boot == h.Boot && h.Cut.MayHideCopies // A restore clears the boot.
@@ -234,7 +234,7 @@ func (c EndCut) apply(s *State, _ Position) error {
 	}
 	s.noteHost(h, c.Entry)
 	h.Cut = nil
-	if !h.Over() {
+	if !h.ConfirmedOff() {
 		s.retryWaitingVMs(h.ID)
 	}
 	return nil

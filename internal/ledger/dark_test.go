@@ -49,7 +49,7 @@ func TestOrderWithDarkHost(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			s := build(t, tc.before...)
 			s.Level = tc.level
-			told := s.Tell(tc.order)
+			told := s.EventsOf(tc.order)
 			err := s.Apply(tc.order, pos)
 			if tc.refusal != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.refusal) {

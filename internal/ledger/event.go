@@ -27,8 +27,8 @@ type eventSource interface {
 	events(s *State) []Event
 }
 
-// Tell returns the events of a command that is about to be applied.
-func (s *State) Tell(c Command) (all []Event) {
+// EventsOf returns the events of a command that is about to be applied.
+func (s *State) EventsOf(c Command) (all []Event) {
 	t, ok := c.(eventSource)
 	if !ok {
 		return nil

@@ -22,7 +22,7 @@ func (c RegisterHost) events(s *State) []Event {
 		e.Kind, e.Text = "host-joined", fmt.Sprintf("%s joined the cluster", c.Host)
 	case h.Boot != c.Boot:
 		e.Kind, e.Text = "host-booted", fmt.Sprintf("%s rebooted and rejoined the cluster", c.Host)
-	case h.State != c.State || h.Incarnation != c.Incarnation || h.Over():
+	case h.State != c.State || h.Incarnation != c.Incarnation || h.ConfirmedOff():
 		e.Kind, e.Text = "agent-started", fmt.Sprintf("The agent on %s restarted", c.Host)
 	default:
 		return nil

@@ -121,7 +121,7 @@ func (c ProveDead) events(s *State) []Event {
 }
 
 func (c ProveOff) events(s *State) []Event {
-	if h := s.Hosts[c.Proof.Host]; h == nil || h.Over() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
+	if h := s.Hosts[c.Proof.Host]; h == nil || h.ConfirmedOff() && !c.Unregistered || slices.Contains(h.OffBoots, c.Proof.Boot) && c.Unregistered {
 		return nil
 	}
 	return one(Event{Kind: "host-proved-off", At: c.Proof.At, Host: c.Proof.Host, Text: plain.Confirmed(c.Proof)})

@@ -30,7 +30,7 @@ func TestTellNeverFails(t *testing.T) {
 	for name, s := range states {
 		for _, c := range everyCommand() {
 			before := text(t, s)
-			checkTold(t, c, s.Tell(c))
+			checkTold(t, c, s.EventsOf(c))
 			if text(t, s) != before {
 				t.Errorf("%s: to tell %s changed the state", name, Kind(c))
 			}
@@ -68,7 +68,7 @@ func TestTell(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			if got := build(t, tt.before...).Tell(tt.do); !slices.Equal(got, tt.want) {
+			if got := build(t, tt.before...).EventsOf(tt.do); !slices.Equal(got, tt.want) {
 				t.Errorf("told\n%+v\nwant\n%+v", got, tt.want)
 			}
 		})
@@ -80,7 +80,7 @@ func TestLateReleaseIsNotTold(t *testing.T) {
 	s := build(t, three()...)
 	s.Hosts["a"].Fenced = &Fenced{Incident: "i2"}
 	for incident, want := range map[haven.IncidentID]int{"i1": 0, "i2": 1} {
-		if told := s.Tell(ReleaseFenced{Host: "a", Incident: incident, By: "alice", At: stamp}); len(told) != want {
+		if told := s.EventsOf(ReleaseFenced{Host: "a", Incident: incident, By: "alice", At: stamp}); len(told) != want {
 			t.Errorf("the release from %s tells %+v", incident, told)
 		}
 	}
@@ -88,9 +88,9 @@ func TestLateReleaseIsNotTold(t *testing.T) {
 
 // P9: nobody reads of a command that was taken and changed nothing.
 func TestNoChangeIsNotTold(t *testing.T) {
-	asked := AskMove{VM: vm1, Wish: MoveWish{By: "op", At: stamp}}
+	asked := AskMove{VM: vm1, Request: MoveWish{By: "op", At: stamp}}
 	begun := moving("a", "a1", "b", "b1", 1)
-	begun.Migration.Errand = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
+	begun.Migration.Request = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
 	moved := MoveVM{VM: vm1, Epoch: 1, Host: "b", Boot: "b1", Absent: []Absence{not("a", "a1")}, At: stamp}
 	stranger := ProveOff{Unregistered: true, Proof: haven.Proof{Kind: haven.ProofPowerOff, Host: "a", Boot: "a9", By: "b", At: stamp}}
 	for name, tt := range map[string]struct {
@@ -112,7 +112,7 @@ func TestNoChangeIsNotTold(t *testing.T) {
 				}
 				mustApply(t, s, c)
 			}
-			was, told := text(t, s), s.Tell(tt.do)
+			was, told := text(t, s), s.EventsOf(tt.do)
 			if mustApply(t, s, tt.do); text(t, s) != was || len(told) > 0 {
 				t.Errorf("changed: %v, told %+v", text(t, s) != was, told)
 			}
@@ -127,7 +127,7 @@ func TestApplyTelling(t *testing.T) {
 		t.Fatal(err)
 	}
 	var kinds []string
-	NewStore().ApplyTelling(1, 1, data, func(e Event) { kinds = append(kinds, e.Kind) })
+	NewStore().ApplyWithEvents(1, 1, data, func(e Event) { kinds = append(kinds, e.Kind) })
 	if len(kinds) < 4 || kinds[0] != "ledger-founded" || kinds[len(kinds)-1] != "disarmed" || slices.Contains(kinds, "operator-acted") {
 		t.Errorf("told %q", kinds)
 	}

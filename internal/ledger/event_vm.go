@@ -12,8 +12,8 @@ import (
 func (c ProtectVM) events(s *State) []Event {
 	vm := s.VMs[c.VM]
 	switch {
-	case c.Passenger:
-	case vm == nil || vm.Passenger:
+	case c.Unprotected:
+	case vm == nil || vm.Unprotected:
 		return one(Event{Kind: "vm-protected", Host: c.Host, VM: c.VM, VMName: c.Name, Text: fmt.Sprintf("%s on %s is now protected", c.Name, c.Host)})
 	case vm.Definition.SHA != c.Definition.SHA:
 		return one(Event{Kind: "vm-redefined", Host: c.Host, VM: c.VM, Text: fmt.Sprintf("The definition of %s has changed", c.Name)})
@@ -23,21 +23,21 @@ func (c ProtectVM) events(s *State) []Event {
 
 func (c ForgetVM) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Passenger {
+	if vm == nil || vm.Unprotected {
 		return nil
 	}
 	return one(Event{Kind: "vm-undefined", Host: vm.Owner, VM: c.VM, Text: vm.Name + " was undefined by its user and is no longer protected"})
 }
 
 func (c UnprotectVM) events(s *State) []Event {
-	if vm := s.VMs[c.VM]; vm == nil || vm.Passenger {
+	if vm := s.VMs[c.VM]; vm == nil || vm.Unprotected {
 		return nil
 	}
 	return one(Event{Kind: "vm-unprotected", Host: c.Host, VM: c.VM, Text: s.nameOf(c.VM) + " is no longer protected"})
 }
 
 func (c SetWish) events(s *State) []Event {
-	w := s.Wishes[c.VM]
+	w := s.Overrides[c.VM]
 	if w != nil && w.By == c.By && w.At.Equal(c.At) {
 		return nil
 	}
@@ -79,8 +79,8 @@ func (c BeginMigration) events(s *State) []Event {
 		return nil
 	}
 	text := fmt.Sprintf("%s is migrating from %s to %s", s.nameOf(c.VM), m.From, m.To)
-	if m.Errand.Cause == MoveFailback || m.Errand.Cause == MoveRebalance || m.Errand.Cause == MoveNetwork {
-		text = plain.Detailed(text, m.Errand.Reason)
+	if m.Request.Cause == MoveFailback || m.Request.Cause == MoveRebalance || m.Request.Cause == MoveNetwork {
+		text = plain.Detailed(text, m.Request.Reason)
 	}
 	return one(Event{Kind: "vm-moves", At: m.BegunAt, Host: m.To, VM: c.VM, Text: text})
 }
@@ -95,7 +95,7 @@ func (c EndMigration) events(s *State) []Event {
 
 func (c DeferMigration) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Migration != nil && vm.Migration.Errand.Same(c.Errand) && vm.Migration.Detail == c.Detail {
+	if vm == nil || vm.Migration != nil && vm.Migration.Request.Same(c.Request) && vm.Migration.Detail == c.Detail {
 		return nil
 	}
 	return one(Event{Kind: "vm-move-waits", At: c.At, Host: vm.Owner, VM: c.VM, Text: fmt.Sprintf("%s cannot leave %s yet: %s", vm.Name, vm.Owner, c.Detail)})
@@ -104,30 +104,30 @@ func (c DeferMigration) events(s *State) []Event {
 func (c AskMove) events(s *State) []Event {
 	vm := s.VMs[c.VM]
 	switch {
-	case vm == nil, c.Cancel && vm.Move == nil, !c.Cancel && vm.Move != nil && vm.Move.At.Equal(c.Wish.At):
+	case vm == nil, c.Cancel && vm.Move == nil, !c.Cancel && vm.Move != nil && vm.Move.At.Equal(c.Request.At):
 		return nil
 	case c.Cancel:
-		return operatorEvent(c.Wish.At, c.Wish.To, c.VM, c.Wish.Reason, "%s cancelled the migration of %s", c.Wish.By, s.nameOf(c.VM))
+		return operatorEvent(c.Request.At, c.Request.To, c.VM, c.Request.Reason, "%s cancelled the migration of %s", c.Request.By, s.nameOf(c.VM))
 	case c.carriedOut(vm):
 		return nil
 	}
-	return operatorEvent(c.Wish.At, c.Wish.To, c.VM, c.Wish.Reason, "%s asked to migrate %s to %s", c.Wish.By, s.nameOf(c.VM), cmp.Or(c.Wish.To, "another host"))
+	return operatorEvent(c.Request.At, c.Request.To, c.VM, c.Request.Reason, "%s asked to migrate %s to %s", c.Request.By, s.nameOf(c.VM), cmp.Or(c.Request.To, "another host"))
 }
 
 func (c BeginRemedy) events(s *State) []Event {
 	r := c.Remedy
-	if vm := s.VMs[c.VM]; vm != nil && vm.LastRemedy().N >= r.N {
+	if vm := s.VMs[c.VM]; vm != nil && vm.LastRemediation().N >= r.N {
 		return nil
 	}
-	return one(Event{Kind: "vm-treated", At: r.BegunAt, Host: r.Host, VM: c.VM, Text: plain.RemediationBegun(s.nameOf(c.VM), string(r.Do), r.For)})
+	return one(Event{Kind: "vm-treated", At: r.BegunAt, Host: r.Host, VM: c.VM, Text: plain.RemediationBegun(s.nameOf(c.VM), string(r.Action), r.For)})
 }
 
 func (c EndRemedy) events(s *State) []Event {
 	vm := s.VMs[c.VM]
-	if vm == nil || !vm.LastRemedy().EndedAt.IsZero() {
+	if vm == nil || !vm.LastRemediation().EndedAt.IsZero() {
 		return nil
 	}
-	return one(Event{Kind: "vm-treatment-over", At: c.At, Host: vm.Owner, VM: c.VM, Text: plain.RemediationEnded(vm.Name, string(vm.LastRemedy().Do), c.Failed, c.Detail)})
+	return one(Event{Kind: "vm-treatment-over", At: c.At, Host: vm.Owner, VM: c.VM, Text: plain.RemediationEnded(vm.Name, string(vm.LastRemediation().Action), c.Failed, c.Detail)})
 }
 
 func (c FreeVM) events(s *State) []Event {

@@ -38,7 +38,7 @@ func (s *State) restartedOn(vm *VM, host haven.HostID) {
 // or follows a lost network. No operator's request is there to explain it.
 func (s *State) auditFailback(vm *VM, outcome Outcome, detail string) {
 	s.auditNetworkMove(vm, outcome, detail)
-	if m := vm.Moving(); m != nil && m.Errand.Cause == MoveFailback {
+	if m := vm.Moving(); m != nil && m.Request.Cause == MoveFailback {
 		s.auditMigration(vm, audit.Failback, outcome, detail)
 	}
 }

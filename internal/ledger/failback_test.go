@@ -46,8 +46,8 @@ func TestAuditedMigrationReadsAlikeAtEachLevel(t *testing.T) {
 	for _, level := range []int{policyMigrationLevel - 1, policyMigrationLevel} {
 		s := New("c")
 		s.Level = level
-		s.auditFailback(&VM{Name: "web", Migration: &Migration{From: "a", To: "b", Errand: Errand{Cause: MoveNetwork}}}, OutcomeDone, "")
-		a := s.Acts[0]
+		s.auditFailback(&VM{Name: "web", Migration: &Migration{From: "a", To: "b", Request: Errand{Cause: MoveNetwork}}}, OutcomeDone, "")
+		a := s.AuditLog[0]
 		if a.By != "network_lost policy of web" || (a.Migration != PolicyMigration{}) != (level == policyMigrationLevel) {
 			t.Errorf("level %d stores %+v", level, a)
 		}

@@ -167,7 +167,7 @@ func dueFor(cause FreedBy) Due {
 	switch cause {
 	case FreedByShutdown:
 		return DueNothing
-	case FreedByRemedy: // The VM's hold was the first message.
+	case FreedByRemediation: // The VM's hold was the first message.
 		return DueEnd
 	default:
 		return DueBoth

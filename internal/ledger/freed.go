@@ -11,13 +11,13 @@ type FreedBy string
 
 // The ways in which a VM loses its owner.
 const (
-	FreedByProof  FreedBy = "owner-proved-dead"
-	FreedByReboot FreedBy = "owner-rebooted"
-	FreedByGone   FreedBy = "owner-says-gone"
-	FreedByBeat   FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
-	FreedByStop   FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
-	// FreedByRemedy is for a stuck VM that was stopped in order to restart it. It counts as a failure on that host.
-	FreedByRemedy FreedBy = "stopped-in-trouble"
+	FreedByProof     FreedBy = "owner-proved-dead"
+	FreedByReboot    FreedBy = "owner-rebooted"
+	FreedByGone      FreedBy = "owner-says-gone"
+	FreedByHeartbeat FreedBy = "owner-says-gone-by-beat" // after an isolated host stopped it, as configured
+	FreedByStop      FreedBy = "stopped-on-its-owner"    // by a configured response, to be started elsewhere
+	// FreedByRemediation is for a stuck VM that was stopped in order to restart it. It counts as a failure on that host.
+	FreedByRemediation FreedBy = "stopped-in-trouble"
 	// FreedByShutdown is for planned work on its host: its guest was asked to shut down.
 	FreedByShutdown FreedBy = "shut-down-for-planned-work"
 	// FreedByOperator is for a VM that was stopped, and that an operator starts.

@@ -65,7 +65,7 @@ func (h *Host) forgetImpostor(boot haven.BootID) {
 
 // Contests reports whether a boot would end a registered boot that nothing else has ended. h may be nil.
 func (s *State) Contests(h *Host, boot haven.BootID) bool {
-	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.Over() && !s.released(h)
+	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.ConfirmedOff() && !s.released(h)
 }
 
 // fromAnotherMachine reports whether a registration would end the boot of a different machine (P2).

@@ -53,7 +53,7 @@ type Migration struct {
 	To       haven.HostID `json:"to,omitempty"`
 	ToBoot   haven.BootID `json:"to_boot,omitempty"`
 	Term     haven.Term   `json:"term,omitzero"`
-	Errand   Errand       `json:"errand"`
+	Request  Errand       `json:"errand"`
 	// Returns is set if the VM is to migrate back once the source is available again.
 	Returns bool `json:"returns,omitempty"`
 	// Tries counts the migrations with this cause.
@@ -111,20 +111,20 @@ type EndMigration struct {
 
 // DeferMigration records why a requested migration cannot begin.
 type DeferMigration struct {
-	VM     haven.VMID  `json:"vm"`
-	Epoch  haven.Epoch `json:"epoch"`
-	Errand Errand      `json:"errand"`
-	Detail string      `json:"detail"`
-	At     time.Time   `json:"at"`
+	VM      haven.VMID  `json:"vm"`
+	Epoch   haven.Epoch `json:"epoch"`
+	Request Errand      `json:"errand"`
+	Detail  string      `json:"detail"`
+	At      time.Time   `json:"at"`
 	// Waits is as in Migration.
 	Waits string `json:"waits,omitempty" level:"3"`
 }
 
 // AskMove records or cancels an operator's request to migrate a VM.
 type AskMove struct {
-	VM     haven.VMID `json:"vm"`
-	Cancel bool       `json:"cancel,omitempty"`
-	Wish   MoveWish   `json:"wish"`
+	VM      haven.VMID `json:"vm"`
+	Cancel  bool       `json:"cancel,omitempty"`
+	Request MoveWish   `json:"wish"`
 }
 
 func (BeginMigration) kind() string { return "begin-migration" }
@@ -166,7 +166,7 @@ func (c BeginMigration) apply(s *State, at Position) error {
 		return reject("migration of term %s in a log entry of term %d.%d", m.Term, s.Generation, at.Term)
 	}
 	m.Tries = 1
-	if last.Errand.Same(m.Errand) {
+	if last.Request.Same(m.Request) {
 		m.Tries = last.Tries + 1
 	}
 	m.EndedAt, m.Result, m.Detail = time.Time{}, "", ""
@@ -275,7 +275,7 @@ func (vm *VM) movedTo(host haven.HostID, at time.Time) {
 	m := vm.Moving()
 	vm.Displaced = nil
 	switch {
-	case m == nil || m.To != host || m.Errand.Cause == MoveOperator || m.Errand.Cause == MoveBack:
+	case m == nil || m.To != host || m.Request.Cause == MoveOperator || m.Request.Cause == MoveBack:
 		vm.Left = nil
 	case m.Returns && vm.Left == nil:
 		vm.Left = &Departure{Host: m.From, At: m.BegunAt}
@@ -294,10 +294,10 @@ func (c DeferMigration) apply(s *State, _ Position) error {
 	if err := vm.checkNotMigrating(); err != nil {
 		return err
 	}
-	m := Migration{From: vm.Owner, FromBoot: vm.OwnerBoot, Errand: c.Errand, BegunAt: c.At, EndedAt: c.At, Result: MoveWaits, Detail: c.Detail, Waits: c.Waits}
+	m := Migration{From: vm.Owner, FromBoot: vm.OwnerBoot, Request: c.Request, BegunAt: c.At, EndedAt: c.At, Result: MoveWaits, Detail: c.Detail, Waits: c.Waits}
 	if vm.Migration != nil {
 		m.N = vm.Migration.N
-		if vm.Migration.Errand.Same(c.Errand) {
+		if vm.Migration.Request.Same(c.Request) {
 			m.Tries = vm.Migration.Tries
 		}
 	}
@@ -310,32 +310,32 @@ func (c AskMove) apply(s *State, _ Position) error {
 	switch {
 	case vm == nil:
 		return reject("VM %s is not protected", c.VM)
-	case c.Wish.By == "":
+	case c.Request.By == "":
 		return reject("no operator is named")
 	case c.Cancel:
 		vm.Move, vm.Displaced = nil, nil
-		s.cancelRebalanceOf(vm, c.Wish)
+		s.cancelRebalanceOf(vm, c.Request)
 		return nil
 	case c.carriedOut(vm):
 		return nil // it is in the log twice
-	case c.Wish.To != "" && (s.Hosts[c.Wish.To] == nil || s.Hosts[c.Wish.To].Role == haven.RoleWitness):
-		return reworded(oldNoHypervisor, "%s is not a hypervisor of this cluster", c.Wish.To)
+	case c.Request.To != "" && (s.Hosts[c.Request.To] == nil || s.Hosts[c.Request.To].Role == haven.RoleWitness):
+		return reworded(oldNoHypervisor, "%s is not a hypervisor of this cluster", c.Request.To)
 	case vm.Desired != DesiredRunning || vm.Phase != PhaseOwned:
 		return reworded(oldNotRunning, "%[1]s is not running", c.VM, vm.Phase, vm.Desired)
-	case c.Wish.To == vm.Owner:
+	case c.Request.To == vm.Owner:
 		return reworded(oldAlreadyThere, "%s is already on %s", c.VM, vm.Owner)
 	}
-	wish := c.Wish
+	wish := c.Request
 	vm.Move, vm.Displaced = &wish, nil // The operator decides where it runs from now on.
 	return nil
 }
 
 // carriedOut reports whether a VM's last migration was for this request.
 func (c AskMove) carriedOut(vm *VM) bool {
-	return vm.Migration != nil && vm.Migration.Errand.Same(Errand{Cause: MoveOperator, Since: c.Wish.At})
+	return vm.Migration != nil && vm.Migration.Request.Same(Errand{Cause: MoveOperator, Since: c.Request.At})
 }
 
-// Boots reports whether boot is the host's registered boot and is not confirmed off.
-func (s *State) Boots(host haven.HostID, boot haven.BootID) bool {
+// IsLiveBoot reports whether boot is the host's registered boot and is not confirmed off.
+func (s *State) IsLiveBoot(host haven.HostID, boot haven.BootID) bool {
 	return s.checkCurrentBoot(host, boot) == nil
 }

@@ -11,7 +11,7 @@ import (
 func moving(from haven.HostID, fromBoot haven.BootID, to haven.HostID, toBoot haven.BootID, n int) BeginMigration {
 	return BeginMigration{VM: vm1, Epoch: 1, Migration: Migration{
 		N: n, From: from, FromBoot: fromBoot, To: to, ToBoot: toBoot, Term: haven.Term{Generation: 1, Term: 7},
-		Errand: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: true, BegunAt: stamp,
+		Request: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: true, BegunAt: stamp,
 	}}
 }
 
@@ -34,9 +34,9 @@ func TestMigrations(t *testing.T) {
 			return ""
 		}
 	}
-	asked := AskMove{VM: vm1, Wish: MoveWish{By: "op", At: stamp}}
+	asked := AskMove{VM: vm1, Request: MoveWish{By: "op", At: stamp}}
 	wished := begin
-	wished.Migration.Errand = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
+	wished.Migration.Request = Errand{Cause: MoveOperator, Since: stamp, By: "op"}
 	tests := []struct {
 		name   string
 		before []Command
@@ -93,7 +93,7 @@ func TestErrands(t *testing.T) {
 		t.Errorf("it came from a, the ledger says %+v", left)
 	}
 	back := moving("c", "c1", "a", "a1", 3)
-	back.Epoch, back.Migration.Errand = 2, Errand{Cause: MoveBack, Since: stamp.Add(time.Hour)}
+	back.Epoch, back.Migration.Request = 2, Errand{Cause: MoveBack, Since: stamp.Add(time.Hour)}
 	for _, c := range []Command{back, MoveVM{VM: vm1, Epoch: 2, Host: "a", Boot: "a1", Absent: []Absence{not("c", "c1")}, At: stamp}} {
 		if err := s.Apply(c, pos); err != nil {
 			t.Fatal(err)
@@ -257,9 +257,9 @@ func (w *outside) migration() Command {
 	case m != nil && w.chance(90, "over"):
 		return EndMigration{VM: id, N: m.N, Result: pick(w, []MoveResult{MoveFailed, MoveCancelled, MoveLost, MoveDone}, "result"), Absent: w.words(), At: w.now()}
 	case w.chance(8, "waits"):
-		return DeferMigration{VM: id, Epoch: vm.Epoch, Errand: Errand{Cause: MoveMaintenance, Since: stamp}, Detail: "no host", At: w.now()}
+		return DeferMigration{VM: id, Epoch: vm.Epoch, Request: Errand{Cause: MoveMaintenance, Since: stamp}, Detail: "no host", At: w.now()}
 	case w.chance(8, "asked for"):
-		return AskMove{VM: id, Cancel: w.chance(30, "cancel"), Wish: MoveWish{To: to, By: "op", At: w.now()}}
+		return AskMove{VM: id, Cancel: w.chance(30, "cancel"), Request: MoveWish{To: to, By: "op", At: w.now()}}
 	}
 	n := 1
 	if vm.Migration != nil {
@@ -267,6 +267,6 @@ func (w *outside) migration() Command {
 	}
 	return BeginMigration{VM: id, Epoch: vm.Epoch, Migration: Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: to, ToBoot: w.boot[to], Term: haven.Term{Generation: w.seen.Generation, Term: w.term},
-		Errand: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: w.chance(50, "returns"), BegunAt: w.now(),
+		Request: Errand{Cause: MoveMaintenance, Since: stamp}, Returns: w.chance(50, "returns"), BegunAt: w.now(),
 	}}
 }

@@ -42,15 +42,17 @@ type Maintenance struct {
 	VMs MaintenanceVMs `json:"vms,omitempty"`
 	// LetGo is set once an operator has allowed the VMs that were shut down to start elsewhere.
 	LetGo bool `json:"let_go,omitempty"`
-	// Passengers is set if VMs applies to unprotected VMs too. It is not set for a maintenance requested
+	// IncludesUnprotected is set if VMs applies to unprotected VMs too. It is not set for a maintenance requested
 	// at level 1, where the operator did not ask for that (P4).
-	Passengers bool `json:"passengers,omitempty" level:"2"`
+	IncludesUnprotected bool `json:"passengers,omitempty" level:"2"`
 	// For is the ID of the roll that set it, or "shutdown"; empty if an operator did.
 	For string `json:"for,omitempty" level:"4"`
 }
 
 // Covers reports whether the maintenance applies to a VM. The receiver may be nil.
-func (m *Maintenance) Covers(vm *VM) bool { return m != nil && (m.Passengers || !vm.Passenger) }
+func (m *Maintenance) Covers(vm *VM) bool {
+	return m != nil && (m.IncludesUnprotected || !vm.Unprotected)
+}
 
 // Kept reports whether a freed VM waits for the end of its last host's maintenance.
 func (s *State) Kept(vm *VM) bool {
@@ -173,7 +175,7 @@ func (s *State) DisarmPending() (incidents []haven.IncidentID, orders []haven.VM
 }
 
 func (c SetMaintenance) apply(s *State, _ Position) error {
-	passengers := c.VMs != MaintenanceLeave && s.TakesPassengers()
+	passengers := c.VMs != MaintenanceLeave && s.CanTrackUnprotected()
 	h := s.Hosts[c.Host]
 	switch {
 	case h == nil:
@@ -202,9 +204,9 @@ func (c SetMaintenance) apply(s *State, _ Position) error {
 			s.retryWaitingVMs(c.Host)
 		}
 	case h.Maintenance == nil:
-		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Passengers: passengers}
+		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers}
 	case c.replaces(h.Maintenance):
-		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, Passengers: passengers, Keeps: h.Maintenance.Keeps}
+		h.Maintenance = &Maintenance{By: c.By, At: c.At, Reason: c.Reason, VMs: c.VMs, IncludesUnprotected: passengers, Keeps: h.Maintenance.Keeps}
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ func (vm *VM) InOutage() bool { return len(vm.Outages) > 0 && vm.Outages[len(vm.
 
 // beginOutage records that a VM which ran is about to be freed.
 func (s *State) beginOutage(vm *VM, why Freed, incident haven.IncidentID) {
-	if s.Level < OutagesLevel || vm.Passenger || vm.Phase != PhaseOwned {
+	if s.Level < OutagesLevel || vm.Unprotected || vm.Phase != PhaseOwned {
 		return
 	}
 	o := Outage{From: why.At, Cause: why.By, Host: why.Host, Incident: incident}

@@ -2,24 +2,24 @@ package ledger
 
 import "github.com/haven-ha/haven"
 
-// passengerLevel is the level that introduced [VM.Passenger]. A passenger is an unprotected VM that
+// passengerLevel is the level that introduced [VM.Unprotected]. A passenger is an unprotected VM that
 // the ledger tracks while planned work migrates it or shuts it down.
 const passengerLevel = 2
 
-// TakesPassengers reports whether the ledger's level can track unprotected VMs. At a lower level the
+// CanTrackUnprotected reports whether the ledger's level can track unprotected VMs. At a lower level the
 // flag would be omitted from the command, and the VM would become protected.
-func (s *State) TakesPassengers() bool { return s.Level >= passengerLevel }
+func (s *State) CanTrackUnprotected() bool { return s.Level >= passengerLevel }
 
 // NeverOrdered reports whether a freed VM is unprotected, and so will never get a start order. The
 // target's confirmation may then end its migration. Versions below passengerLevel reject that.
 func (s *State) NeverOrdered(vm *VM) bool {
-	return vm.Phase == PhaseFreed && s.TakesPassengers() && (vm.Passenger || s.OptedOut(vm.ID))
+	return vm.Phase == PhaseFreed && s.CanTrackUnprotected() && (vm.Unprotected || s.OptedOut(vm.ID))
 }
 
 // CountProtected returns the number of protected VMs.
 func (s *State) CountProtected() (n int) {
 	for _, vm := range s.VMs {
-		if !vm.Passenger {
+		if !vm.Unprotected {
 			n++
 		}
 	}
@@ -33,7 +33,7 @@ func (vm *VM) Runs() bool { return vm.Phase == PhaseOwned && vm.Desired == Desir
 // of a migration has it. It is not needed for an unprotected VM whose host died during a migration by
 // hand.
 func (vm *VM) Underway() bool {
-	if vm.Passenger && vm.Phase == PhaseFreed {
+	if vm.Unprotected && vm.Phase == PhaseFreed {
 		return vm.Moving() != nil
 	}
 	return vm.OnTheMove() && !vm.MayBeOutside()

@@ -6,7 +6,7 @@ import "testing"
 // of a VM that is protected.
 func TestPassenger(t *testing.T) {
 	s := build(t, three()...)
-	board := ProtectVM{VM: vm1, Host: "a", Boot: "a1", Definition: s.VMs[vm1].Definition, Passenger: true}
+	board := ProtectVM{VM: vm1, Host: "a", Boot: "a1", Definition: s.VMs[vm1].Definition, Unprotected: true}
 	if s.Level = firstLevel; board.apply(s, Position{}) == nil {
 		t.Error("a passenger is taken at the first level")
 	}
@@ -17,7 +17,7 @@ func TestPassenger(t *testing.T) {
 	s.VMs[vm1].free(Freed{By: FreedByGone, Host: "a", Boot: "a1", At: stamp})
 	start := order(vm1, 2, "b", "b1", not("a", "a1"), not("b", "b1"), not("c", "c1"))
 	for _, passenger := range []bool{true, false} {
-		s.VMs[vm1].Passenger = passenger
+		s.VMs[vm1].Unprotected = passenger
 		if err := start.apply(s, Position{Term: start.Order.Term.Term}); (err != nil) != passenger {
 			t.Errorf("passenger %t, its order: %v", passenger, err)
 		}

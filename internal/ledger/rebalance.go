@@ -64,7 +64,7 @@ func (r *Rebalance) Number() int {
 
 // Caused reports whether a migration belongs to this run. Both may be nil.
 func (r *Rebalance) Caused(m *Migration) bool {
-	return r != nil && m != nil && m.Errand.Same(Errand{Cause: MoveRebalance, Since: r.At})
+	return r != nil && m != nil && m.Request.Same(Errand{Cause: MoveRebalance, Since: r.At})
 }
 
 // BeginRebalance starts a run.

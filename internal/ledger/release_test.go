@@ -77,7 +77,7 @@ func TestActsAreRecorded(t *testing.T) {
 		ReleaseFenced{Host: "a", Incident: "i1", By: "maria", Reason: "looked at", At: stamp.Add(3 * time.Second)},
 	)...)
 	var got []string
-	for _, a := range s.Acts {
+	for _, a := range s.AuditLog {
 		got = append(got, string(a.Action)+map[bool]string{true: " --force"}[a.Force]+" "+string(a.Host)+" by "+a.By+": "+a.Reason)
 	}
 	want := "confirm --force a by maria: I pulled both plugs; trust-bmc a by olaf: board was replaced; release a by maria: looked at"

@@ -17,7 +17,7 @@ type RelocateVM struct {
 	FirmwareDigest string       `json:"firmware_digest,omitempty"`
 	To             haven.HostID `json:"to"`
 	ToBoot         haven.BootID `json:"to_boot"`
-	Errand         Errand       `json:"errand"`
+	Request        Errand       `json:"errand"`
 	At             time.Time    `json:"at"`
 }
 
@@ -52,8 +52,8 @@ func (c RelocateVM) apply(s *State, _ Position) error {
 		return err
 	}
 	record := &Migration{
-		From: vm.Owner, FromBoot: vm.OwnerBoot, To: c.To, ToBoot: c.ToBoot, Errand: c.Errand,
-		BegunAt: c.Errand.Since, EndedAt: c.At, Result: MoveDone, Detail: "it was moved while it was shut off",
+		From: vm.Owner, FromBoot: vm.OwnerBoot, To: c.To, ToBoot: c.ToBoot, Request: c.Request,
+		BegunAt: c.Request.Since, EndedAt: c.At, Result: MoveDone, Detail: "it was moved while it was shut off",
 	}
 	if vm.Migration != nil {
 		record.N = vm.Migration.N

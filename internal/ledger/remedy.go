@@ -6,25 +6,25 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxRemedies is the number of recent remediations that are kept for each VM.
-const MaxRemedies = 16
+// MaxRemediations is the number of recent remediations that are kept for each VM.
+const MaxRemediations = 16
 
-// Treatment is the action taken on a VM that is stuck on its host.
-type Treatment string
+// RemediationAction is the action taken on a VM that is stuck on its host.
+type RemediationAction string
 
 // The remediation actions.
 const (
-	TreatResume Treatment = "resume" // its storage is back
-	TreatReset  Treatment = "reset"  // its guest hung
-	TreatStop   Treatment = "stop"   // to be started again once it is confirmed stopped
+	RemediationResume RemediationAction = "resume" // its storage is back
+	RemediationReset  RemediationAction = "reset"  // its guest hung
+	RemediationStop   RemediationAction = "stop"   // to be started again once it is confirmed stopped
 )
 
 // Remedy is one remediation of a VM. It is in the ledger before it begins (P7).
 type Remedy struct {
-	N     int          `json:"n"` // numbers the VM's remediations, from 1
-	Epoch haven.Epoch  `json:"epoch"`
-	Host  haven.HostID `json:"host"`
-	Do    Treatment    `json:"do"`
+	N      int               `json:"n"` // numbers the VM's remediations, from 1
+	Epoch  haven.Epoch       `json:"epoch"`
+	Host   haven.HostID      `json:"host"`
+	Action RemediationAction `json:"do"`
 	// For is the reason of the hold that the remediation is meant to resolve.
 	For     string     `json:"for"`
 	Term    haven.Term `json:"term"`
@@ -53,18 +53,18 @@ type EndRemedy struct {
 func (BeginRemedy) kind() string { return "begin-remedy" }
 func (EndRemedy) kind() string   { return "end-remedy" }
 
-// LastRemedy returns the VM's latest remediation, or the zero value.
-func (vm *VM) LastRemedy() Remedy {
-	if n := len(vm.Remedies); n > 0 {
-		return vm.Remedies[n-1]
+// LastRemediation returns the VM's latest remediation, or the zero value.
+func (vm *VM) LastRemediation() Remedy {
+	if n := len(vm.Remediations); n > 0 {
+		return vm.Remediations[n-1]
 	}
 	return Remedy{}
 }
 
-// Treated returns the latest remediation, and whether it is in progress. A remediation from an earlier
+// CurrentRemediation returns the latest remediation, and whether it is in progress. A remediation from an earlier
 // epoch counts as ended even without a result.
-func (vm *VM) Treated() (Remedy, bool) {
-	r := vm.LastRemedy()
+func (vm *VM) CurrentRemediation() (Remedy, bool) {
+	r := vm.LastRemediation()
 	return r, r.N > 0 && r.EndedAt.IsZero() && r.Epoch == vm.Epoch && vm.Phase == PhaseOwned
 }
 
@@ -74,11 +74,11 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 	if err != nil {
 		return err
 	}
-	last := vm.LastRemedy()
-	if last.N == r.N && last.Term == r.Term && last.Do == r.Do && last.BegunAt.Equal(r.BegunAt) {
+	last := vm.LastRemediation()
+	if last.N == r.N && last.Term == r.Term && last.Action == r.Action && last.BegunAt.Equal(r.BegunAt) {
 		return nil // a command may be in the log twice
 	}
-	_, busy := vm.Treated()
+	_, busy := vm.CurrentRemediation()
 	switch {
 	case s.Disarm != nil:
 		return reject("recovery is disarmed by %s", s.Disarm.By)
@@ -90,22 +90,22 @@ func (c BeginRemedy) apply(s *State, at Position) error {
 		return reject("VM %s is on the move", c.VM)
 	case busy || r.N != last.N+1:
 		return reworded(oldRemediationOrder, "remediation %d of VM %s does not follow remediation %d", r.N, c.VM, last.N)
-	case r.Do != TreatResume && r.Do != TreatReset && r.Do != TreatStop:
-		return reworded(oldNoRemediation, "%q is not a remediation", r.Do)
+	case r.Action != RemediationResume && r.Action != RemediationReset && r.Action != RemediationStop:
+		return reworded(oldNoRemediation, "%q is not a remediation", r.Action)
 	case r.Term != haven.Term{Generation: s.Generation, Term: at.Term}:
 		return reworded(oldRemediationTerm, "remediation of term %s in a log entry of term %d.%d", r.Term, s.Generation, at.Term)
 	}
 	r.EndedAt, r.Failed, r.Detail = time.Time{}, false, ""
-	vm.Remedies = keepLast(append(vm.Remedies, r), MaxRemedies)
+	vm.Remediations = keepLast(append(vm.Remediations, r), MaxRemediations)
 	return nil
 }
 
 func (c EndRemedy) apply(s *State, _ Position) error {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.LastRemedy().N != c.N || c.N == 0 {
+	if vm == nil || vm.LastRemediation().N != c.N || c.N == 0 {
 		return reworded(oldRemediationNotLatest, "remediation %d is not the latest of VM %s", c.N, c.VM)
 	}
-	r := &vm.Remedies[len(vm.Remedies)-1]
+	r := &vm.Remediations[len(vm.Remediations)-1]
 	if r.EndedAt.IsZero() {
 		r.EndedAt, r.Failed, r.Detail = c.At, c.Failed, c.Detail
 	}

@@ -10,35 +10,35 @@ import (
 // P1, P6, P7: a VM is treated only where the ledger has it, one treatment at a time, in
 // the term that decided, and by nobody while an operator holds recovery back.
 func TestRemedies(t *testing.T) {
-	begin := func(n int, do Treatment) BeginRemedy {
-		return BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{N: n, Epoch: 1, Host: "a", Do: do, For: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
+	begin := func(n int, do RemediationAction) BeginRemedy {
+		return BeginRemedy{VM: vm1, Boot: "a1", Remedy: Remedy{N: n, Epoch: 1, Host: "a", Action: do, For: haven.HoldIOError, Term: haven.Term{Generation: 1, Term: 7}, BegunAt: stamp}}
 	}
-	elsewhere, otherTerm := begin(1, TreatResume), begin(1, TreatResume)
+	elsewhere, otherTerm := begin(1, RemediationResume), begin(1, RemediationResume)
 	elsewhere.Remedy.Host, elsewhere.Boot = "b", "b1"
 	otherTerm.Remedy.Term.Term = 6
 	end := EndRemedy{VM: vm1, N: 1, Detail: "it runs", At: stamp}
-	free := FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByRemedy, Detail: "gone", At: stamp}
+	free := FreeVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", By: FreedByRemediation, Detail: "gone", At: stamp}
 	for _, tt := range []struct {
 		name   string
 		before []Command
 		do     Command
 		reject string
 	}{
-		{"begins", three(), begin(1, TreatResume), ""},
-		{"is in the log twice", with(three(), begin(1, TreatResume)), begin(1, TreatResume), ""},
-		{"another one while it is under way", with(three(), begin(1, TreatResume)), begin(2, TreatReset), "does not follow"},
-		{"the next one", with(three(), begin(1, TreatResume), end), begin(2, TreatReset), ""},
+		{"begins", three(), begin(1, RemediationResume), ""},
+		{"is in the log twice", with(three(), begin(1, RemediationResume)), begin(1, RemediationResume), ""},
+		{"another one while it is under way", with(three(), begin(1, RemediationResume)), begin(2, RemediationReset), "does not follow"},
+		{"the next one", with(three(), begin(1, RemediationResume), end), begin(2, RemediationReset), ""},
 		{"on another host", three(), elsewhere, "is owned at a"},
 		{"of another term", three(), otherTerm, "log entry of term"},
-		{"while disarmed", with(three(), SetArmed{By: "op"}), begin(1, TreatResume), "disarmed"},
-		{"in maintenance", with(three(), SetMaintenance{Host: "a", On: true, By: "op"}), begin(1, TreatStop), "maintenance"},
-		{"of a VM that is on the move", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), begin(1, TreatResume), "on the move"},
-		{"of a VM that its user stopped", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}), begin(1, TreatResume), "stopped by its user"},
+		{"while disarmed", with(three(), SetArmed{By: "op"}), begin(1, RemediationResume), "disarmed"},
+		{"in maintenance", with(three(), SetMaintenance{Host: "a", On: true, By: "op"}), begin(1, RemediationStop), "maintenance"},
+		{"of a VM that is on the move", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredRunning, Migrating: true}), begin(1, RemediationResume), "on the move"},
+		{"of a VM that its user stopped", with(three(), ObserveVM{VM: vm1, Epoch: 1, Host: "a", Boot: "a1", Desired: DesiredStopped}), begin(1, RemediationResume), "stopped by its user"},
 		{"of no known kind", three(), begin(1, "shake"), "is not a remediation"},
-		{"is over twice", with(three(), begin(1, TreatResume), end), end, ""},
+		{"is over twice", with(three(), begin(1, RemediationResume), end), end, ""},
 		{"ends and never began", three(), end, "not the latest"},
-		{"frees a VM that was to be stopped", with(three(), begin(1, TreatStop)), free, ""},
-		{"frees a VM that was to be resumed", with(three(), begin(1, TreatResume)), free, "was not to be stopped"},
+		{"frees a VM that was to be stopped", with(three(), begin(1, RemediationStop)), free, ""},
+		{"frees a VM that was to be resumed", with(three(), begin(1, RemediationResume)), free, "was not to be stopped"},
 		{"frees a VM that nobody treats", three(), free, "was not to be stopped"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -56,13 +56,13 @@ func TestRemedies(t *testing.T) {
 	}
 	s := New("")
 	for i := range 100 {
-		for _, c := range with(map[bool][]Command{true: three()}[i == 0], begin(i+1, TreatResume), EndRemedy{VM: vm1, N: i + 1, At: stamp}) {
+		for _, c := range with(map[bool][]Command{true: three()}[i == 0], begin(i+1, RemediationResume), EndRemedy{VM: vm1, N: i + 1, At: stamp}) {
 			if err := s.Apply(c, Position{Index: 1, Term: 7}); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if got := s.VMs[vm1].Remedies; len(got) != MaxRemedies || got[len(got)-1].N != 100 {
+	if got := s.VMs[vm1].Remediations; len(got) != MaxRemediations || got[len(got)-1].N != 100 {
 		t.Errorf("%d remedies are kept, the last is %d", len(got), got[len(got)-1].N)
 	}
 }

@@ -40,7 +40,7 @@ func (RemoveHost) kind() string { return "remove-host" }
 func (c RemoveHost) apply(s *State, _ Position) error {
 	h := s.Hosts[c.Host]
 	listed := c.Listed && s.Level >= RemovalLevel
-	alive := listed && s.Drained(h) && !h.Over()
+	alive := listed && s.Drained(h) && !h.ConfirmedOff()
 	switch {
 	case h == nil && (listed || s.removed(c.Host, c.Boot)):
 		return nil
@@ -54,7 +54,7 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 		return reworded(oldNotReported, "%s has not reported since the ledger was restored, and may run VMs. If it runs none, run: haven host release %s", c.Host, c.Host)
 	case alive && h.Watchdog.Armed():
 		return reject("the watchdog of host %s is still armed", c.Host)
-	case h.Boot != "" && !h.Over() && !s.released(h) && !alive: // a host that never registered needs no proof
+	case h.Boot != "" && !h.ConfirmedOff() && !s.released(h) && !alive: // a host that never registered needs no proof
 		return reworded(oldConfirmFirst, "%s is not confirmed off. If it is off for good, run: haven fence confirm %s", c.Host, c.Host)
 	}
 	if err := s.CheckEmpty(h, c.Stopped); err != nil {
@@ -62,7 +62,7 @@ func (c RemoveHost) apply(s *State, _ Position) error {
 	}
 	stopped, _ := s.stoppedVMsLeftOn(c.Host)
 	for _, id := range stopped {
-		s.Forgotten = max(s.Forgotten, s.VMs[id].Epoch)
+		s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, s.VMs[id].Epoch)
 		delete(s.VMs, id)
 	}
 	for _, vm := range s.VMs {
@@ -89,7 +89,7 @@ func (s *State) stoppedVMsLeftOn(host haven.HostID) (stopped []haven.VMID, err e
 		m := vm.Moving()
 		switch {
 		case vm.Owner == host && vm.Phase == PhaseOwned && vm.Desired == DesiredStopped,
-			vm.Owner == host && vm.Phase == PhaseFreed && vm.Passenger && m == nil:
+			vm.Owner == host && vm.Phase == PhaseFreed && vm.Unprotected && m == nil:
 			stopped = append(stopped, id)
 		case vm.Owner == host, m != nil && (m.From == host || m.To == host):
 			waiting = append(waiting, id)

@@ -164,23 +164,23 @@ func (s *State) mergeVMs(p *State, newer map[haven.HostID]bool, at time.Time) {
 // mergeProtection takes the overrides of protection from the current ledger p. Overrides of policies
 // stay as in the backup.
 func (s *State) mergeProtection(p *State) {
-	for id, w := range s.Wishes {
-		if now := p.Wishes[id]; p.VMs[id] != nil && (now == nil || now.Protect == nil) {
+	for id, w := range s.Overrides {
+		if now := p.Overrides[id]; p.VMs[id] != nil && (now == nil || now.Protect == nil) {
 			w.Protect = nil // the configuration decides now, despite the backup's override
 		}
 	}
-	for id, w := range p.Wishes {
-		if w.Protect == nil || s.Wishes[id] == nil && len(s.Wishes) >= MaxWishes {
+	for id, w := range p.Overrides {
+		if w.Protect == nil || s.Overrides[id] == nil && len(s.Overrides) >= MaxOverrides {
 			continue
 		}
 		override := Wish{By: w.By, At: w.At, Protect: w.Protect}
-		if old := s.Wishes[id]; old != nil {
+		if old := s.Overrides[id]; old != nil {
 			override.Policy = old.Policy
 		}
-		if s.Wishes == nil {
-			s.Wishes = map[haven.VMID]*Wish{}
+		if s.Overrides == nil {
+			s.Overrides = map[haven.VMID]*Wish{}
 		}
-		s.Wishes[id] = &override
+		s.Overrides[id] = &override
 	}
 }
 
@@ -243,9 +243,9 @@ func (s *State) mergeSafetyLimits(p *State) {
 		s.Disarm = &d
 	}
 	s.Fences = appendNewer(s.Fences, p.Fences, func(f Fence) time.Time { return f.At }, MaxFences)
-	s.Acts = trimActs(appendNewer(s.Acts, p.Acts, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
+	s.AuditLog = trimActs(appendNewer(s.AuditLog, p.AuditLog, func(a Act) time.Time { return a.At }, MaxPowerActs+MaxOtherActs+MaxRefusedActs+2*MaxLesserActs))
 	s.Decisions = appendNewer(s.Decisions, p.Decisions, func(d Decision) time.Time { return d.At }, MaxDecisions)
-	s.Forgotten = max(s.Forgotten, p.Forgotten)
+	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, p.MaxRemovedEpoch)
 	// Keep the current credentials, so that a revoked token does not become valid again.
 	s.Tokens, s.Revoked = p.Tokens, keepLast(append(slices.Clone(s.Revoked), p.Revoked...), maxRevoked)
 	s.Revocations = s.Revocations.Merge(p.Revocations)

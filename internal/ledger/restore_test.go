@@ -63,8 +63,8 @@ func TestRenew(t *testing.T) {
 	if again, at, err := readSnapshot(data); err != nil || text(t, again) != text(t, s) || at.Index != 99 {
 		t.Errorf("%v, at %v", err, at)
 	}
-	if s.Generation != 7 || s.VMs[vm1].Epoch != 6e9 || s.Forgotten != 6e9 {
-		t.Errorf("generation %d, epoch %d, forgotten %d", s.Generation, s.VMs[vm1].Epoch, s.Forgotten)
+	if s.Generation != 7 || s.VMs[vm1].Epoch != 6e9 || s.MaxRemovedEpoch != 6e9 {
+		t.Errorf("generation %d, epoch %d, forgotten %d", s.Generation, s.VMs[vm1].Epoch, s.MaxRemovedEpoch)
 	}
 	if got := s.AwaitedHosts(); !slices.Equal(got, []haven.HostID{"a", "b", "c", "d", "e"}) {
 		t.Errorf("awaited %v", got)
@@ -110,16 +110,16 @@ func TestRenew(t *testing.T) {
 // an operator speaks. What operators said of protection since stays said.
 func TestRenewUnclaimed(t *testing.T) {
 	old, present := build(t, three()...), build(t, three()...)
-	old.Wishes = map[haven.VMID]*Wish{vm2: {Protect: new(bool), By: "ann"}}
+	old.Overrides = map[haven.VMID]*Wish{vm2: {Protect: new(bool), By: "ann"}}
 	delete(present.VMs, vm1)
 	yes := true
-	present.Wishes = map[haven.VMID]*Wish{vm1: {Protect: new(bool), By: "bob"}, vm2: {Protect: &yes, By: "bob"}}
+	present.Overrides = map[haven.VMID]*Wish{vm1: {Protect: new(bool), By: "bob"}, vm2: {Protect: &yes, By: "bob"}}
 	_, s, err := Renew(snapshotBytes(t, old), Renewal{By: "ann", At: stamp, Present: present})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !s.OptedOut(vm1) || !s.OptedIn(vm2) {
-		t.Errorf("what was said since the copy was made is lost: %+v, %+v", s.Wishes[vm1], s.Wishes[vm2])
+		t.Errorf("what was said since the copy was made is lost: %+v, %+v", s.Overrides[vm1], s.Overrides[vm2])
 	}
 	vm := s.VMs[vm1]
 	register := func(h haven.HostID) {

@@ -213,7 +213,7 @@ func (c AdvanceRoll) maintain(s *State, r *Rollout, h *Host) {
 			}
 		}
 	case runs && c.Step != RollPrepare && (r.State == RollPaused || !r.Holds(h)):
-		m := Maintenance{By: r.By, At: c.Since, Reason: "rolling update", VMs: MaintenanceMigrate, Passengers: true, For: r.ID}
+		m := Maintenance{By: r.By, At: c.Since, Reason: "rolling update", VMs: MaintenanceMigrate, IncludesUnprotected: true, For: r.ID}
 		if h.Maintenance != nil {
 			m.Keeps = h.Maintenance.Keeps
 		}

@@ -83,7 +83,7 @@ func TestSettingsShareTheFateOfTheirEntry(t *testing.T) {
 	if errs := applyEntry(t, st, audit, disarm, changeSettings(Stamp{1, 7}, "a", "9")); errs[0] != nil || errs[1] == nil || st.state.Disarm != nil {
 		t.Errorf("a command was applied beside a stale change: %v", errs)
 	}
-	if got := st.state.Acts[0].Outcome; got != OutcomeRefused {
+	if got := st.state.AuditLog[0].Outcome; got != OutcomeRefused {
 		t.Errorf("the audit entry says %q", got)
 	}
 	if errs := applyEntry(t, st, unknown, changeSettings(Stamp{1, 1}, "a", "9")); errs[1] == nil || st.state.Settings.Version != 1 {

@@ -20,8 +20,8 @@ const OffBootsLevel = 2
 
 func (ProveOff) kind() string { return "prove-off" }
 
-// Over reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
-func (h *Host) Over() bool { return h.ProvedDead() || h.Off != nil && h.Off.Boot == h.Boot }
+// ConfirmedOff reports whether the host's registered boot is confirmed off, after a failure or a clean shutdown.
+func (h *Host) ConfirmedOff() bool { return h.ProvedDead() || h.Off != nil && h.Off.Boot == h.Boot }
 
 func (c ProveOff) apply(s *State, _ Position) error {
 	p := c.Proof
@@ -35,7 +35,7 @@ func (c ProveOff) apply(s *State, _ Position) error {
 		return reject("host %s is registered with boot %s, not %s", p.Host, h.Boot, p.Boot)
 	case p.Kind != haven.ProofPowerOff || p.By == "":
 		return reject("that host %s is off is proved by %q in the name of %q", p.Host, p.Kind, p.By)
-	case h.Over():
+	case h.ConfirmedOff():
 		return nil
 	}
 	p.Evidence = p.Evidence[:min(len(p.Evidence), MaxEvidence)]
@@ -50,7 +50,7 @@ func (h *Host) Unregistered(boot haven.BootID) bool {
 
 func (h *Host) endUnregistered(p haven.Proof) error {
 	switch {
-	case !h.Over() || !h.Unregistered(p.Boot):
+	case !h.ConfirmedOff() || !h.Unregistered(p.Boot):
 		return reject("host %s has registered, with boot %s", p.Host, h.Boot)
 	case p.Kind != haven.ProofPowerOff && p.Kind != haven.ProofOperator || p.By == "":
 		return reject("that host %s is off is proved by %q in the name of %q", p.Host, p.Kind, p.By)

@@ -57,7 +57,7 @@ func (h *Host) Excluded() bool { return h.Cut != nil || len(h.StaleCopies) > 0 }
 // may create a process of the VM at any later time, which no list of stale copies could rule out.
 func (vm *VM) NotFenceable() string {
 	switch {
-	case vm.Passenger:
+	case vm.Unprotected:
 		return "it is not protected"
 	case vm.Desired != DesiredRunning:
 		return "its user stopped it"

@@ -39,17 +39,17 @@ type State struct {
 	Disarm *Disarm                `json:"disarm,omitempty"`
 	Hosts  map[haven.HostID]*Host `json:"hosts"`
 	VMs    map[haven.VMID]*VM     `json:"vms"`
-	// Wishes holds the operators' overrides for individual VMs.
-	Wishes    map[haven.VMID]*Wish           `json:"wishes,omitempty"`
+	// Overrides holds the operators' overrides for individual VMs.
+	Overrides map[haven.VMID]*Wish           `json:"wishes,omitempty"`
 	Incidents map[haven.IncidentID]*Incident `json:"incidents"`
 	// Fences is the history that the power-off limit counts: one power-off for each incident, ordered by
 	// its last attempt.
 	Fences []Fence `json:"fences,omitempty"`
-	// Acts is the audit log, oldest first.
-	Acts []Act `json:"acts,omitempty"`
-	// Forgotten is the highest epoch of any VM that has left the ledger. A VM that is protected again
+	// AuditLog is the audit log, oldest first.
+	AuditLog []Act `json:"acts,omitempty"`
+	// MaxRemovedEpoch is the highest epoch of any VM that has left the ledger. A VM that is protected again
 	// continues above it, because agents remember the old epochs.
-	Forgotten haven.Epoch `json:"forgotten,omitempty"`
+	MaxRemovedEpoch haven.Epoch `json:"forgotten,omitempty"`
 	// LastSlot is the highest slot that was given to a host.
 	LastSlot uint16 `json:"last_slot,omitempty"`
 	// FreeSlots are the slots of removed hosts, in the order of reuse.
@@ -216,9 +216,9 @@ type VM struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 	// Revision shows whether the definition is still the newest.
 	Revision VMRevision `json:"revision,omitzero" level:"4"`
-	// Passenger marks an unprotected VM. The ledger tracks it only while planned work migrates it or shuts
+	// Unprotected marks an unprotected VM. The ledger tracks it only while planned work migrates it or shuts
 	// it down, and Haven never starts it.
-	Passenger bool `json:"passenger,omitempty" level:"2"`
+	Unprotected bool `json:"passenger,omitempty" level:"2"`
 	// Autostart is set if the VM is to start with its host. The flag is restored in libvirt when the
 	// protection ends.
 	Autostart bool    `json:"autostart,omitempty"`
@@ -250,8 +250,8 @@ type VM struct {
 	LostNetwork *Departure `json:"lost_network,omitempty" level:"4"`
 	// Incident is the one whose proof freed the VM, until it runs again.
 	Incident haven.IncidentID `json:"incident,omitempty"`
-	// Remedies lists the recent remediations of the VM, oldest first.
-	Remedies []Remedy `json:"remedies,omitempty"`
+	// Remediations lists the recent remediations of the VM, oldest first.
+	Remediations []Remedy `json:"remedies,omitempty"`
 	// Queued is when the VM began to wait for a start, and zero while it runs. Refused or failed starts
 	// and the death of a target do not reset it, so every master computes the same waiting times.
 	Queued time.Time `json:"queued,omitzero"`
@@ -461,7 +461,7 @@ func (s *State) OpenIncidents() []*Incident {
 func (s *State) MayHave() []haven.HostID { return s.filterHosts(s.mayHave) }
 
 func (s *State) mayHave(h *Host) bool {
-	return h.Role != haven.RoleWitness && !h.Over() && !s.released(h)
+	return h.Role != haven.RoleWitness && !h.ConfirmedOff() && !s.released(h)
 }
 
 // filterHosts returns the sorted IDs of the hosts that match a predicate.
@@ -478,5 +478,5 @@ func (s *State) filterHosts(match func(*Host) bool) (ids []haven.HostID) {
 // AwaitedHosts returns the hosts that have not registered since the generation was raised, and are
 // neither confirmed off nor released by an operator. No VM is started while there are any.
 func (s *State) AwaitedHosts() []haven.HostID {
-	return s.filterHosts(func(h *Host) bool { return h.Generation != s.Generation && !h.Over() && h.Released == "" })
+	return s.filterHosts(func(h *Host) bool { return h.Generation != s.Generation && !h.ConfirmedOff() && h.Released == "" })
 }

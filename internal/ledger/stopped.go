@@ -28,13 +28,13 @@ type StoppedVM struct {
 
 // Saved reports whether a VM was saved and has not been started since.
 func (vm *VM) Saved() bool {
-	return vm.Desired == DesiredStopped && vm.Save.Epoch == vm.Epoch && !vm.Passenger
+	return vm.Desired == DesiredStopped && vm.Save.Epoch == vm.Epoch && !vm.Unprotected
 }
 
 // StoppedOn returns the protected VMs that are stopped on one boot of a host, sorted.
 func (s *State) StoppedOn(host haven.HostID, boot haven.BootID) (all []StoppedVM) {
 	for id, vm := range s.VMs {
-		if vm.Desired == DesiredStopped && vm.Owner == host && vm.OwnerBoot == boot && !vm.Passenger {
+		if vm.Desired == DesiredStopped && vm.Owner == host && vm.OwnerBoot == boot && !vm.Unprotected {
 			all = append(all, StoppedVM{id, vm.Saved()})
 		}
 	}

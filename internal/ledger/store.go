@@ -60,11 +60,11 @@ func (st *Store) bump() {
 // returns a single error if the entry cannot be decoded or raises the level beyond Newest, which means
 // that this agent is too old. The store then refuses all further entries and snapshots.
 func (st *Store) Apply(index, term uint64, data []byte) any {
-	return st.ApplyTelling(index, term, data, func(Event) {})
+	return st.ApplyWithEvents(index, term, data, func(Event) {})
 }
 
-// ApplyTelling is like Apply, and passes the commands' events to emit, which must not use the store.
-func (st *Store) ApplyTelling(index, term uint64, data []byte, emit func(Event)) any {
+// ApplyWithEvents is like Apply, and passes the commands' events to emit, which must not use the store.
+func (st *Store) ApplyWithEvents(index, term uint64, data []byte, emit func(Event)) any {
 	cmds, err := Decode(data)
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -80,7 +80,7 @@ func (st *Store) ApplyTelling(index, term uint64, data []byte, emit func(Event))
 	errs := make([]error, len(cmds))
 	linked := st.state.link(cmds)
 	for i, c := range cmds {
-		events := st.state.Tell(c)
+		events := st.state.EventsOf(c)
 		if errs[i] = linked.apply(st.state, c, st.at); errs[i] != nil {
 			continue
 		}
@@ -222,7 +222,7 @@ func (s *State) check() error {
 			return fmt.Errorf("token %q is damaged", name)
 		}
 	}
-	for id, w := range s.Wishes {
+	for id, w := range s.Overrides {
 		if w == nil {
 			return fmt.Errorf("the override of VM %q is damaged", id)
 		}
@@ -286,5 +286,5 @@ func (st *Store) Clone() (*State, error) {
 // although it was confirmed off must register again.
 func (s *State) Knows(host haven.HostID, boot haven.BootID, state haven.StateID) bool {
 	h := s.Hosts[host]
-	return h != nil && h.Boot == boot && h.State == state && !h.Over()
+	return h != nil && h.Boot == boot && h.State == state && !h.ConfirmedOff()
 }

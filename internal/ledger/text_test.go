@@ -68,7 +68,7 @@ func TestStoredRejectionFollowsTheLevel(t *testing.T) {
 		together(t, st, 1, three()...)
 		st.state.Level = level
 		errs := together(t, st, 2, RecordAct{Act{By: "maria", At: stamp, What: "maintenance"}}, SetMaintenance{Host: "x", On: true, By: "maria", At: stamp})
-		if a := st.state.Acts[0]; a.Outcome != OutcomeRefused || a.Detail != want || Reason(errs[1]) != "x has never joined the cluster" {
+		if a := st.state.AuditLog[0]; a.Outcome != OutcomeRefused || a.Detail != want || Reason(errs[1]) != "x has never joined the cluster" {
 			t.Errorf("level %d: stored %+v for %v", level, a, errs[1])
 		}
 	}

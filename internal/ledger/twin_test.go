@@ -155,7 +155,7 @@ func (n *now) take(c Command) {
 		if p := (place{c.Host, c.Boot}); n.out[c.VM] != p {
 			delete(n.may[c.VM], p)
 		}
-		if c.By == FreedByBeat || c.By == FreedByStop {
+		if c.By == FreedByHeartbeat || c.By == FreedByStop {
 			n.cause[c.VM] = n.trouble(place{c.Host, c.Boot})
 		}
 	case CommitOrder:
@@ -632,7 +632,7 @@ func (w *outside) vm() Command {
 	if w.chance(10, "from an old boot") {
 		boot = vm.OwnerBoot
 	}
-	if vm.Desired == DesiredStopped && (!w.seen.Boots(vm.Owner, vm.OwnerBoot) || w.chance(20, "is to run again")) {
+	if vm.Desired == DesiredStopped && (!w.seen.IsLiveBoot(vm.Owner, vm.OwnerBoot) || w.chance(20, "is to run again")) {
 		return StartVM{VM: id, Epoch: vm.Epoch, By: "op", At: w.now()}
 	}
 	switch vm.Phase {
@@ -667,7 +667,7 @@ func (w *outside) vm() Command {
 	}
 	switch rapid.IntRange(0, 8).Draw(w.t, "owned") {
 	case 0:
-		return FreeVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: boot, At: w.now(), By: pick(w, []FreedBy{"", FreedByGone, FreedByBeat, FreedByStop, FreedByShutdown, FreedByProof}, "by")}
+		return FreeVM{VM: id, Epoch: vm.Epoch, Host: h, Boot: boot, At: w.now(), By: pick(w, []FreedBy{"", FreedByGone, FreedByHeartbeat, FreedByStop, FreedByShutdown, FreedByProof}, "by")}
 	case 1:
 		return ForgetVM{VM: id, Epoch: vm.Epoch}
 	case 2:
@@ -686,15 +686,15 @@ func (w *outside) vm() Command {
 
 // remedy treats a VM, or ends that.
 func (w *outside) remedy(vm *VM, h haven.HostID, boot haven.BootID) Command {
-	r, under := vm.Treated()
+	r, under := vm.CurrentRemediation()
 	switch {
-	case under && r.Do == TreatStop && w.chance(50, "proved gone"):
-		return FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h, Boot: boot, At: w.now(), By: FreedByRemedy}
+	case under && r.Action == RemediationStop && w.chance(50, "proved gone"):
+		return FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h, Boot: boot, At: w.now(), By: FreedByRemediation}
 	case under && w.chance(80, "it is over"):
 		return EndRemedy{VM: vm.ID, N: r.N, At: w.now()}
 	}
 	return BeginRemedy{VM: vm.ID, Boot: boot, Remedy: Remedy{
-		N: r.N + 1, Epoch: vm.Epoch, Host: h, Do: pick(w, []Treatment{TreatResume, TreatReset, TreatStop}, "treatment"), For: haven.HoldIOError,
+		N: r.N + 1, Epoch: vm.Epoch, Host: h, Action: pick(w, []RemediationAction{RemediationResume, RemediationReset, RemediationStop}, "treatment"), For: haven.HoldIOError,
 		Term: haven.Term{Generation: w.seen.Generation, Term: w.term}, BegunAt: w.now(),
 	}}
 }
@@ -772,7 +772,7 @@ func (w *outside) release() Command {
 		return w.token()
 	}
 	h := pick(w, w.hosts, "host")
-	if known := w.seen.Hosts[h]; known != nil && (known.Over() || known.Released != "") && w.chance(50, "removed") {
+	if known := w.seen.Hosts[h]; known != nil && (known.ConfirmedOff() || known.Released != "") && w.chance(50, "removed") {
 		return RemoveHost{Host: h, Boot: known.Boot, Stopped: w.chance(50, "with stopped VMs"), By: "op", At: w.now()}
 	}
 	if w.chance(50, "device") {
@@ -825,8 +825,8 @@ func (w *outside) rare() Command {
 	case 9:
 		return RaiseLevel{Level: firstLevel, At: w.now()}
 	case 7:
-		if n := len(w.seen.Acts); n > 0 && w.chance(30, "act is over") {
-			return EndAct{By: w.seen.Acts[n-1].By, At: w.seen.Acts[n-1].At, Outcome: OutcomeDone}
+		if n := len(w.seen.AuditLog); n > 0 && w.chance(30, "act is over") {
+			return EndAct{By: w.seen.AuditLog[n-1].By, At: w.seen.AuditLog[n-1].At, Outcome: OutcomeDone}
 		}
 		return RecordAct{Act{Action: pick(w, []haven.FenceAction{haven.ActionOn, ActCapReset, haven.ActionStatus}, "act"), Host: pick(w, w.hosts, "host"), By: "op", At: w.now()}}
 	case 6:
@@ -890,7 +890,7 @@ func TestTwin(t *testing.T) {
 			h := happened{cmds[0], Position{Index: uint64(len(all) + 1), Term: w.term}}
 			all = append(all, h)
 			before := snapshotOf(t, s)
-			told := s.Tell(h.c)
+			told := s.EventsOf(h.c)
 			checkTold(t, h.c, told)
 			err = s.Apply(h.c, h.at)
 			after := snapshotOf(t, s)
@@ -901,7 +901,7 @@ func TestTwin(t *testing.T) {
 				return
 			}
 			taken[Kind(h.c)]++
-			if again := s.Tell(h.c); len(again) > 0 {
+			if again := s.EventsOf(h.c); len(again) > 0 {
 				t.Fatalf("%+v again tells %+v", h.c, again)
 			}
 			if err := s.Apply(h.c, h.at); err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// MaxWishes limits the number of VMs with overrides.
-const MaxWishes = MaxVMs
+// MaxOverrides limits the number of VMs with overrides.
+const MaxOverrides = MaxVMs
 
 // Wish holds the operators' overrides of one VM's protection and policy. It can exist before the VM is
 // protected, and remains after the protection ends.
@@ -66,7 +66,7 @@ func (c SetWish) apply(s *State, _ Position) error {
 		return reject("%s", err)
 	}
 	var w Wish
-	if old := s.Wishes[c.VM]; old != nil {
+	if old := s.Overrides[c.VM]; old != nil {
 		w = *old
 	}
 	switch yes := c.Protect == ProtectYes; c.Protect {
@@ -90,17 +90,17 @@ func (c SetWish) apply(s *State, _ Position) error {
 		return reject("%s", strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	if w.Protect == nil && reflect.ValueOf(w.Policy).IsZero() {
-		delete(s.Wishes, c.VM)
+		delete(s.Overrides, c.VM)
 		return nil
 	}
-	if s.Wishes[c.VM] == nil && len(s.Wishes) >= MaxWishes {
-		return reworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxWishes)
+	if s.Overrides[c.VM] == nil && len(s.Overrides) >= MaxOverrides {
+		return reworded(oldOverrideLimit, "the limit of %d VM overrides is reached", MaxOverrides)
 	}
-	if s.Wishes == nil {
-		s.Wishes = map[haven.VMID]*Wish{}
+	if s.Overrides == nil {
+		s.Overrides = map[haven.VMID]*Wish{}
 	}
 	w.By, w.At = c.By, c.At
-	s.Wishes[c.VM] = &w
+	s.Overrides[c.VM] = &w
 	return nil
 }
 
@@ -112,29 +112,29 @@ func (c UnprotectVM) apply(s *State, _ Position) error {
 	switch {
 	case vm == nil:
 		return nil
-	case vm.Passenger && vm.Runs() && vm.Move != nil: // a move was requested after the master decided
+	case vm.Unprotected && vm.Runs() && vm.Move != nil: // a move was requested after the master decided
 		return reject("%s wants VM %s to move", vm.Move.By, c.VM)
-	case s.OptedIn(c.VM) && !vm.Passenger: // protection was requested meanwhile; without it, a freed VM would never start
-		return reject("%s wants VM %s to be protected", s.Wishes[c.VM].By, c.VM)
+	case s.OptedIn(c.VM) && !vm.Unprotected: // protection was requested meanwhile; without it, a freed VM would never start
+		return reject("%s wants VM %s to be protected", s.Overrides[c.VM].By, c.VM)
 	case vm.Epoch != c.Epoch || vm.Phase == PhaseOrdered || vm.Underway():
 		return reject("VM %s is at epoch %d and %s, or on the move", c.VM, vm.Epoch, vm.Phase)
 	case vm.Phase == PhaseOwned && (vm.Owner != c.Host || vm.OwnerBoot != c.Boot):
 		return reject("VM %s is owned by host %s in boot %s", c.VM, vm.Owner, vm.OwnerBoot)
 	}
-	s.Forgotten = max(s.Forgotten, vm.Epoch)
+	s.MaxRemovedEpoch = max(s.MaxRemovedEpoch, vm.Epoch)
 	delete(s.VMs, c.VM)
 	return nil
 }
 
 // OptedIn reports whether an operator has turned a VM's protection on.
 func (s *State) OptedIn(id haven.VMID) bool {
-	w := s.Wishes[id]
+	w := s.Overrides[id]
 	return w != nil && w.Protect != nil && *w.Protect
 }
 
 // OptedOut reports whether an operator has turned a VM's protection off.
 func (s *State) OptedOut(id haven.VMID) bool {
-	w := s.Wishes[id]
+	w := s.Overrides[id]
 	return w != nil && w.Protect != nil && !*w.Protect
 }
 
@@ -156,7 +156,7 @@ func (s *State) policyOf(vm *VM, tied bool) haven.Policy {
 	if tied {
 		p.AllowedHosts, p.PreferredHosts = []haven.HostID{vm.Owner}, nil
 	}
-	if vm.Passenger {
+	if vm.Unprotected {
 		return unprotectedPolicy(p)
 	}
 	if s.OptedOut(vm.ID) {
@@ -171,7 +171,7 @@ func (s *State) Pinned(vm *VM) bool {
 }
 
 func (s *State) policyOverrides(id haven.VMID) haven.Policy {
-	if w := s.Wishes[id]; w != nil {
+	if w := s.Overrides[id]; w != nil {
 		return w.Policy
 	}
 	return haven.Policy{}

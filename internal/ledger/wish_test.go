@@ -100,11 +100,11 @@ func TestWishesOfTwo(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if w := s.Wishes[vm1]; !reflect.DeepEqual(w.Policy, whole) || !s.OptedOut(vm1) {
+		if w := s.Overrides[vm1]; !reflect.DeepEqual(w.Policy, whole) || !s.OptedOut(vm1) {
 			t.Fatalf("wish is %+v", w)
 		}
-		if err := s.Apply(SetWish{VM: vm1, Clear: haven.PolicyFields(), Protect: ProtectDefault, By: "me", At: stamp}, Position{}); err != nil || len(s.Wishes) != 0 {
-			t.Fatalf("after all was taken back: %v, %v", err, s.Wishes)
+		if err := s.Apply(SetWish{VM: vm1, Clear: haven.PolicyFields(), Protect: ProtectDefault, By: "me", At: stamp}, Position{}); err != nil || len(s.Overrides) != 0 {
+			t.Fatalf("after all was taken back: %v, %v", err, s.Overrides)
 		}
 	})
 }
@@ -141,7 +141,7 @@ func TestWishesAreChecked(t *testing.T) {
 			t.Errorf("%+v: %q, want %q", c, got, want)
 		}
 	}
-	if w := s.Wishes[vm1]; len(w.Policy.AllowedHosts) != 1 || w.Policy.Priority != "" {
+	if w := s.Overrides[vm1]; len(w.Policy.AllowedHosts) != 1 || w.Policy.Priority != "" {
 		t.Errorf("a refused wish changed something: %+v", w)
 	}
 }
@@ -159,7 +159,7 @@ func TestPolicyOf(t *testing.T) {
 		t.Errorf("with one: %+v", e)
 	}
 	no := false
-	s.Wishes = map[haven.VMID]*Wish{vm1: {Protect: &no, Policy: haven.Policy{Priority: haven.PriorityHigh}}}
+	s.Overrides = map[haven.VMID]*Wish{vm1: {Protect: &no, Policy: haven.Policy{Priority: haven.PriorityHigh}}}
 	if e := s.ExplainPolicy(vm); e.Priority != haven.PriorityOff {
 		t.Errorf("not to be protected: priority %s", e.Priority)
 	}

@@ -33,9 +33,9 @@ type Kind struct {
 	Name     string
 	Class    Class
 	Severity Severity
-	// Standing marks an ongoing condition, for which a repeated event is a reminder. For other kinds, a
+	// Ongoing marks an ongoing condition, for which a repeated event is a reminder. For other kinds, a
 	// repeated event is a new occurrence.
-	Standing bool
+	Ongoing bool
 	// Title and Do are the defaults of Event.Title and Event.Do. See Complete for their placeholders.
 	Title string
 	Do    string

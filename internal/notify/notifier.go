@@ -100,7 +100,7 @@ func New(cfg Config) *Notifier {
 // SetTargets replaces the targets and limits. A target with an unchanged name keeps its queue, and its
 // retry delay is cleared. SetTargets must not be called while Run is running.
 func (n *Notifier) SetTargets(targets []Target, limits Limits) {
-	ongoing := func(kind string) bool { return n.kinds.Lookup(kind).Standing }
+	ongoing := func(kind string) bool { return n.kinds.Lookup(kind).Ongoing }
 	old := *n.targets.Load()
 	var all []*target
 	for _, t := range targets {

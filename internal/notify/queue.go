@@ -71,7 +71,7 @@ type KindCount struct {
 // is not safe for concurrent use.
 type Queue struct {
 	limits  Limits
-	ongoing func(kind string) bool // see Kind.Standing
+	ongoing func(kind string) bool // see Kind.Ongoing
 	waiting []*entry               // in order of arrival
 	history map[string]*record
 	seq     int64

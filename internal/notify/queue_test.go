@@ -17,7 +17,7 @@ func event(kind, id string, s Severity) Event {
 	return Event{ID: id, Kind: kind, Severity: s, Text: "text of " + id, By: "kvm-01", Cluster: "prod-a"}
 }
 
-func ongoing(kind string) bool { return NewCatalogue().Lookup(kind).Standing }
+func ongoing(kind string) bool { return NewCatalogue().Lookup(kind).Ongoing }
 
 func newQueue(change func(*Limits)) *Queue {
 	l := DefaultLimits()

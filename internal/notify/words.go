@@ -48,6 +48,6 @@ func (k Kind) Advise(e Event) string {
 		do = strings.ReplaceAll(do, "haven vms {vm}", "haven vms")
 	}
 	return strings.NewReplacer(
-		"{host}", cmp.Or(string(e.Host), "the host"), "{incident}", string(e.Incident), "{vm}", plain.ShellWord(cmp.Or(vm, "VM")),
+		"{host}", cmp.Or(string(e.Host), "the host"), "{incident}", string(e.Incident), "{vm}", plain.ShellQuote(cmp.Or(vm, "VM")),
 	).Replace(do)
 }

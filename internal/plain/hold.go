@@ -30,5 +30,5 @@ func HoldAdvice(reason string, host haven.HostID, vm string) holds.Advice {
 	if vm == "" {
 		return row.Advice.For(host, "")
 	}
-	return cmp.Or(row.ForVM, row.Advice).For(host, ShellWord(vm))
+	return cmp.Or(row.ForVM, row.Advice).For(host, ShellQuote(vm))
 }

@@ -111,8 +111,8 @@ func Capital(s string) string {
 	return strings.ToUpper(s[:1]) + s[1:]
 }
 
-// ShellWord quotes s, if necessary, so that a shell reads it as one word.
-func ShellWord(s string) string {
+// ShellQuote quotes s, if necessary, so that a shell reads it as one word.
+func ShellQuote(s string) string {
 	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-+:@/"
 	if s != "" && strings.Trim(s, safe) == "" {
 		return s

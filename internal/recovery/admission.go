@@ -19,13 +19,13 @@ import (
 type Admission struct {
 	vm            haven.VMID
 	host          haven.HostID // empty if Haven chooses it
-	before, after pendingOutlook
+	before, after pendingInput
 }
 
-// pendingOutlook is an Outlook (the planner's model of hosts and running VMs), plus the VMs that are waiting
+// pendingInput is a PlanningInput (the planner's model of hosts and running VMs), plus the VMs that are waiting
 // for Haven to choose their host.
-type pendingOutlook struct {
-	Outlook
+type pendingInput struct {
+	PlanningInput
 	waiting []vmrestart.PlanVM
 }
 
@@ -45,9 +45,9 @@ func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	trial.Claims = map[haven.VMID]ledger.Claim{}
 	maps.Copy(trial.Claims, s.Claims)
 	delete(trial.Claims, c.VM)
-	before := lookWithStarts(&trial, in, cfg)
+	before := inputWithStarts(&trial, in, cfg)
 	trial.Claims[c.VM] = c
-	return Admission{c.VM, c.Host, before, lookWithStarts(&trial, in, cfg)}
+	return Admission{c.VM, c.Host, before, inputWithStarts(&trial, in, cfg)}
 }
 
 // AdmitStopped prepares the admission check of "haven vm start". If the VM is not stopped or is already
@@ -57,10 +57,10 @@ func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admissio
 	if !vm.IsStopped() || s.ClaimOn(id).Host != "" {
 		return Admission{}
 	}
-	before := lookWithStarts(s, in, cfg)
-	want := Wanted(s, vm, cfg)
+	before := inputWithStarts(s, in, cfg)
+	want := PlanVMFor(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
-	after := pendingOutlook{before.Outlook, append(slices.Clone(before.waiting), want)}
+	after := pendingInput{before.PlanningInput, append(slices.Clone(before.waiting), want)}
 	after.Hosts = Candidates(withStartRequest(s, vm), in, cfg)
 	return Admission{vm: id, before: before, after: after}
 }
@@ -68,16 +68,16 @@ func AdmitStopped(s *ledger.State, in Input, cfg Config, id haven.VMID) Admissio
 // Stranded reports whether a protected VM is stopped, and belongs to a boot of its host that has since
 // ended. vm may be nil.
 func Stranded(s *ledger.State, vm *ledger.VM) bool {
-	return vm != nil && !vm.Passenger && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.Boots(vm.Owner, vm.OwnerBoot)
+	return vm != nil && !vm.Unprotected && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
 }
 
-// lookWithStarts builds the model of the cluster as [Look] does, and adds the pending starts: VMs that wait
+// inputWithStarts builds the model of the cluster as [NewPlanningInput] does, and adds the pending starts: VMs that wait
 // for Haven to start them, and VMs that are being started by hand and will be protected.
-func lookWithStarts(s *ledger.State, in Input, cfg Config) pendingOutlook {
-	o, lacking := pendingOutlook{Outlook: Look(s, in, cfg)}, hostsLacking(in)
+func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
+	o, lacking := pendingInput{PlanningInput: NewPlanningInput(s, in, cfg)}, hostsLacking(in)
 	for _, id := range s.VMIDs() {
 		if vm := s.VMs[id]; vm.Phase == ledger.PhaseFreed && vm.GaveUp == nil && !s.Kept(vm) && s.ClaimOn(id).Host == "" {
-			want := Wanted(s, vm, cfg)
+			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = unmetBy(vm, lacking, in)
 			o.waiting = append(o.waiting, want)
 		}
@@ -92,15 +92,15 @@ func lookWithStarts(s *ledger.State, in Input, cfg Config) pendingOutlook {
 			vm = *known
 		}
 		vm.Name, vm.Owner, vm.MemoryMiB, vm.VCPUs = c.Name, c.Host, c.MemoryMiB, c.VCPUs
-		o.VMs = append(o.VMs, Wanted(s, &vm, cfg))
+		o.VMs = append(o.VMs, PlanVMFor(s, &vm, cfg))
 	}
 	return o
 }
 
 // placed plans a host for each waiting VM, and returns the model as if those VMs already ran there. Each
 // one's Last field is therefore its planned host. VMs that fit nowhere are left out.
-func (p pendingOutlook) placed() Outlook {
-	o, limits := p.Outlook, p.Limits
+func (p pendingInput) placed() PlanningInput {
+	o, limits := p.PlanningInput, p.Limits
 	o.Hosts, o.VMs, limits.StartsPerHost = slices.Clone(o.Hosts), slices.Clip(o.VMs), math.MaxInt
 	for i, at := range vmrestart.Plan(p.waiting, p.Hosts, limits) {
 		if at.Host == "" {
@@ -117,7 +117,7 @@ func (p pendingOutlook) placed() Outlook {
 	return o
 }
 
-func (o Outlook) plannedVM(id haven.VMID) (vm vmrestart.PlanVM) {
+func (o PlanningInput) plannedVM(id haven.VMID) (vm vmrestart.PlanVM) {
 	if i := slices.IndexFunc(o.VMs, func(vm vmrestart.PlanVM) bool { return vm.ID == id }); i >= 0 {
 		vm = o.VMs[i]
 	}

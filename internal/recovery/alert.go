@@ -51,7 +51,7 @@ const namedHolds = 5
 // and ends; this serves the log, and the holds that have no timeline.
 func (al *alerter) watchHolds(s *ledger.State) {
 	now := map[holdKey]bool{}
-	for _, h := range Holds(s, al.in.Brakes) {
+	for _, h := range Holds(s, al.in.SafetyLimits) {
 		key := holdKey{h.Of, h.ID, h.Hold.Reason}
 		now[key] = true
 		memo := al.holds[key]

@@ -52,7 +52,7 @@ func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
 	}
 	since := ct.seen[c.VM].since
 	answered, _ := ct.inventories.lastAnswer(c.Host).Find(c.VM)
-	if reported, _ := ct.latest(c.Host).Find(c.VM); reported.State != answered.State {
+	if reported, _ := ct.reportedInventory(c.Host).Find(c.VM); reported.State != answered.State {
 		since = later(since, ct.now.Add(-queryEvery)) // The answer may be outdated.
 		ct.wake(queryEvery)
 	}
@@ -66,7 +66,7 @@ func (ct *claimTracker) inventory(c ledger.Claim) haven.Inventory {
 // that without the claim.
 func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	has := ct.inventory(c).Has(c.VM)
-	if has != haven.Yes || ct.latest(c.Host).Has(c.VM) != haven.Yes {
+	if has != haven.Yes || ct.reportedInventory(c.Host).Has(c.VM) != haven.Yes {
 		return has == haven.No
 	}
 	if vm := s.VMs[c.VM]; vm != nil {
@@ -75,9 +75,9 @@ func (ct *claimTracker) ended(s *ledger.State, c ledger.Claim) bool {
 	return ct.now.Sub(ct.seen[c.VM].since) > protectWithin
 }
 
-// follows checks whether a stopped VM was started by hand on a host other than its owner, and now runs
+// adoptIfStarted checks whether a stopped VM was started by hand on a host other than its owner, and now runs
 // there. If so, it proposes that host as the new owner and returns true.
-func (ct *claimTracker) follows(s *ledger.State, vm *ledger.VM) bool {
+func (ct *claimTracker) adoptIfStarted(s *ledger.State, vm *ledger.VM) bool {
 	c := s.ClaimOn(vm.ID)
 	if c.Host == "" || c.Host == vm.Owner || !s.StoppedAndClaimedBy(vm, c.Host) {
 		return false

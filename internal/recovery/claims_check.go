@@ -62,7 +62,7 @@ func (m *Machine) otherHost(s *ledger.State, c ledger.Claim) haven.HostID {
 			continue
 		}
 		unregistered, _ := m.inventories.unregisteredVMs(s, id)
-		inHeartbeat := !s.Hosts[id].Over() && slices.Contains(view.Beat.VMs, c.VM)
+		inHeartbeat := !s.Hosts[id].ConfirmedOff() && slices.Contains(view.Heartbeat.VMs, c.VM)
 		if reported && writes != haven.No || inHeartbeat || slices.Contains(unregistered, c.VM) {
 			return id
 		}

@@ -107,7 +107,7 @@ func (ct *cutter) step(s *ledger.State, h *ledger.Host) {
 	}
 	p, view := ct.progress(h), ct.in.Hosts[h.ID]
 	in := s.Incidents[h.Incident]
-	if h.Over() || ct.provedNow(h) {
+	if h.ConfirmedOff() || ct.provedNow(h) {
 		in = nil
 	}
 	mayCut := in != nil && in.Step != haven.StepSuspected && view.Boot == h.Boot && view.Verdict == haven.VerdictFailed &&
@@ -278,7 +278,7 @@ func (ct *cutter) cutDone(s *ledger.State, act Cut, d Done) {
 	}
 	dev.verified = time.Time{}
 	dev.retry.fail(ct.now, d.Err)
-	if h.Over() || d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
+	if h.ConfirmedOff() || d.NothingSent && !was.Verified && ct.in.Hosts[h.ID].Verdict != haven.VerdictFailed {
 		return // It was withdrawn, and did not fail.
 	}
 	if note.Problem = plain.Error(d.Err); was.Verified || was.Problem != note.Problem {

@@ -100,7 +100,7 @@ func (sc *stepContext) fenceable(vm *ledger.VM, off func(device string) bool) (d
 // protectedOn lists the protected VMs that a host runs or was ordered to start.
 func protectedOn(s *ledger.State, h *ledger.Host) (all []*ledger.VM) {
 	for _, vm := range s.VMs {
-		if vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+		if vm.Owner == h.ID && vm.OwnerBoot == h.Boot && vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			all = append(all, vm)
 		}
 	}

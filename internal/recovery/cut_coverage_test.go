@@ -58,17 +58,17 @@ func TestStaleCopyIsOfOneBoot(t *testing.T) {
 	h := &ledger.Host{ID: "a", Boot: "a2", PastBoots: []haven.BootID{"a1"}, StaleCopies: []ledger.FencedVM{{VM: "v"}}}
 	v := []haven.VMID{"v"}
 	for _, tt := range []struct {
-		beat BeatList
+		beat HeartbeatList
 		want bool
 	}{
-		{BeatList{Boot: "a2", VMs: v}, true},
-		{BeatList{Boot: "a3"}, true},
-		{BeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a1": v}}, true},
-		{BeatList{Boot: "a3", VMs: v}, false},
-		{BeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a3": v}}, false},
+		{HeartbeatList{Boot: "a2", VMs: v}, true},
+		{HeartbeatList{Boot: "a3"}, true},
+		{HeartbeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a1": v}}, true},
+		{HeartbeatList{Boot: "a3", VMs: v}, false},
+		{HeartbeatList{OtherBoots: map[haven.BootID][]haven.VMID{"a3": v}}, false},
 	} {
 		ic := newInventoryCache(newStepContext(Config{}))
-		ic.in.Hosts = map[haven.HostID]HostView{"a": {Beat: tt.beat}}
+		ic.in.Hosts = map[haven.HostID]HostView{"a": {Heartbeat: tt.beat}}
 		if got := ic.fencedOn(h, "v"); got != tt.want || ic.fencedOn(h, "other") {
 			t.Errorf("%+v: got %v, want %v", tt.beat, got, tt.want)
 		}

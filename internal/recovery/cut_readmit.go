@@ -63,7 +63,7 @@ func (ct *cutter) readmit(s *ledger.State, h *ledger.Host, p *cutProgress) {
 		ct.wake(time.Millisecond)
 	case !r.verified.IsZero() && ct.waitUntil(quiet), ct.waitUntil(r.retry.after):
 	default:
-		ct.begin(Readmit{Host: h.ID, Boot: h.Boot, N: h.Cut.N, Devices: h.Cut.Names(), Dead: h.Over()})
+		ct.begin(Readmit{Host: h.ID, Boot: h.Boot, N: h.Cut.N, Devices: h.Cut.Names(), Dead: h.ConfirmedOff()})
 	}
 }
 
@@ -79,7 +79,7 @@ func (ct *cutter) cutInFlight(h *ledger.Host) bool {
 // all its VMs.
 func (ct *cutter) mayReturn(h *ledger.Host) bool {
 	view := ct.in.Hosts[h.ID]
-	if !h.Over() {
+	if !h.ConfirmedOff() {
 		return view.Connected && !view.Verdict.Actionable()
 	}
 	if h.ProvedDead() && h.Proof.Kind == haven.ProofDevice || view.Hold.Reason == haven.HoldContradiction || view.MayOutlive || len(view.Disowned) > 0 {
@@ -135,7 +135,7 @@ func (ct *cutter) mayRunElsewhere(s *ledger.State, h *ledger.Host, id haven.VMID
 		case other == h.ID:
 			return false
 		case !view.Connected:
-			return slices.Contains(view.Beat.VMs, id)
+			return slices.Contains(view.Heartbeat.VMs, id)
 		}
 		has := view.Inventory.Has(id)
 		return has == haven.Yes || has == haven.Unknown && !view.Inventory.Dormant

@@ -101,7 +101,7 @@ func (ic *inventoryCache) fencedOn(h *ledger.Host, id haven.VMID) bool {
 	if !h.HasStaleCopy(id) {
 		return false
 	}
-	b := ic.in.Hosts[h.ID].Beat
+	b := ic.in.Hosts[h.ID].Heartbeat
 	for boot, vms := range b.OtherBoots {
 		if h.Unregistered(boot) && slices.Contains(vms, id) {
 			return false

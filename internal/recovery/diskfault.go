@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain/natural"
 )
 
-// DiskFaultRemedy says what to do on the host of a VM whose disk requests fail. A reboot from within
+// DiskFaultAdvice says what to do on the host of a VM whose disk requests fail. A reboot from within
 // the guest is not enough after lost NFS locks, because QEMU must open the image again.
-const DiskFaultRemedy = "check the storage, the owner of the disk image, and the kernel log for lost NFS locks. " +
+const DiskFaultAdvice = "check the storage, the owner of the disk image, and the kernel log for lost NFS locks. " +
 	"If the errors go on after the repair, or the guest has made its file system read-only, shut the VM down and start it again"
 
 // FailingVM is a VM, protected or not, whose disk requests keep failing. Haven only reports it (P4).

@@ -92,6 +92,6 @@ func (da *diskAlerter) raise(host haven.HostID, failing []FailingVM) {
 	da.notice(Notice{
 		Kind: "vm-disk-errors", Alarm: true, Host: host, About: alert.about,
 		Text: problem + " Haven stops no VM because of this.",
-		Do:   fmt.Sprintf("On %s, %s. For details, run: haven status", host, DiskFaultRemedy),
+		Do:   fmt.Sprintf("On %s, %s. For details, run: haven status", host, DiskFaultAdvice),
 	})
 }

@@ -12,7 +12,7 @@ import (
 // DrainMove is the plan for one VM when its host is drained, that is, emptied for maintenance. The VM
 // migrates to To, or Obstacle says why it cannot. If both are empty, the VM is shut down.
 type DrainMove struct {
-	VM       *ledger.VM // Passenger is set if the VM is not protected
+	VM       *ledger.VM // Unprotected is set if the VM is not protected
 	To       haven.HostID
 	Obstacle string
 	// Stoppable is set if Haven could shut the VM down instead.
@@ -28,7 +28,7 @@ func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []
 		vm, why := s.VMs[info.ID], ""
 		if vm == nil {
 			vm = unlistedVM(info, host)
-			why = WhyNoPassenger(s, info)
+			why = WhyNotTrackable(s, info)
 		} else if info.State == haven.VMPaused {
 			why = "it is paused"
 		}
@@ -45,7 +45,7 @@ func PlanDrain(s *ledger.State, in Input, cfg Config, host haven.HostID, stop []
 
 // unlistedVM describes a VM that the ledger does not have.
 func unlistedVM(info haven.VMInfo, host haven.HostID) *ledger.VM {
-	return &ledger.VM{ID: info.ID, Name: info.Name, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs, Owner: host, Passenger: true}
+	return &ledger.VM{ID: info.ID, Name: info.Name, MemoryMiB: info.MemoryMiB, VCPUs: info.VCPUs, Owner: host, Unprotected: true}
 }
 
 // PlanReturn plans the return of the VMs that left a host, as if its maintenance had ended.
@@ -85,11 +85,11 @@ func planAll(s *ledger.State, in Input, cfg Config, pending []pendingMove) (move
 
 // OutOfTries reports whether a VM's latest migration failed and the request behind it has no retries left.
 func OutOfTries(vm *ledger.VM) bool {
-	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Errand)
+	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Request)
 }
 
 // Drained returns the outlook after these moves, while the host takes no VMs.
-func (o Outlook) Drained(host haven.HostID, moves []DrainMove, overheadMiB uint64) Outlook {
+func (o PlanningInput) Drained(host haven.HostID, moves []DrainMove, overheadMiB uint64) PlanningInput {
 	o.Hosts, o.VMs = slices.Clone(o.Hosts), slices.Clone(o.VMs)
 	hosts, to := map[haven.HostID]*vmrestart.PlanHost{}, map[haven.VMID]haven.HostID{}
 	for i := range o.Hosts {

@@ -32,7 +32,7 @@ const failbackCooldown = 24 * time.Hour
 // displacedByFailure reports whether a VM waits for a start because its host failed, and not because
 // of planned work, an operator or a fault of its own.
 func displacedByFailure(vm *ledger.VM) bool {
-	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByBeat, ledger.FreedByFence}
+	by := []ledger.FreedBy{ledger.FreedByProof, ledger.FreedByReboot, ledger.FreedByHeartbeat, ledger.FreedByFence}
 	return vm.Incident != "" || vm.Freed != nil && slices.Contains(by, vm.Freed.By)
 }
 
@@ -45,7 +45,7 @@ func (fp *failbackPlanner) track(s *ledger.State) {
 }
 
 func isStable(s *ledger.State, h *ledger.Host, view HostView) bool {
-	return view.Verdict == haven.VerdictHealthy && refuses(s, h, view) == ""
+	return view.Verdict == haven.VerdictHealthy && whyRefusesVMs(s, h, view) == ""
 }
 
 func noOpenIncident(s *ledger.State) bool {
@@ -60,7 +60,7 @@ func noOpenIncident(s *ledger.State) bool {
 // failbackHosts returns the hosts to which a displaced VM is to return: its preferred hosts, or else
 // the one that it ran on. There are none if it is to stay.
 func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
-	if vm.Displaced == nil || vm.Left != nil || vm.Passenger || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
+	if vm.Displaced == nil || vm.Left != nil || vm.Unprotected || vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning {
 		return nil
 	}
 	policy := s.PolicyOfMove(vm)
@@ -84,8 +84,8 @@ func failbackHosts(s *ledger.State, vm *ledger.VM, cfg Config) []haven.HostID {
 func failbackHistory(vm *ledger.VM) (givenUp bool, notBefore time.Time) {
 	last := vm.Migration
 	switch {
-	case last == nil || last.Errand.Cause != ledger.MoveFailback || last.Result == "":
-	case last.Errand.Since.Equal(vm.Displaced.At):
+	case last == nil || last.Request.Cause != ledger.MoveFailback || last.Result == "":
+	case last.Request.Since.Equal(vm.Displaced.At):
 		return last.Tries >= moveTries, time.Time{} // Cancelled attempts count too, because each may have harmed the target.
 	case last.Result == ledger.MoveDone || last.Result == ledger.MoveLost:
 		return false, last.BegunAt.Add(failbackCooldown)
@@ -164,7 +164,7 @@ func FailbackStatus(s *ledger.State, vm *ledger.VM, cfg Config, now time.Time) s
 		return fmt.Sprintf("gave up after %d attempts (%s); to try again, run 'haven vm migrate %s %s'", last.Tries, last.Detail, vmArgument(vm.Name), hosts[0])
 	case now.Before(notBefore):
 		return fmt.Sprintf("a failure displaced it again after its last failback, so it does not return to %s before %s UTC", to, notBefore.UTC().Format(time.DateTime))
-	case last != nil && last.Errand.Cause == ledger.MoveFailback && last.Errand.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:
+	case last != nil && last.Request.Cause == ledger.MoveFailback && last.Request.Since.Equal(vm.Displaced.At) && last.Result == ledger.MoveWaits:
 		return fmt.Sprintf("cannot return to %s yet: %s", to, last.Detail)
 	}
 	return fmt.Sprintf("returns to %s once that host has been healthy for %s, no incident is open and its group rules allow it", to, plain.Duration(cfg.FailbackDelay))

@@ -36,7 +36,7 @@ func CheckReachable(s *ledger.State, in Input, host haven.HostID) error {
 	switch {
 	case h == nil:
 		return fmt.Errorf("%s has never joined the cluster", host)
-	case h.Over():
+	case h.ConfirmedOff():
 		return fmt.Errorf("%s is off", host)
 	case !view.Connected:
 		return fmt.Errorf("%s does not respond", host)
@@ -111,7 +111,7 @@ func CheckStart(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	if err := checkDisksFree(s, in, cfg, vm); err != nil {
 		return err
 	}
-	want := Wanted(s, vm, cfg)
+	want := PlanVMFor(s, vm, cfg)
 	want.Lacks = unmetBy(vm, hostsLacking(in), in)
 	placement := dryRun(s, in, cfg).placement
 	placement.tryAnyway(vm, &want)

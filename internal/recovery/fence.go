@@ -122,8 +122,8 @@ func (fc *fencer) policyHold(s *ledger.State, h *ledger.Host, view HostView) hav
 	if h.Maintenance != nil {
 		return maintenanceHold(h)
 	}
-	if len(fc.in.Brakes) > 0 {
-		return fc.in.Brakes[0]
+	if len(fc.in.SafetyLimits) > 0 {
+		return fc.in.SafetyLimits[0]
 	}
 	if view.Hold.Reason != "" {
 		return view.Hold

@@ -182,6 +182,6 @@ func (fc *fencer) prunePowerOns(s *ledger.State) {
 // trackOff records, for each host that is known to be off, since when this master has known that.
 func (fc *fencer) trackOff(s *ledger.State) {
 	for id, h := range s.Hosts {
-		trackSince(fc.offSince, id, h.Over(), fc.now)
+		trackSince(fc.offSince, id, h.ConfirmedOff(), fc.now)
 	}
 }

@@ -84,7 +84,7 @@ const shortlyBefore = 10 * time.Minute
 // none or an operator has powered it on since. The operator's request counts even if Haven has fenced the host
 // too.
 func poweredOff(s *ledger.State, in *ledger.Incident) (by string) {
-	for _, act := range s.Acts {
+	for _, act := range s.AuditLog {
 		if act.Host != in.Host || act.At.Before(in.OpenedAt.Add(-shortlyBefore)) {
 			continue
 		}

@@ -35,7 +35,7 @@ func Holds(s *ledger.State, safetyLimits []haven.Hold) []Held {
 	if d := s.Disarm; d != nil {
 		all = append(all, Held{Of: HeldCluster, Hold: disarmed(s)})
 	}
-	if hold := generation(s); hold.Reason != "" {
+	if hold := restoreHold(s); hold.Reason != "" {
 		all = append(all, Held{Of: HeldCluster, Hold: hold})
 	}
 	for _, b := range safetyLimits {
@@ -113,9 +113,9 @@ func Finishing(incidents []haven.IncidentID, orders []haven.VMID) string {
 	return strings.Join(parts, ", ")
 }
 
-// generation returns the hold that follows a restore of the ledger, which begins a new generation of the ledger.
+// restoreHold returns the hold that follows a restore of the ledger, which begins a new generation of the ledger.
 // The hold lasts until all awaited hosts have reported. After that, the result is the zero Hold.
-func generation(s *ledger.State) haven.Hold {
+func restoreHold(s *ledger.State) haven.Hold {
 	awaited := s.AwaitedHosts()
 	if len(awaited) == 0 {
 		return haven.Hold{}
@@ -132,12 +132,12 @@ func maintenanceHold(h *ledger.Host) haven.Hold {
 	return haven.Hold{Reason: haven.HoldMaintenance, Detail: detail}
 }
 
-// mayWrite returns the hold of a VM that stopped on a host whose store hangs.
-func mayWrite(store string) haven.Hold {
+// pendingWriteHold returns the hold of a VM that stopped on a host whose store hangs.
+func pendingWriteHold(store string) haven.Hold {
 	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf(
 		"it has stopped, but store %s hangs on its host, so a write may still be pending; the restart waits for that store", store)}
 }
 
-func unproved(why string) haven.Hold {
+func unconfirmedStopHold(why string) haven.Hold {
 	return haven.Hold{Reason: haven.HoldStoppedRunning, Detail: fmt.Sprintf("it is not confirmed stopped on its host: %s; Haven keeps trying", why)}
 }

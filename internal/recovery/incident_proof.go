@@ -60,7 +60,7 @@ func (ih *incidentHandler) silentEverywhere(h *ledger.Host, view *HostView) bool
 // trackReboot records since when a host's heartbeats have come from a new boot whose agent has not registered. It
 // also runs for hosts without an incident, because a host that announced its shutdown has none yet.
 func (ih *incidentHandler) trackReboot(h *ledger.Host, view HostView) {
-	rebooted := !view.Connected && !view.Contested && view.Beat.Complete && h.Unregistered(view.Beat.Boot) && !h.ProvedDead()
+	rebooted := !view.Connected && !view.Contested && view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot) && !h.ProvedDead()
 	trackSince(ih.rebootedSince, h.ID, rebooted, ih.now)
 	if rebooted && !ih.agentOverdue(h) && h.Maintenance == nil {
 		ih.await(Timer{Kind: TimerAgentStart, Host: h.ID}, registerWithin-ih.now.Sub(ih.rebootedSince[h.ID]))
@@ -80,7 +80,7 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 	if !ih.agentOverdue(h) {
 		return false
 	}
-	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", view.Beat.Boot), Evidence: view.Evidence}
+	proof := haven.Proof{Kind: haven.ProofReboot, Host: h.ID, Boot: h.Boot, By: string(ih.in.Self), At: ih.now, Detail: fmt.Sprintf("its helper reports a new boot (%.8s), but its agent has not joined", view.Heartbeat.Boot), Evidence: view.Evidence}
 	ih.propose(ledger.ProveDead{ID: in.ID, Proof: proof, Entry: ih.entry(proof.Evidence, "confirmed rebooted: %s", proof.Detail)})
 	ih.notice(Notice{Kind: "host-proved-dead", Alarm: true, Host: h.ID, Incident: in.ID, Text: plain.Confirmed(proof) + "; check havend on it"})
 	ih.wake(time.Millisecond)
@@ -90,10 +90,10 @@ func (ih *incidentHandler) proveByBoot(h *ledger.Host, in *ledger.Incident, view
 // endOpenBoots handles a host that booted without its agent, ran VMs that were started by hand, and is now off. It
 // records that those unregistered boots have ended, so that the VMs no longer wait for the host (P7).
 func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
-	if !h.Over() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
+	if !h.ConfirmedOff() || !ih.in.Hosts[h.ID].Off || len(ih.inventories.startedByHand(s, h)) == 0 {
 		return
 	}
-	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Beat) {
+	for _, boot := range OpenBoots(s, h, ih.in.Hosts[h.ID].Heartbeat) {
 		ih.propose(ledger.ProveOff{Unregistered: true, Proof: haven.Proof{
 			Kind: haven.ProofPowerOff, Host: h.ID, Boot: boot, By: string(ih.in.Self), At: ih.now, Detail: "it ran VMs without its agent, and is now off",
 		}})
@@ -104,14 +104,14 @@ func (ih *incidentHandler) endOpenBoots(s *ledger.State, h *ledger.Host) {
 // VMs need not wait for its report. It is treated as a dead host only if it took down VMs that were
 // to restart elsewhere.
 func (ih *incidentHandler) recordShutOff(s *ledger.State, h *ledger.Host, view HostView) {
-	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || !view.Off && !h.Over() {
+	if view.Verdict != haven.VerdictShutdown || view.Connected || h.ProvedDead() || !view.Off && !h.ConfirmedOff() {
 		return
 	}
 	if n := ih.countLeftBehind(s, h); n > 0 {
 		ih.proveShutOff(s, h, view, n)
 		return
 	}
-	if h.Over() {
+	if h.ConfirmedOff() {
 		return
 	}
 	ih.propose(ledger.ProveOff{Proof: haven.Proof{

@@ -10,7 +10,7 @@ import (
 // awaitsTakeover reports whether a cloud manager (OpenStack or CloudStack) has yet to finish recovering its guests
 // from the host of an incident; see package takeover. Incident.Guests is empty until it holds that outcome.
 func (sc *stepContext) awaitsTakeover(s *ledger.State, in *ledger.Incident) bool {
-	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unjudged, in.Host)
+	managed := sc.in.Hosts[in.Host].Managed || slices.Contains(sc.in.Unevaluated, in.Host)
 	return in.Guests == "" && s.Level >= ledger.PlatformLevel && (managed || s.TakingOver(in))
 }
 

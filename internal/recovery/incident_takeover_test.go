@@ -10,7 +10,7 @@ import (
 func TestTakeoverIsAwaitedWithoutAView(t *testing.T) {
 	s := ledger.New("")
 	s.Level = ledger.PlatformLevel
-	sc := &stepContext{in: Input{Unjudged: []haven.HostID{"a"}}}
+	sc := &stepContext{in: Input{Unevaluated: []haven.HostID{"a"}}}
 	for host, want := range map[haven.HostID]bool{"a": true, "plain": false} {
 		if got := sc.awaitsTakeover(s, &ledger.Incident{Host: host}); got != want {
 			t.Errorf("host %s: %t, want %t", host, got, want)

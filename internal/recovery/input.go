@@ -13,15 +13,15 @@ type Input struct {
 	Now  time.Time // with a monotonic reading; all ages are differences of such times
 	Self haven.HostID
 	Term haven.Term
-	// Brakes are the cluster-wide safety limits that currently forbid fencing (P6).
-	Brakes []haven.Hold
-	Hosts  map[haven.HostID]HostView
+	// SafetyLimits are the cluster-wide safety limits that currently forbid fencing (P6).
+	SafetyLimits []haven.Hold
+	Hosts        map[haven.HostID]HostView
 	// Starting is set while hosts may still be booting after the start of the cluster.
 	Starting bool
-	// Unjudged lists the cloud manager's hosts that are missing from Hosts because the detector has no result for
+	// Unevaluated lists the cloud manager's hosts that are missing from Hosts because the detector has no result for
 	// them.
-	Unjudged []haven.HostID
-	Done     []Done // actions that ended since the last step
+	Unevaluated []haven.HostID
+	Done        []Done // actions that ended since the last step
 	// DiskSums has the newest checksums that identify which disks each VM uses. It covers the hosts that are not
 	// healthy, and those whose checksums have just changed.
 	DiskSums map[HostBoot]haven.DiskSums
@@ -65,8 +65,8 @@ type HostView struct {
 	Load      haven.HostLoad
 	// Usage is its measured load, or nil. It is never modified.
 	Usage *usage.Report
-	// Offers holds the host's capabilities: CPU models, machine types and networks.
-	Offers haven.HostOffers
+	// Capabilities holds the host's capabilities: CPU models, machine types and networks.
+	Capabilities haven.HostOffers
 	// Unmet holds the needs of VMs that the host was found not to meet. It is never modified.
 	Unmet map[haven.Need]haven.NeedCheck
 	// StorageFaults holds the disks whose storage is not known to work there. It is never modified.
@@ -110,11 +110,11 @@ type HostView struct {
 	// Disowned lists the VMs of a host whose reports the ledger rejects, for example because its boot is confirmed
 	// off. They are used only to detect VMs that run twice.
 	Disowned []haven.VMInfo
-	// Beat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
-	Beat BeatList
-	// Contested is set if the heartbeats behind Beat may come from another machine that uses the host's name.
+	// Heartbeat is the VM list in the host's storage heartbeats. It is used if the host does not answer.
+	Heartbeat HeartbeatList
+	// Contested is set if the heartbeats behind Heartbeat may come from another machine that uses the host's name.
 	Contested bool
-	// Rebooted is set if Beat comes from a new boot that is accepted as this host's, but whose agent has not
+	// Rebooted is set if Heartbeat comes from a new boot that is accepted as this host's, but whose agent has not
 	// registered.
 	Rebooted bool
 	// Overdue is set if the host did not return from a shutdown in time; see OverdueShutdowns.
@@ -124,7 +124,7 @@ type HostView struct {
 	// Outdated is set if the detector has not evaluated the host lately.
 	Outdated bool
 	// Stored has the last heartbeats of a host that is suspected or not healthy.
-	Stored StoredBeats
+	Stored StoredHeartbeats
 	// Departed holds the outgoing migrations in the last heartbeats of Boot, however old these are.
 	Departed []Departed
 
@@ -137,8 +137,8 @@ type Departed struct {
 	Read time.Time
 }
 
-// BeatList is the list of VMs in a host's heartbeat on a store.
-type BeatList struct {
+// HeartbeatList is the list of VMs in a host's heartbeat on a store.
+type HeartbeatList struct {
 	Complete bool
 	VMs      []haven.VMID
 	// Since is the earliest time at which the heartbeat can have been written, by this agent's clock. It is zero if no
@@ -150,9 +150,9 @@ type BeatList struct {
 	// Releasing is set if the agent wrote the list while stopping its VMs because it is isolated. VMs that are not
 	// listed have stopped.
 	Releasing bool
-	// Farewell is set for the final heartbeat of a clean shutdown, however old: no VM has started there since. Such a
+	// Final is set for the final heartbeat of a clean shutdown, however old: no VM has started there since. Such a
 	// list is not Complete, because the listed VMs may have moved.
-	Farewell bool
+	Final bool
 	// AgentHad is the agent's last list in this boot, however old. Unlike the helper's list, it includes starts in
 	// progress.
 	AgentHad []haven.VMID

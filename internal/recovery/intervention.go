@@ -47,7 +47,7 @@ func (al *alerter) interventions(s *ledger.State) []Intervention {
 	var waiting []*ledger.VM
 	for _, vm := range s.VMs {
 		_, lost := failed[vm.Owner]
-		if vm.Desired == ledger.DesiredRunning && !vm.Passenger && (lost || vm.Hold.Reason != "") {
+		if vm.Desired == ledger.DesiredRunning && !vm.Unprotected && (lost || vm.Hold.Reason != "") {
 			waiting = append(waiting, vm)
 		}
 	}

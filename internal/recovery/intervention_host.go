@@ -141,5 +141,5 @@ func AwaitingProof(s *ledger.State, in *ledger.Incident) []*ledger.VM {
 	if !in.Open() || in.Proof != nil || h == nil || h.Boot != in.Boot {
 		return nil
 	}
-	return slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return vm.Passenger })
+	return slices.DeleteFunc(vmsOn(s, h), func(vm *ledger.VM) bool { return vm.Unprotected })
 }

@@ -54,12 +54,12 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 		if vm.MayBeOutside() {
 			return Intervention{
 				Host: from, Incident: vm.Incident, Why: "Haven does not start it: " + vm.GaveUp.Why + ".",
-				Advice: holds.RetryIfNotOutside().For(from, plain.ShellWord(vm.Name)),
+				Advice: holds.RetryIfNotOutside().For(from, plain.ShellQuote(vm.Name)),
 			}, true
 		}
 		return Intervention{
 			Host: from, Incident: vm.Incident, Why: "Haven has stopped trying to start it: " + vm.GaveUp.Why + ".",
-			Advice: holds.Retry().For(from, plain.ShellWord(vm.Name)),
+			Advice: holds.Retry().For(from, plain.ShellQuote(vm.Name)),
 		}, true
 	case haven.HoldOutdated:
 		return Intervention{
@@ -80,13 +80,13 @@ func (al *alerter) startIntervention(s *ledger.State, vm *ledger.VM, silent have
 				Host: silent, Why: fmt.Sprintf("%s shut down and has not come back.", silent), Advice: plain.HoldAdvice(haven.HoldHostShutDown, silent, ""),
 			}, lasts
 		}
-		iv := inspect(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent))
+		iv := repairHostIntervention(silent, fmt.Sprintf("%s does not report which VMs it runs, so a start elsewhere is not safe.", silent))
 		if al.shouldStayOn(al.in.Hosts[silent]) {
 			iv.Advice = holds.RepairRunningHost().For(silent, "")
 		}
 		return iv, lasts
 	case haven.HoldContradiction:
-		return inspect(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
+		return repairHostIntervention(from, fmt.Sprintf("%s was confirmed off, but still shows activity.", from)), lasts
 	case haven.HoldCapacity, haven.HoldNoHost:
 		return al.placementIntervention(s, vm), lasts && !al.mayBeBooting(s, s.Incidents[vm.Incident])
 	}
@@ -176,21 +176,21 @@ func (al *alerter) firstSilent(s *ledger.State, hosts []haven.HostID, failed map
 			return id
 		}
 		view, evaluated := al.in.Hosts[id]
-		if silent == "" && evaluated && h.Role != haven.RoleWitness && !h.Over() && (!view.Connected || !view.Inventory.Complete) {
+		if silent == "" && evaluated && h.Role != haven.RoleWitness && !h.ConfirmedOff() && (!view.Connected || !view.Inventory.Complete) {
 			silent = id
 		}
 	}
 	return silent
 }
 
-func inspect(host haven.HostID, why string) Intervention {
+func repairHostIntervention(host haven.HostID, why string) Intervention {
 	return Intervention{Host: host, Why: why, Advice: holds.RepairHost().For(host, "")}
 }
 
 // vmArgument quotes a VM's name for a command, so that it is not read as a flag either.
 func vmArgument(name string) string {
 	if strings.HasPrefix(name, "-") {
-		return "-- " + plain.ShellWord(name)
+		return "-- " + plain.ShellQuote(name)
 	}
-	return plain.ShellWord(name)
+	return plain.ShellQuote(name)
 }

@@ -19,7 +19,7 @@ type inventoryCache struct {
 	phases  map[haven.VMID]phaseRecord
 	atOwner map[haven.VMID]time.Time // when a VM was last seen on its owner
 	// helperLists has the last VM list from the helper of a host that runs without its agent.
-	helperLists map[haven.HostID]BeatList
+	helperLists map[haven.HostID]HeartbeatList
 	survey      hostSurvey                  // of the current step
 	darkHosts   map[haven.HostID]darkResult // of the current step
 
@@ -34,7 +34,7 @@ func newInventoryCache(sc *stepContext) *inventoryCache {
 		queried:     map[haven.HostID]time.Time{},
 		phases:      map[haven.VMID]phaseRecord{},
 		atOwner:     map[haven.VMID]time.Time{},
-		helperLists: map[haven.HostID]BeatList{},
+		helperLists: map[haven.HostID]HeartbeatList{},
 		darkHosts:   map[haven.HostID]darkResult{},
 	}
 }

@@ -17,7 +17,7 @@ import (
 // were inactive too, or nil. It returns nil during the start-up grace period, when the agent may
 // be about to report.
 func (ic *inventoryCache) examineAgentless(s *ledger.State, h *ledger.Host, view *HostView) *darkHost {
-	inGrace := slices.ContainsFunc(ic.in.Brakes, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
+	inGrace := slices.ContainsFunc(ic.in.SafetyLimits, func(b haven.Hold) bool { return b.Reason == haven.HoldGrace })
 	if inGrace || !agentIsInactive(h.ID, view, ic.cfg.DarkAfter) {
 		return nil
 	}
@@ -62,8 +62,8 @@ func (ic *inventoryCache) passAgentless(s *ledger.State, vm *ledger.VM, said pre
 func (rs *restarter) lastHostAccepts(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.LastHost], rs.in.Hosts[vm.LastHost]
 	view.Quarantine = "" // It only ranks the host last.
-	allowed := Wanted(s, vm, rs.cfg).Allowed
-	return h != nil && refuses(s, h, view) == "" && (len(allowed) == 0 || slices.Contains(allowed, h.ID))
+	allowed := PlanVMFor(s, vm, rs.cfg).Allowed
+	return h != nil && whyRefusesVMs(s, h, view) == "" && (len(allowed) == 0 || slices.Contains(allowed, h.ID))
 }
 
 // keepOnLastHost restricts a VM to its last host if the start does not wait for an agentless host.

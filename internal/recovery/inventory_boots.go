@@ -17,16 +17,16 @@ const helperGrace = 30 * time.Second
 // host is confirmed off (P2). known is false while this master may not have read the list yet.
 func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (vms []haven.VMID, known bool) {
 	h, view := s.Hosts[host], ic.in.Hosts[host]
-	if !h.Over() || view.Connected {
+	if !h.ConfirmedOff() || view.Connected {
 		delete(ic.helperLists, host)
 		return nil, true
 	}
-	if b := view.Beat; b.Complete && h.Unregistered(b.Boot) {
+	if b := view.Heartbeat; b.Complete && h.Unregistered(b.Boot) {
 		ic.helperLists[host] = b
 		return b.VMs, true
 	}
 	if slices.Contains(h.OffBoots, ic.helperLists[host].Boot) {
-		ic.helperLists[host] = BeatList{}
+		ic.helperLists[host] = HeartbeatList{}
 	}
 	_, known = ic.helperLists[host]
 	left := helperGrace - ic.now.Sub(ic.firstStep)
@@ -42,7 +42,7 @@ func (ic *inventoryCache) unregisteredVMs(s *ledger.State, host haven.HostID) (v
 // is the new one, unless the ledger ties the VM to the old one, which then needs a proof (P1).
 func listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Host, view *HostView) haven.BootID {
 	if view.Rebooted && s.MustAnswer(vm, h) == "" {
-		return view.Beat.Boot
+		return view.Heartbeat.Boot
 	}
 	return h.Boot
 }
@@ -50,7 +50,7 @@ func listingBoot(s *ledger.State, vm *ledger.VM, h *ledger.Host, view *HostView)
 // startedByHand returns the VMs that a host last had in boots that never registered, from this
 // master's memory and from heartbeats that may have stopped under an earlier master.
 func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven.VMID {
-	vms, beats := ic.helperLists[h.ID].VMs, ic.in.Hosts[h.ID].Beat
+	vms, beats := ic.helperLists[h.ID].VMs, ic.in.Hosts[h.ID].Heartbeat
 	for _, boot := range OpenBoots(s, h, beats) {
 		vms = slices.Concat(vms, beats.OtherBoots[boot])
 	}
@@ -60,9 +60,9 @@ func (ic *inventoryCache) startedByHand(s *ledger.State, h *ledger.Host) []haven
 // OpenBoots returns, sorted, a host's boots that wrote heartbeats, never registered and are not
 // confirmed off. It returns nil unless the host's registered boot has ended and the ledger's
 // level can record a proof for such boots.
-func OpenBoots(s *ledger.State, h *ledger.Host, beats BeatList) (open []haven.BootID) {
+func OpenBoots(s *ledger.State, h *ledger.Host, beats HeartbeatList) (open []haven.BootID) {
 	for boot := range beats.OtherBoots {
-		if s.Level >= ledger.OffBootsLevel && h.Over() && h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {
+		if s.Level >= ledger.OffBootsLevel && h.ConfirmedOff() && h.Unregistered(boot) && !slices.Contains(h.OffBoots, boot) {
 			open = append(open, boot)
 		}
 	}

@@ -12,15 +12,15 @@ import (
 // A dark host shows no activity and is not confirmed off, as after a power failure that also took
 // its BMC. It blocks only the VMs that it may have (P1); see docs/dev/decisions/0032-dark-hosts.md.
 
-// StoredBeats is what the stores hold of a host's heartbeats, however old.
-type StoredBeats struct {
+// StoredHeartbeats is what the stores hold of a host's heartbeats, however old.
+type StoredHeartbeats struct {
 	// Stopped is set if a store that works for the master shows that the host writes nothing.
 	Stopped bool
-	Records []StoredBeat
+	Records []StoredHeartbeat
 }
 
-// StoredBeat is the last heartbeat of one writer on one store.
-type StoredBeat struct {
+// StoredHeartbeat is the last heartbeat of one writer on one store.
+type StoredHeartbeat struct {
 	Boot  haven.BootID
 	Agent bool // false for the helper
 	VMs   []haven.VMID
@@ -84,7 +84,7 @@ func examineLists(s *ledger.State, cfg *Config, h *ledger.Host, view *HostView) 
 			d.listed[o.VM] = true
 		}
 	}
-	records := slices.DeleteFunc(slices.Clone(view.Stored.Records), func(r StoredBeat) bool { return slices.Contains(h.PastBoots, r.Boot) })
+	records := slices.DeleteFunc(slices.Clone(view.Stored.Records), func(r StoredHeartbeat) bool { return slices.Contains(h.PastBoots, r.Boot) })
 	var complete, truncated bool
 	var lastRead time.Time
 	for _, r := range records {
@@ -124,8 +124,8 @@ func (d *darkHost) addInventory(inv haven.Inventory) {
 
 // outdated reports whether the host is known to have written another record more than margin after
 // r. With byAgent, only the agent's records count.
-func outdated(r StoredBeat, all []StoredBeat, margin time.Duration, byAgent bool) bool {
-	return slices.ContainsFunc(all, func(o StoredBeat) bool { return o.Dated && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin })
+func outdated(r StoredHeartbeat, all []StoredHeartbeat, margin time.Duration, byAgent bool) bool {
+	return slices.ContainsFunc(all, func(o StoredHeartbeat) bool { return o.Dated && (o.Agent || !byAgent) && o.Read.Sub(r.Read) > margin })
 }
 
 // isInactive reports whether a host has shown no activity for a while, and another host has just

@@ -39,7 +39,7 @@ func darkWorld(t *testing.T, level int, cfg func(*Config), change func(w *world,
 				{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No},
 				{Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 			},
-			Stored: StoredBeats{Stopped: true, Records: []StoredBeat{{Boot: d.boot, Agent: true, Complete: true, Read: lost}}},
+			Stored: StoredHeartbeats{Stopped: true, Records: []StoredHeartbeat{{Boot: d.boot, Agent: true, Complete: true, Read: lost}}},
 		}
 		if change != nil {
 			change(w, &v)
@@ -59,7 +59,7 @@ func TestDarkHost(t *testing.T) {
 		}
 	}
 	// also adds a record that was read some time after the agent's.
-	also := func(r StoredBeat, after time.Duration) change {
+	also := func(r StoredHeartbeat, after time.Duration) change {
 		return func(_ *world, v *HostView) {
 			first := &v.Stored.Records[0]
 			r.Boot, r.Read, first.Dated = first.Boot, first.Read.Add(after), true
@@ -72,7 +72,7 @@ func TestDarkHost(t *testing.T) {
 	both := func(a, b change) change { return func(w *world, v *HostView) { a(w, v); b(w, v) } }
 	noStore := func(c *Config) { c.HasStores = false }
 	noRecords := func(w *world, v *HostView) {
-		v.Stored, w.state.Hosts["d"].Guard = StoredBeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
+		v.Stored, w.state.Hosts["d"].Guard = StoredHeartbeats{}, ledger.Guard{Boot: v.Boot, Enforced: true}
 	}
 	lists := func(_ *world, v *HostView) { v.Stored.Records[0].VMs = []haven.VMID{web} }
 	const starts, alive = "", "waiting for d to confirm"
@@ -99,14 +99,14 @@ func TestDarkHost(t *testing.T) {
 		{"unreadable store", nil, func(_ *world, v *HostView) { v.Stored.Stopped = false }, waitStores},
 		{"heartbeat lists it", nil, lists, "lists the VM"},
 		{"heartbeat of an unregistered boot lists it", nil, both(lists, func(_ *world, v *HostView) { v.Stored.Records[0].Boot = "d/9" }), "lists the VM"},
-		{"only the agent lists it", nil, both(lists, also(StoredBeat{Complete: true, Dated: true}, time.Minute)), "lists the VM"},
-		{"outdated heartbeat lists it", nil, also(StoredBeat{Complete: true, VMs: []haven.VMID{web}}, -time.Minute), starts},
-		{"undated heartbeat does not replace one", nil, both(lists, also(StoredBeat{Agent: true, Complete: true}, time.Minute)), "lists the VM"},
+		{"only the agent lists it", nil, both(lists, also(StoredHeartbeat{Complete: true, Dated: true}, time.Minute)), "lists the VM"},
+		{"outdated heartbeat lists it", nil, also(StoredHeartbeat{Complete: true, VMs: []haven.VMID{web}}, -time.Minute), starts},
+		{"undated heartbeat does not replace one", nil, both(lists, also(StoredHeartbeat{Agent: true, Complete: true}, time.Minute)), "lists the VM"},
 		{"report lists it", nil, reports(haven.Inventory{Complete: true, Processes: []haven.VMID{web}}, time.Second), "lists the VM"},
 		{"incomplete report and no store", noStore, both(noRecords, reports(haven.Inventory{}, time.Second)), waitIncomplete},
-		{"truncated heartbeat", nil, also(StoredBeat{Truncated: true}, 0), waitIncomplete},
-		{"truncated heartbeat and a report as new", nil, both(also(StoredBeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, time.Second)), starts},
-		{"truncated heartbeat and an older report", nil, both(also(StoredBeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, -time.Minute)), waitIncomplete},
+		{"truncated heartbeat", nil, also(StoredHeartbeat{Truncated: true}, 0), waitIncomplete},
+		{"truncated heartbeat and a report as new", nil, both(also(StoredHeartbeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, time.Second)), starts},
+		{"truncated heartbeat and an older report", nil, both(also(StoredHeartbeat{Truncated: true}, 0), reports(haven.Inventory{Complete: true}, -time.Minute)), waitIncomplete},
 	} {
 		t.Run(tc.name, func(t *testing.T) { checkDarkFailover(t, darkWorld(t, ledger.DarkLevel, tc.cfg, tc.change), tc.hold) })
 	}

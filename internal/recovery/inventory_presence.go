@@ -36,7 +36,7 @@ func (ic *inventoryCache) surveyHosts(s *ledger.State) *hostSurvey {
 	if r.done {
 		return r
 	}
-	*r = hostSurvey{done: true, hosts: s.MayHave(), hold: generation(s), since: ic.now, present: map[haven.VMID]bool{}}
+	*r = hostSurvey{done: true, hosts: s.MayHave(), hold: restoreHold(s), since: ic.now, present: map[haven.VMID]bool{}}
 	for _, host := range ic.hostIDs {
 		vms, known := ic.unregisteredVMs(s, host)
 		if !known {
@@ -188,11 +188,11 @@ func (ic *inventoryCache) answerOf(s *ledger.State, vm *ledger.VM, host haven.Ho
 // answerWithoutAgent derives the answer of a host that sends no reports.
 func (ic *inventoryCache) answerWithoutAgent(s *ledger.State, vm *ledger.VM, h *ledger.Host, since time.Time) hostAnswer {
 	view := ic.in.Hosts[h.ID]
-	omitted := heartbeatOmits(view.Beat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.OnTheMove()
+	omitted := heartbeatOmits(view.Heartbeat, vm.ID, listingBoot(s, vm, h, &view), since) && !vm.OnTheMove()
 	switch {
-	case omitted && !startForgotten(s, vm, view.Beat):
+	case omitted && !startForgotten(s, vm, view.Heartbeat):
 		return hostAnswer{has: haven.No, via: "beat"}
-	case omitted || slices.Contains(view.Beat.VMs, vm.ID) || view.Rebooted:
+	case omitted || slices.Contains(view.Heartbeat.VMs, vm.ID) || view.Rebooted:
 		return hostAnswer{vmSpecific: true}
 	case shutDownCleanly(view, h.Boot) && !vm.OnTheMove():
 		return hostAnswer{has: haven.No, via: "farewell"}
@@ -298,12 +298,12 @@ func reportsByHeartbeat(v haven.Verdict) bool {
 // shutDownCleanly reports whether a host shut down cleanly in a boot. It then has no VM that its
 // final heartbeat does not list, and nobody needs to wait for its return.
 func shutDownCleanly(view HostView, boot haven.BootID) bool {
-	return (view.Verdict == haven.VerdictShutdown || view.Overdue) && view.Beat.Farewell && view.Beat.Boot == boot
+	return (view.Verdict == haven.VerdictShutdown || view.Overdue) && view.Heartbeat.Final && view.Heartbeat.Boot == boot
 }
 
 // startForgotten reports whether a host may be about to start a VM on an order that was lost when
 // the ledger was restored: the host's agent, which no longer reports, had listed the VM.
-func startForgotten(s *ledger.State, vm *ledger.VM, b BeatList) bool {
+func startForgotten(s *ledger.State, vm *ledger.VM, b HeartbeatList) bool {
 	return fromRestore(s, vm) && slices.Contains(b.AgentHad, vm.ID)
 }
 
@@ -312,7 +312,7 @@ func fromRestore(s *ledger.State, vm *ledger.VM) bool {
 	return s.Generation > 1 && vm.Epoch == ledger.FirstEpoch(s.Generation)
 }
 
-func heartbeatOmits(b BeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
+func heartbeatOmits(b HeartbeatList, id haven.VMID, boot haven.BootID, since time.Time) bool {
 	if !b.Complete || b.Boot != boot || b.Since.IsZero() || !b.Since.After(since) {
 		return false
 	}

@@ -81,10 +81,10 @@ func (l *large) step(m *Machine) (out Output) {
 
 // answer has every host tell at once what it was asked.
 func (l *large) answer(out Output) {
-	for _, a := range out.Acts {
+	for _, a := range out.Actions {
 		if ask, ok := a.(ListVMs); ok {
 			inv := l.in.Hosts[ask.Host].Inventory
-			l.in.Done = append(l.in.Done, Done{Act: a, Begun: l.in.Now, Inventory: &inv})
+			l.in.Done = append(l.in.Done, Done{Action: a, Begun: l.in.Now, Inventory: &inv})
 		}
 	}
 }
@@ -184,10 +184,10 @@ func TestFetchesAreBounded(t *testing.T) {
 	}
 	m, asked := l.machine(), map[FetchDefinition]bool{}
 	for round := 1; round <= 2; round++ {
-		for _, a := range append(l.step(m).Acts, l.step(m).Acts...) {
+		for _, a := range append(l.step(m).Actions, l.step(m).Actions...) {
 			if f, ok := a.(FetchDefinition); ok {
 				asked[f] = true
-				l.in.Done = append(l.in.Done, Done{Act: a, Begun: l.in.Now, Err: haven.ErrUnavailable})
+				l.in.Done = append(l.in.Done, Done{Action: a, Begun: l.in.Now, Err: haven.ErrUnavailable})
 			}
 		}
 		if len(asked) != round*fetchesTotal {

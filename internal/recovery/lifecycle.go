@@ -31,7 +31,7 @@ func stopExpired(vm *ledger.VM, in Input) bool {
 		return view.Inventory.Has(vm.ID) != haven.No
 	}
 	mayBeOff := []haven.Verdict{"", haven.VerdictUnknown, haven.VerdictSuspect, haven.VerdictFailed, haven.VerdictDead, haven.VerdictShutdown}
-	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Beat, vm.ID, vm.OwnerBoot, vm.Stop.At)
+	return !slices.Contains(mayBeOff, view.Verdict) && !heartbeatOmits(view.Heartbeat, vm.ID, vm.OwnerBoot, vm.Stop.At)
 }
 
 // CaughtUp reports whether the ledger is up to date about a VM that inv, its owner's inventory, shows as stopped:
@@ -72,7 +72,7 @@ func receivedInThisBoot(vm *ledger.VM) bool {
 // order. Orders exist only for VMs that Haven restarts after a failure, and they discard a managed-save image. vm
 // is nil if the VM is not in the ledger.
 func StartsInPlace(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	if vm == nil || vm.Passenger {
+	if vm == nil || vm.Unprotected {
 		return true
 	}
 	return info.Persistent && (vm.IsStopped() && info.ManagedSave || s.PolicyOf(vm).Priority == haven.PriorityOff)
@@ -88,11 +88,11 @@ func CheckStartInPlace(s *ledger.State, in Input, cfg Config, c ledger.Claim) er
 	}
 	h, view := s.Hosts[c.Host], in.Hosts[c.Host]
 	view.Quarantine = "" // A quarantine makes a host the last choice, but does not forbid a start.
-	if why := refuses(s, h, view); why != "" {
+	if why := whyRefusesVMs(s, h, view); why != "" {
 		return fmt.Errorf("it can start only on %s, which takes no VMs: %s", h.ID, why)
 	}
 	vm := s.VMs[c.VM]
-	if vm != nil && !vm.Passenger && !h.Guarded() { // Nothing else would reserve the VM for this start (P1).
+	if vm != nil && !vm.Unprotected && !h.Guarded() { // Nothing else would reserve the VM for this start (P1).
 		return fmt.Errorf("it has saved memory or the priority off, and %s does not enforce the start guard. Run there: virsh start %s", h.ID, vmArgument(c.Name))
 	}
 	if err := CheckClaim(s, in, cfg, c, false); err != nil {
@@ -144,7 +144,7 @@ func checkDefinedOnce(s *ledger.State, in Input, id haven.VMID) error {
 func checkAtRest(s *ledger.State, in Input, cfg Config, vm *ledger.VM) error {
 	view := in.Hosts[vm.Owner]
 	switch {
-	case !s.Boots(vm.Owner, vm.OwnerBoot):
+	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot):
 	case !view.Connected:
 		return fmt.Errorf("its host %s does not respond and is not confirmed off (see 'haven explain %[1]s')", vm.Owner)
 	case view.Hung != "":
@@ -168,7 +168,7 @@ func CheckStop(s *ledger.State, in Input, cfg Config, host haven.HostID, info ha
 		return errOldLevel(s)
 	case standing == haven.StandingMoving || vm != nil && vm.OnTheMove():
 		return errors.New("it is migrating; try again when that has ended")
-	case vm != nil && !vm.Passenger && !info.Persistent:
+	case vm != nil && !vm.Unprotected && !info.Persistent:
 		return fmt.Errorf("it is transient, so its definition and any UEFI or TPM state would be lost. "+
 			"First run on %s: virsh dumpxml --migratable --security-info %s | virsh define /dev/stdin", host, vmArgument(info.Name))
 	case !force && info.State == haven.VMPaused && !PausedByUser(info):
@@ -203,7 +203,7 @@ func CheckStaysOff(s *ledger.State, in Input, cfg Config, host haven.HostID, id 
 		return false, fmt.Errorf("it is starting on %s or migrating there; try again in a moment", other)
 	}
 	switch vm := s.VMs[id]; {
-	case vm == nil || vm.IsStopped() || vm.Passenger:
+	case vm == nil || vm.IsStopped() || vm.Unprotected:
 		return false, nil
 	case s.StartCancellable(vm):
 		return true, nil
@@ -242,7 +242,7 @@ func PlaceStopped(s *ledger.State, in Input, cfg Config, vm *ledger.VM, to haven
 	for i := range hosts {
 		hosts[i].Starting = 0
 	}
-	want := Wanted(s, vm, cfg)
+	want := PlanVMFor(s, vm, cfg)
 	want.Priority, want.Lacks = haven.PriorityMedium, map[haven.HostID]string{}
 	maps.Copy(want.Lacks, unmetBy(vm, hostsLacking(in), in))
 	maps.Copy(want.Lacks, refused)

@@ -32,7 +32,7 @@ func TestStopRequestExpiresWhileTheVMMayRun(t *testing.T) {
 	}{
 		{"libvirt does not answer", HostView{Connected: true}, true},
 		{"the agent is down", HostView{Verdict: haven.VerdictAgentDown}, true},
-		{"a heartbeat shows the stop", HostView{Verdict: haven.VerdictAgentDown, Beat: BeatList{Complete: true, Boot: "a1", Since: now}}, false},
+		{"a heartbeat shows the stop", HostView{Verdict: haven.VerdictAgentDown, Heartbeat: HeartbeatList{Complete: true, Boot: "a1", Since: now}}, false},
 		{"the host has failed", HostView{Verdict: haven.VerdictFailed}, false},
 	} {
 		if got := stopExpired(vm, Input{Now: now, Hosts: map[haven.HostID]HostView{"a": tt.owner}}); got != tt.expired {

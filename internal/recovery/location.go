@@ -108,7 +108,7 @@ func (vl *vmLocator) followMove(s *ledger.State, vm *ledger.VM) {
 			return
 		}
 		if hung := vl.in.Hosts[vm.Owner].Hung; hung != "" {
-			vl.holdVM(vm, mayWrite(hung))
+			vl.holdVM(vm, pendingWriteHold(hung))
 			return
 		}
 		// A user who destroyed the stale copy may also have stopped the VM, or moved it out of the cluster (P1).
@@ -153,7 +153,7 @@ func (vl *vmLocator) trackStay(vm *ledger.VM, migrating bool) {
 	case !migrating:
 		delete(vl.visiting, vm.ID)
 		delete(vl.visitEnded, vm.ID)
-	case at == "" || vl.latest(at).Has(vm.ID) != haven.No:
+	case at == "" || vl.reportedInventory(at).Has(vm.ID) != haven.No:
 		delete(vl.visitEnded, vm.ID)
 	case vl.visitEnded[vm.ID].IsZero():
 		vl.visitEnded[vm.ID] = vl.now
@@ -172,7 +172,7 @@ func (vl *vmLocator) reachedCluster(vm *ledger.VM) bool {
 	// A master that has just been elected did not see where the VM was before.
 	since := later(vl.inventories.lastAtOwner(vm.ID), vl.firstStep.Add(-newMasterLookback))
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		b := vl.in.Hosts[id].Beat
+		b := vl.in.Hosts[id].Heartbeat
 		return id != vm.Owner && b.Since.After(since) && slices.Contains(b.VMs, vm.ID)
 	})
 }
@@ -219,7 +219,7 @@ func (vl *vmLocator) adopt(s *ledger.State, vm *ledger.VM, answers presence, sin
 // a migration, only the migration's record tells the two cases apart.
 func leftByMigration(s *ledger.State, vm *ledger.VM, host haven.HostID, info haven.VMInfo) bool {
 	if m := vm.Migration; m != nil && info.Standing() == haven.StandingPaused {
-		return m.Result == ledger.MoveLost && m.From == vm.Owner && m.To == host && s.Boots(host, m.ToBoot)
+		return m.Result == ledger.MoveLost && m.From == vm.Owner && m.To == host && s.IsLiveBoot(host, m.ToBoot)
 	}
 	return info.State != haven.VMRunning && info.Standing() == haven.StandingMoving
 }
@@ -246,9 +246,9 @@ func (vl *vmLocator) giveUpOutside(vm *ledger.VM, why string) {
 	vl.propose(ledger.GiveUpVM{VM: vm.ID, Epoch: vm.Epoch, Why: why, At: vl.now, Restored: true})
 }
 
-// mayBeOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
+// giveUpIfOutside gives up a VM whose host died while somebody was migrating it by hand, if no host of
 // the cluster was the target. It may have arrived outside the cluster (P1).
-func (vl *vmLocator) mayBeOutside(vm *ledger.VM) bool {
+func (vl *vmLocator) giveUpIfOutside(vm *ledger.VM) bool {
 	died := vm.Freed.By == ledger.FreedByProof || vm.Freed.By == ledger.FreedByReboot
 	if !died || !vm.Migrating || vm.Forgiven >= vm.Epoch || vl.reachedCluster(vm) {
 		return false

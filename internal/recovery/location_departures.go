@@ -17,7 +17,7 @@ func (vl *vmLocator) noteDepartures(s *ledger.State) {
 			continue
 		}
 		for _, vm := range vmsOn(s, s.Hosts[id]) {
-			if s.Boots(id, vm.OwnerBoot) && vm.Moving() == nil && vl.departed(vm) {
+			if s.IsLiveBoot(id, vm.OwnerBoot) && vm.Moving() == nil && vl.departed(vm) {
 				vl.departedAt[vm.ID] = vl.now
 				vl.observeMigrating(vm, true)
 			}
@@ -26,7 +26,7 @@ func (vl *vmLocator) noteDepartures(s *ledger.State) {
 	for _, id := range slices.Sorted(maps.Keys(vl.departedAt)) {
 		switch vm := s.VMs[id]; {
 		case vl.departedAt[id].Equal(vl.now):
-		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.Boots(vm.Owner, vm.OwnerBoot) || vl.in.Hosts[vm.Owner].Connected:
+		case vm == nil || !vm.Migrating || vm.Phase != ledger.PhaseOwned || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || vl.in.Hosts[vm.Owner].Connected:
 			delete(vl.departedAt, id)
 		case vl.stayed(vm):
 			vl.observeMigrating(vm, false)
@@ -61,6 +61,6 @@ func (vl *vmLocator) departed(vm *ledger.VM) bool {
 // stayed reports whether the owner lists a VM in a heartbeat that is newer than any that listed it
 // as leaving. Its migration then failed, and it must be restarted if the host dies (P7).
 func (vl *vmLocator) stayed(vm *ledger.VM) bool {
-	b := vl.in.Hosts[vm.Owner].Beat
+	b := vl.in.Hosts[vm.Owner].Heartbeat
 	return b.Complete && !b.MayDepart && b.Boot == vm.OwnerBoot && b.Since.After(vl.departedAt[vm.ID]) && slices.Contains(b.VMs, vm.ID)
 }

@@ -79,18 +79,18 @@ func TestDeparturesTwin(t *testing.T) {
 				read := w.now.Add(-seconds(0, 6, "read ago"))
 				b.named, view.Departed = append(b.named, read), append(view.Departed, Departed{VMs: leaving, Read: read})
 			}
-			view.Beat = BeatList{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Since: w.now.Add(-seconds(0, 4, "list's age"))}
+			view.Heartbeat = HeartbeatList{Complete: true, Boot: h.boot, VMs: []haven.VMID{id, other}, Since: w.now.Add(-seconds(0, 4, "list's age"))}
 			switch {
 			case seldom("incomplete"):
-				view.Beat.Complete = false
+				view.Heartbeat.Complete = false
 			case seldom("of another boot"):
-				view.Beat.Boot = "another"
+				view.Heartbeat.Boot = "another"
 			case seldom("not sure"):
-				view.Beat.MayDepart = true
+				view.Heartbeat.MayDepart = true
 			case seldom("gone"):
-				view.Beat.VMs = []haven.VMID{other}
+				view.Heartbeat.VMs = []haven.VMID{other}
 			default:
-				b.listed = view.Beat.Since
+				b.listed = view.Heartbeat.Since
 			}
 			out := w.m.Step(w.state, Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, Hosts: map[haven.HostID]HostView{h.id: view}})
 			for _, c := range out.Commands {

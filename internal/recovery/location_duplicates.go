@@ -79,8 +79,8 @@ func (vl *vmLocator) runsTwice(s *ledger.State, vm *ledger.VM) bool {
 		// The hold for running twice may have replaced the hold for a stale copy on the owner. Put the stale copy's hold
 		// back in the step that ends this one. Otherwise a master elected in between would not know of the stale copy
 		// (P7).
-		switch own, _ := vl.latest(vm.Owner).Find(vm.ID); {
-		case s.Boots(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.latest(vm.Owner), vm.ID):
+		switch own, _ := vl.reportedInventory(vm.Owner).Find(vm.ID); {
+		case s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && stateUnknown(vl.reportedInventory(vm.Owner), vm.ID):
 			twice = true
 		case own.Standing() == haven.StandingMoving && own.State != haven.VMMigrating:
 			vl.staleEpoch[vm.ID], vl.pausedSince[vm.ID] = vm.Epoch, vl.now.Add(-vl.cfg.UnknownAfter)

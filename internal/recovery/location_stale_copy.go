@@ -60,7 +60,7 @@ func (vl *vmLocator) trackRunElsewhere(vm *ledger.VM) {
 		return
 	}
 	at := vl.elsewhere(vm)
-	if info, _ := vl.latest(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
+	if info, _ := vl.reportedInventory(at).Find(vm.ID); at == "" || strings.HasPrefix(info.Reason, "postcopy") {
 		return // In post-copy it runs there and needs the memory that its owner has.
 	}
 	if !vl.seenAsStale(vm) || vl.ranOn[vm.ID] != "" {
@@ -89,7 +89,7 @@ func (vl *vmLocator) seenAsStale(vm *ledger.VM) bool {
 // comesBack reports whether another host is migrating a VM to its owner.
 func (vl *vmLocator) comesBack(vm *ledger.VM) bool {
 	return slices.ContainsFunc(vl.hostIDs, func(id haven.HostID) bool {
-		info, _ := vl.latest(id).Find(vm.ID)
+		info, _ := vl.reportedInventory(id).Find(vm.ID)
 		return id != vm.Owner && info.State == haven.VMMigrating
 	})
 }

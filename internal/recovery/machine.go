@@ -140,12 +140,12 @@ func sortedKeys[K cmp.Ordered, V any](last []K, all map[K]V) []K {
 // handleDone passes the result of an action to the part that started it. The action may be from an earlier term of
 // this master, because actions keep running across a re-election.
 func (m *Machine) handleDone(s *ledger.State, d Done) {
-	began, inFlight := m.inFlight[d.Act.Key()]
+	began, inFlight := m.inFlight[d.Action.Key()]
 	mine := inFlight && !d.Begun.Before(began)
 	if mine {
-		delete(m.inFlight, d.Act.Key())
+		delete(m.inFlight, d.Action.Key())
 	}
-	switch act := d.Act.(type) {
+	switch act := d.Action.(type) {
 	case Fence:
 		if mine {
 			m.fencing.fenceDone(s, act, d)
@@ -176,8 +176,8 @@ func (m *Machine) handleDone(s *ledger.State, d Done) {
 		if mine {
 			m.revisions.reviseDone(s, act, d)
 		}
-	case TakeOver:
-		m.protection.takeOverDone(act, d)
+	case DisableAutostart:
+		m.protection.disableAutostartDone(act, d)
 	case Stop:
 		m.responses.stopDone(s, act, d)
 	case Remediate:
@@ -234,7 +234,7 @@ func (m *Machine) stepVM(s *ledger.State, vm *ledger.VM) {
 		m.migrations.follow(s, vm) // The two ends report at different times, so both may seem to have it.
 		return
 	}
-	if m.locations.runsTwice(s, vm) || m.writers.sharesDisk(s, vm) || m.claims.follows(s, vm) {
+	if m.locations.runsTwice(s, vm) || m.writers.sharesDisk(s, vm) || m.claims.adoptIfStarted(s, vm) {
 		return
 	}
 	switch vm.Phase {

@@ -56,7 +56,7 @@ func TestAnswersOutOfOrder(t *testing.T) {
 	present := absent
 	present.VMs = []haven.VMInfo{{ID: vm, State: haven.VMRunning}}
 	answer := func(inv haven.Inventory, after time.Duration) Done {
-		return Done{Act: ListVMs{"b"}, Begun: since.Add(after), Inventory: &inv}
+		return Done{Action: ListVMs{"b"}, Begun: since.Add(after), Inventory: &inv}
 	}
 	m.Step(w.state, w.input(answer(absent, -time.Millisecond)))
 	if inv, ok := m.inventories.query("b", since); ok {
@@ -86,11 +86,11 @@ func TestLateFence(t *testing.T) {
 	if _, flies := w.m.inFlight[act.Key()]; !flies {
 		t.Fatal("nothing is under way")
 	}
-	late := Done{Act: act, Begun: w.now.Add(-time.Hour), Err: haven.ErrUnavailable}
+	late := Done{Action: act, Begun: w.now.Add(-time.Hour), Err: haven.ErrUnavailable}
 	for range 3 {
 		out := w.m.Step(w.state, w.input(late))
-		if len(out.Acts) > 0 || len(out.Commands) > 0 {
-			t.Errorf("a failure of an earlier term: %+v, %+v", out.Acts, out.Commands)
+		if len(out.Actions) > 0 || len(out.Commands) > 0 {
+			t.Errorf("a failure of an earlier term: %+v, %+v", out.Actions, out.Commands)
 		}
 	}
 	other := late
@@ -100,8 +100,8 @@ func TestLateFence(t *testing.T) {
 	}
 	late.Err, late.Proof = nil, &haven.Proof{Kind: haven.ProofPowerOff, Host: "a", Boot: "a/1", By: "m", At: w.now}
 	out := w.m.Step(w.state, w.input(late))
-	if len(out.Commands) == 0 || len(out.Acts) > 0 {
-		t.Fatalf("a proof of an earlier term: %+v, %+v", out.Acts, out.Commands)
+	if len(out.Commands) == 0 || len(out.Actions) > 0 {
+		t.Fatalf("a proof of an earlier term: %+v, %+v", out.Actions, out.Commands)
 	}
 	if p, ok := out.Commands[0].(ledger.ProveDead); !ok || p.Proof.Boot != "a/1" {
 		t.Errorf("%+v", out.Commands[0])
@@ -183,11 +183,11 @@ func TestInstruct(t *testing.T) {
 	if to := Instruct(w.state, "a", inventory("a", haven.VMShutOff), latest); len(to.Protected) != 1 || len(to.SetAside) != 0 {
 		t.Errorf("its owner: %+v", to)
 	}
-	w.state.Wishes = map[haven.VMID]*ledger.Wish{web: {Policy: haven.Policy{Priority: haven.PriorityOff}}}
+	w.state.Overrides = map[haven.VMID]*ledger.Wish{web: {Policy: haven.Policy{Priority: haven.PriorityOff}}}
 	if to := Instruct(w.state, "a", inventory("a", haven.VMRunning), latest); to.Protected[0].Isolation != haven.IsolationLeave {
 		t.Errorf("an isolated host stops a VM that nobody would start again: %+v", to)
 	}
-	w.state.Wishes = nil
+	w.state.Overrides = nil
 	w.off(w.hosts["a"])
 	w.hosts["a"].verdict = haven.VerdictDead
 	w.run(10 * time.Millisecond)

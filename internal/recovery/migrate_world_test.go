@@ -187,7 +187,7 @@ func journeyDeeds() map[string]deed {
 			if f[2] == "cancel" {
 				to = ""
 			}
-			return w.apply(ledger.AskMove{VM: id, Cancel: f[2] == "cancel", Wish: ledger.MoveWish{To: to, By: "op", At: w.now}})
+			return w.apply(ledger.AskMove{VM: id, Cancel: f[2] == "cancel", Request: ledger.MoveWish{To: to, By: "op", At: w.now}})
 		}},
 		// moves HOST fail|lost|mute|work|DURATION is what becomes of migrations from there.
 		"moves": hostDeed(func(_ *world, h *host, f []string) {

@@ -97,12 +97,12 @@ type migrationProgress struct {
 	detail     string
 
 	// The FinishMigration requests, which resume or discard a paused copy.
-	landFirstAt  time.Time
-	landAskedAt  time.Time
-	landDoneAt   time.Time // inventories from before this are outdated
-	landError    string
-	notResumedAt time.Time // when the target's copy was last known not to have run
-	retriedAt    time.Time // when the source was last asked to repeat a failed resume
+	finishFirstAt time.Time
+	finishAskedAt time.Time
+	finishDoneAt  time.Time // inventories from before this are outdated
+	finishError   string
+	notResumedAt  time.Time // when the target's copy was last known not to have run
+	retriedAt     time.Time // when the source was last asked to repeat a failed resume
 
 	ran          bool      // the target was seen running the VM, so the source's copy is older than the disks
 	unclearSince time.Time // since when one end has not reported whether it has the VM
@@ -145,10 +145,10 @@ func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 	}
 	seen := mg.progressOf(vm)
 	if d.Err != nil {
-		seen.landError = plain.Error(d.Err)
+		seen.finishError = plain.Error(d.Err)
 		return
 	}
-	seen.landDoneAt, seen.landError = mg.now, ""
+	seen.finishDoneAt, seen.finishError = mg.now, ""
 	mg.wake(time.Millisecond)
 }
 
@@ -157,12 +157,12 @@ func (mg *migrator) finishDone(s *ledger.State, act FinishMigration, d Done) {
 func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 	mig, seen := vm.Moving(), mg.progressOf(vm)
 	every := moveEvery
-	if info, _ := mg.latest(mig.To).Find(vm.ID); info.State == haven.VMRunning {
+	if info, _ := mg.reportedInventory(mig.To).Find(vm.ID); info.State == haven.VMRunning {
 		every, seen.ran = queryEvery, true // The VM has arrived, and the source is about to report that.
 	} else if stopped := info.Standing(); stopped == haven.StandingIOError || stopped == haven.StandingHung {
 		seen.ran = true
 	}
-	if seen.overAt.IsZero() && !s.Boots(mig.From, mig.FromBoot) {
+	if seen.overAt.IsZero() && !s.IsLiveBoot(mig.From, mig.FromBoot) {
 		seen.overAt = mg.now // The source's boot is over, so it no longer has the VM and will not report.
 	}
 	if seen.overAt.IsZero() && (seen.askedAt.IsZero() || mg.now.Sub(seen.askedAt) >= every) {
@@ -188,9 +188,9 @@ func (mg *migrator) follow(s *ledger.State, vm *ledger.VM) {
 func (mg *migrator) moveFailed(vm *ledger.VM, over ledger.EndMigration) {
 	mg.propose(over)
 	delete(mg.checked, vm.ID) // The next attempt must know how this one failed.
-	if vm.Move != nil && vm.Moving().Errand.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
+	if vm.Move != nil && vm.Moving().Request.Cause == ledger.MoveOperator && over.Result != ledger.MoveCancelled {
 		// An operator's request for one VM is not retried: the operator sees the failure and decides.
-		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
+		mg.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(mg.in.Self), At: mg.now}})
 	}
 	mg.wake(time.Millisecond)
 	if over.Result != ledger.MoveCancelled {
@@ -204,7 +204,7 @@ func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
 	mig := vm.Moving()
 	target := s.Hosts[mig.To]
 	switch {
-	case !s.Boots(mig.To, mig.ToBoot):
+	case !s.IsLiveBoot(mig.To, mig.ToBoot):
 		return "its target is gone"
 	case mg.in.Hosts[mig.To].Leave != haven.LeaveNone:
 		return "its target is leaving"
@@ -221,9 +221,9 @@ func (mg *migrator) cancelReason(s *ledger.State, vm *ledger.VM) string {
 // withdrawn reports whether the cause of a migration has certainly ended.
 func (mg *migrator) withdrawn(s *ledger.State, vm *ledger.VM, mig *ledger.Migration) bool {
 	source := s.Hosts[mig.From]
-	switch mig.Errand.Cause {
+	switch mig.Request.Cause {
 	case ledger.MoveOperator:
-		return vm.Move == nil || !vm.Move.At.Equal(mig.Errand.Since)
+		return vm.Move == nil || !vm.Move.At.Equal(mig.Request.Since)
 	case ledger.MoveMaintenance:
 		return source.Maintenance == nil || source.Maintenance.VMs != ledger.MaintenanceMigrate
 	case ledger.MoveShutdown:

@@ -90,7 +90,7 @@ func checkedObstacles(s *ledger.State, in Input, l pendingMove) map[haven.HostID
 		}
 	}
 	for _, f := range check.Failures {
-		if !f.Repeats || l.want.insists() || !l.vm.Passenger && f.Epoch != l.vm.Epoch {
+		if !f.Repeats || l.want.insists() || !l.vm.Unprotected && f.Epoch != l.vm.Epoch {
 			continue
 		}
 		why := fmt.Sprintf("its last migration failed: %s (once that is fixed, run 'haven vm migrate %s %s')", f.Detail, vmArgument(l.vm.Name), f.To)
@@ -152,7 +152,7 @@ func (mg *migrator) lastChoices(l pendingMove) map[haven.HostID]int {
 		}
 	}
 	// check.Failures may lack the ledger's last failure if the source runs an older version or has restarted.
-	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Errand.Same(l.want.Errand) {
+	if last := l.vm.Migration; last != nil && last.Result == ledger.MoveFailed && last.Request.Same(l.want.Errand) {
 		ranks[last.To] = rankTried + len(check.Failures)
 	}
 	return ranks

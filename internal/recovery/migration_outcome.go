@@ -15,10 +15,10 @@ import (
 // source is dead. It reports whether the VM must be left alone for now.
 func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 	mig := vm.Moving()
-	if mig == nil || !s.Boots(mig.To, mig.ToBoot) {
+	if mig == nil || !s.IsLiveBoot(mig.To, mig.ToBoot) {
 		return false
 	}
-	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).landDoneAt)
+	since := later(mg.inventories.phaseSince(vm.ID), mg.progressOf(vm).finishDoneAt)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
 	switch {
 	case to.runs() && (!to.copied() || mg.progressOf(vm).ran):
@@ -41,7 +41,7 @@ func (mg *migrator) checkTarget(s *ledger.State, vm *ledger.VM) bool {
 
 // queryEnd asks one end of a migration about a VM. A boot that has ended has no VMs.
 func (mg *migrator) queryEnd(s *ledger.State, vm haven.VMID, host haven.HostID, boot haven.BootID, since time.Time) migrationEnd {
-	if !s.Boots(host, boot) {
+	if !s.IsLiveBoot(host, boot) {
 		return migrationEnd{known: true, has: haven.No}
 	}
 	inv, ok := mg.inventories.query(host, since)
@@ -68,26 +68,26 @@ func (mg *migrator) resolveCopy(vm *ledger.VM, seen *migrationProgress, discard 
 // requestFinish repeats a request to one end of a migration, and holds the VM when that does not
 // help.
 func (mg *migrator) requestFinish(vm *ledger.VM, seen *migrationProgress, act FinishMigration) {
-	if seen.landFirstAt.IsZero() {
-		seen.landFirstAt = mg.now
+	if seen.finishFirstAt.IsZero() {
+		seen.finishFirstAt = mg.now
 	}
-	if mg.now.Sub(seen.landFirstAt) > mg.cfg.UnknownAfter {
+	if mg.now.Sub(seen.finishFirstAt) > mg.cfg.UnknownAfter {
 		what := "resume it"
 		if act.Discard {
 			what = "stop that stale copy"
 		}
-		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; Haven keeps trying", act.Host, act.Host, what, cmp.Or(seen.landError, "it does not answer"))})
+		mg.holdVM(vm, haven.Hold{Reason: haven.HoldMigrating, Detail: fmt.Sprintf("its migration left it on %s, paused, and %s does not %s: %s; Haven keeps trying", act.Host, act.Host, what, cmp.Or(seen.finishError, "it does not answer"))})
 	}
 	every := queryEvery
-	if mg.now.Sub(seen.landFirstAt) > mg.cfg.UnknownAfter {
+	if mg.now.Sub(seen.finishFirstAt) > mg.cfg.UnknownAfter {
 		every = moveEvery
 	}
-	if left := every - mg.now.Sub(seen.landAskedAt); !seen.landAskedAt.IsZero() && left > 0 {
+	if left := every - mg.now.Sub(seen.finishAskedAt); !seen.finishAskedAt.IsZero() && left > 0 {
 		mg.wake(left)
 		return
 	}
 	if mg.begin(act) {
-		seen.landAskedAt = mg.now
+		seen.finishAskedAt = mg.now
 	}
 }
 
@@ -111,7 +111,7 @@ func (mg *migrator) retryResume(vm *ledger.VM, seen *migrationProgress) {
 // depend on their answers.
 func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationProgress) migrationFacts {
 	mig := vm.Moving()
-	since := later(seen.overAt, seen.landDoneAt)
+	since := later(seen.overAt, seen.finishDoneAt)
 	from := mg.queryEnd(s, vm.ID, mig.From, mig.FromBoot, since)
 	to := mg.queryEnd(s, vm.ID, mig.To, mig.ToBoot, since)
 	if from.known && to.known {
@@ -129,7 +129,7 @@ func (mg *migrator) gatherFacts(s *ledger.State, vm *ledger.VM, seen *migrationP
 		handedOver:     seen.arrived,
 		ranOnTarget:    seen.ran,
 		reachedCluster: seen.arrived || mg.locations.reachedCluster(vm),
-		targetSameBoot: s.Boots(mig.To, mig.ToBoot),
+		targetSameBoot: s.IsLiveBoot(mig.To, mig.ToBoot),
 		mayRetryResume: from.resumeFailed() && mg.now.Sub(later(mig.BegunAt, seen.notResumedAt)) < retryResumeFor,
 		reportOverdue:  !seen.unclearSince.IsZero() && mg.now.Sub(seen.unclearSince) > mg.cfg.UnknownAfter,
 		cleanUpOverdue: mg.now.Sub(seen.overAt) > mg.cfg.UnknownAfter,
@@ -162,7 +162,7 @@ func (mg *migrator) conclude(s *ledger.State, vm *ledger.VM, seen *migrationProg
 		mg.recordMove(vm, facts)
 	case outcomeCopyOnThirdHost: // Somebody migrated it by hand meanwhile; resuming the source would run it twice (P1).
 		hold("it is paused on %s, and %s has a copy too; on the host where it did not run last, run: havend --destroy-copy %s",
-			mig.From, facts.thirdHost, plain.ShellWord(vm.Name))
+			mig.From, facts.thirdHost, plain.ShellQuote(vm.Name))
 	case outcomeSourceResumable:
 		mg.requestFinish(vm, seen, FinishMigration{VM: vm.ID, N: mig.N, Host: mig.From, Boot: mig.FromBoot})
 	case outcomeStayed:
@@ -200,7 +200,7 @@ func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 	mig := vm.Moving()
 	for _, id := range mg.hostIDs {
 		view := mg.in.Hosts[id]
-		has := view.Connected && view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Beat.VMs, vm.ID)
+		has := view.Connected && view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID)
 		if has && id != mig.From && id != mig.To {
 			return id
 		}
@@ -213,11 +213,11 @@ func (mg *migrator) thirdHost(vm *ledger.VM) haven.HostID {
 func (mg *migrator) lostInTransit(s *ledger.State, vm *ledger.VM, over ledger.EndMigration, info haven.VMInfo, reachedCluster bool) {
 	mig := vm.Moving()
 	if hung := cmp.Or(mg.in.Hosts[mig.From].Hung, mg.in.Hosts[mig.To].Hung); hung != "" {
-		mg.holdVM(vm, mayWrite(hung))
+		mg.holdVM(vm, pendingWriteHold(hung))
 		return
 	}
 	mg.moveFailed(vm, over)
-	if !s.Boots(mig.From, mig.FromBoot) {
+	if !s.IsLiveBoot(mig.From, mig.FromBoot) {
 		return // The VM went down with its host, and is recovered with the other VMs of that host.
 	}
 	if info.Standing() == haven.StandingMoved && !reachedCluster { // Somebody migrated it elsewhere by hand first.

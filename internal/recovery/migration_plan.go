@@ -21,7 +21,7 @@ func (mg *migrator) requestFor(s *ledger.State, vm *ledger.VM) (want moveRequest
 	switch {
 	case s.Shutdown.Active():
 		return moveRequest{}, false
-	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Passenger:
+	case mg.in.Hosts[h.ID].Leave == haven.LeaveShutdown && mg.cfg.OnShutdown[h.ID] == ShutdownMigrate && !vm.Unprotected:
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveShutdown, Since: h.RegisteredAt}}, true
 	case vm.Move != nil && !cutOff && (!empties || vm.Move.At.After(w.At)): // A request from before the maintenance must not block the drain.
 		return moveRequest{Errand: ledger.Errand{Cause: ledger.MoveOperator, Since: vm.Move.At, By: vm.Move.By, Reason: vm.Move.Reason}, to: vm.Move.To}, true
@@ -62,7 +62,7 @@ func (r moveRequest) rank() int {
 func (mg *migrator) takesBack(s *ledger.State, id haven.HostID) bool {
 	h, view := s.Hosts[id], mg.in.Hosts[id]
 	since := mg.healthySince[id]
-	return h != nil && refuses(s, h, view) == "" && !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
+	return h != nil && whyRefusesVMs(s, h, view) == "" && !since.IsZero() && mg.now.Sub(since) >= mg.cfg.ReturnAfter
 }
 
 // pendingMove is a VM that is to migrate and has not begun.
@@ -83,7 +83,7 @@ func (mg *migrator) beginAll(s *ledger.State) {
 			inFlight[mig.From]++
 			inFlight[mig.To]++
 			total++
-			if mig.Errand.Cause == ledger.MoveFailback {
+			if mig.Request.Cause == ledger.MoveFailback {
 				failbacks++
 			}
 		} else if want, ok := mg.requestFor(s, vm); !ok {
@@ -156,13 +156,13 @@ func (mg *migrator) mayMove(s *ledger.State, vm *ledger.VM, want moveRequest) bo
 	switch {
 	case vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating || mg.locations.isDuplicate(vm.ID):
 		return false
-	case !s.Boots(vm.Owner, vm.OwnerBoot) || !view.Connected || !listed || info.State != haven.VMRunning:
+	case !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) || !view.Connected || !listed || info.State != haven.VMRunning:
 		return false
 	case mg.exhausted(vm, want.Errand):
 		return false
 	}
 	last := vm.Migration
-	if last == nil || last.Result != ledger.MoveFailed || !last.Errand.Same(want.Errand) {
+	if last == nil || last.Result != ledger.MoveFailed || !last.Request.Same(want.Errand) {
 		return true
 	}
 	seen := mg.progressOf(vm)
@@ -182,7 +182,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.Migrating {
 		return "", ""
 	}
-	r, remediating := vm.Treated()
+	r, remediating := vm.CurrentRemediation()
 	switch {
 	case info.State == haven.VMPaused:
 		return "paused", "it is paused, and a migration would resume it. Resume it or shut it down first"
@@ -192,7 +192,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 		// On the new host, the shutdown would be mistaken for the user's own.
 		return "going down", "its guest was asked to shut down; if it does not, it moves later"
 	case remediating:
-		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Do, plain.HoldTitle(r.For))
+		return "treated", fmt.Sprintf("remediation (%s) is in progress, because %s", r.Action, plain.HoldTitle(r.For))
 	}
 	return "", ""
 }
@@ -200,7 +200,7 @@ func (mg *migrator) busy(vm *ledger.VM) (kind, why string) {
 // exhausted reports whether a VM has used up its attempts for one request.
 func (mg *migrator) exhausted(vm *ledger.VM, e ledger.Errand) bool {
 	last := vm.Migration
-	if last == nil || !last.Errand.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
+	if last == nil || !last.Request.Same(e) || last.Result != ledger.MoveFailed && last.Result != ledger.MoveWaits {
 		return false
 	}
 	return last.Tries >= moveTries
@@ -228,7 +228,7 @@ func (mg *migrator) planMoves(s *ledger.State, all []pendingMove, inFlight map[h
 	fixed := map[int]vmrestart.Placement{}
 	for i, l := range all {
 		discountLeaving(s, hosts, l.vm)
-		vms[i] = wantedLive(s, l.vm, mg.cfg)
+		vms[i] = planVMForMigration(s, l.vm, mg.cfg)
 		vms[i].Lacks = migrationObstacles(s, mg.in, mg.lacking, l)
 		vms[i].Failed = mg.lastChoices(l)
 		mg.keepNetworks(s, l, &vms[i])
@@ -314,13 +314,13 @@ func (mg *migrator) deferMove(l pendingMove, kind, why string) {
 	if kind != WaitsForFix {
 		why = plain.HoldClause(haven.Hold{Reason: kind, Detail: why})
 	}
-	if last != nil && last.Result == ledger.MoveWaits && last.Errand.Same(l.want.Errand) {
+	if last != nil && last.Result == ledger.MoveWaits && last.Request.Same(l.want.Errand) {
 		if at, known := mg.lastDeferred[l.vm.ID]; last.Waits == kind || last.Detail == why || known && mg.now.Sub(at) < deferredEvery {
 			return
 		}
 	}
 	mg.lastDeferred[l.vm.ID] = mg.now
-	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Errand: l.want.Errand, Detail: why, Waits: kind, At: mg.now})
+	mg.propose(ledger.DeferMigration{VM: l.vm.ID, Epoch: l.vm.Epoch, Request: l.want.Errand, Detail: why, Waits: kind, At: mg.now})
 	mg.notice(Notice{Kind: "vm-move-waits", Host: l.vm.Owner, VM: l.vm.ID, About: kind, Text: fmt.Sprintf("%s cannot leave %s yet: %s", l.vm.Name, l.vm.Owner, why)})
 }
 
@@ -333,7 +333,7 @@ func (mg *migrator) beginMove(s *ledger.State, l pendingMove, p vmrestart.Placem
 	returns := (mg.cfg.Failback || s.Rollout.Holds(s.Hosts[vm.Owner])) && (l.want.Cause == ledger.MoveMaintenance || l.want.Cause == ledger.MoveShutdown)
 	mg.propose(ledger.BeginMigration{VM: vm.ID, Epoch: vm.Epoch, Migration: ledger.Migration{
 		N: n, From: vm.Owner, FromBoot: vm.OwnerBoot, To: p.Host, ToBoot: s.Hosts[p.Host].Boot, Term: mg.in.Term,
-		Errand: l.want.Errand, Returns: returns, BegunAt: mg.now,
+		Request: l.want.Errand, Returns: returns, BegunAt: mg.now,
 	}})
 	if l.want.Cause == ledger.MoveFailback || l.want.Cause == ledger.MoveRebalance || l.want.Cause == ledger.MoveNetwork {
 		p.Why = l.want.Reason

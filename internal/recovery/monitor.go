@@ -42,7 +42,7 @@ func newVMMonitor(
 
 // step compares the owner's report of a VM with the ledger.
 func (mon *vmMonitor) step(s *ledger.State, vm *ledger.VM) {
-	if !s.Boots(vm.Owner, vm.OwnerBoot) {
+	if !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
 		mon.locations.followManualStart(s, vm) // The owner's boot has ended. Somebody may have started the VM elsewhere by hand.
 		if h := s.Hosts[vm.Owner]; h != nil && h.Boot == vm.OwnerBoot && !h.ProvedDead() {
 			mon.shutdowns.holdStranded(s, vm)
@@ -99,7 +99,7 @@ func endsWithStop(h haven.Hold) bool {
 // earlier in this boot: a host whose disk was replaced has lost the definition, and the ledger has
 // the last copy.
 func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
-	if mon.listedInBoot[vm.ID] != vm.OwnerBoot && !receivedInThisBoot(vm) || definedElsewhere(s, vm, mon.latest) {
+	if mon.listedInBoot[vm.ID] != vm.OwnerBoot && !receivedInThisBoot(vm) || definedElsewhere(s, vm, mon.reportedInventory) {
 		return
 	}
 	inv, ok := mon.inventories.query(vm.Owner, mon.inventories.phaseSince(vm.ID))
@@ -115,7 +115,7 @@ func (mon *vmMonitor) checkUndefined(s *ledger.State, vm *ledger.VM) {
 func (mon *vmMonitor) forgetVM(vm *ledger.VM) {
 	mon.propose(ledger.ForgetVM{VM: vm.ID, Epoch: vm.Epoch})
 	text := vm.Name + " was undefined by its user"
-	if !vm.Passenger {
+	if !vm.Unprotected {
 		text += " and is no longer protected"
 	}
 	mon.notice(Notice{Kind: "vm-undefined", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
@@ -143,9 +143,9 @@ func (mon *vmMonitor) checkVanished(s *ledger.State, vm *ledger.VM, view HostVie
 	case vanishedUnlisted:
 		mon.checkUnlisted(s, vm)
 	case vanishedOnHungStorage:
-		mon.holdVM(vm, mayWrite(view.Hung))
+		mon.holdVM(vm, pendingWriteHold(view.Hung))
 	case vanishedOnLostStorage:
-		mon.holdVM(vm, unproved("its host's storage is lost"))
+		mon.holdVM(vm, unconfirmedStopHold("its host's storage is lost"))
 	case vanishedWithCluster:
 		mon.shutdowns.free(vm, "it stopped during the cluster shutdown")
 	case vanishedReleased:
@@ -208,7 +208,7 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 	case !mon.locations.nowhere(s, vm):
 	case mon.unseenSinceRestore(s, vm):
 		mon.locations.giveUpOutside(vm, "after the restore of the ledger no host has it, or knows it")
-	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.latest):
+	case mon.definedInEpoch[vm.ID] != vm.Epoch && definedElsewhere(s, vm, mon.reportedInventory):
 		// It arrived without its definition a moment ago, so nobody undefined it.
 		mon.freeGone(vm, "it ended on a host that had no definition of it yet", false)
 	default:
@@ -220,8 +220,8 @@ func (mon *vmMonitor) checkUnlisted(s *ledger.State, vm *ledger.VM) {
 // isolation or lost storage, or as the remediation of a hang or an I/O error.
 func (mon *vmMonitor) freeReleased(vm *ledger.VM) {
 	by := ledger.FreedByStop
-	if r, remediating := vm.Treated(); remediating && r.Do == ledger.TreatStop {
-		by = ledger.FreedByRemedy
+	if r, remediating := vm.CurrentRemediation(); remediating && r.Action == ledger.RemediationStop {
+		by = ledger.FreedByRemediation
 	}
 	mon.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: vm.Owner, Boot: vm.OwnerBoot, By: by, At: mon.now, Detail: "it was stopped by its host"})
 	mon.notice(Notice{Kind: "vm-released", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: vm.Name + " was stopped by its host, as configured"})

@@ -18,7 +18,7 @@ import (
 const networkNoReturn = time.Hour
 
 func networkPolicy(s *ledger.State, vm *ledger.VM, cfg *Config) haven.NetworkLostPolicy {
-	if w := s.Wishes[vm.ID]; w != nil && w.Policy.NetworkLost != "" {
+	if w := s.Overrides[vm.ID]; w != nil && w.Policy.NetworkLost != "" {
 		return w.Policy.NetworkLost
 	}
 	return cmp.Or(vm.Facts.Policy.NetworkLost, cfg.NetworkLost)
@@ -34,7 +34,7 @@ func WatchedNetworks(s *ledger.State, vm *ledger.VM, cfg *Config) []haven.GuestN
 
 // LostNetworks returns the networks from which a running, protected VM is cut off.
 func LostNetworks(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) []haven.GuestNetwork {
-	if !in.Networks.Faults || !vm.Runs() || vm.Passenger || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
+	if !in.Networks.Faults || !vm.Runs() || vm.Unprotected || s.OptedOut(vm.ID) || !in.Hosts[vm.Owner].Connected {
 		return nil
 	}
 	return in.Networks.Down(WatchedNetworks(s, vm, cfg), vm.Owner)
@@ -134,7 +134,7 @@ func NetworkStatus(s *ledger.State, vm *ledger.VM, in *Input, cfg *Config) (prob
 		return problem, "Haven is moving it to " + string(last.To)
 	case whyNot != "":
 		return problem, "Haven does not move it, because " + whyNot
-	case last != nil && last.Errand.Same(want.Errand) && last.Detail != "":
+	case last != nil && last.Request.Same(want.Errand) && last.Detail != "":
 		return problem, "Haven could not move it: " + strings.TrimSuffix(last.Detail, ".")
 	}
 	return problem, "Haven is about to move it"

@@ -95,7 +95,7 @@ func withReasons(first, more map[haven.HostID]string) map[haven.HostID]string {
 }
 
 // addNetworks ranks the hosts for each VM as a restart would. VMs with the same networks share their maps.
-func (o *Outlook) addNetworks(s *ledger.State, state guestnet.State, cfg *Config) {
+func (o *PlanningInput) addNetworks(s *ledger.State, state guestnet.State, cfg *Config) {
 	if !state.Faults {
 		return
 	}
@@ -120,7 +120,7 @@ func (o *Outlook) addNetworks(s *ledger.State, state guestnet.State, cfg *Config
 
 // RestartedOffline returns, for each host, the names of the VMs whose networks work now, but that would restart
 // without one of them if the host failed. unplaced is the result of Unplaced.
-func (o Outlook) RestartedOffline(unplaced map[haven.HostID][]vmrestart.Placement) map[haven.HostID][]string {
+func (o PlanningInput) RestartedOffline(unplaced map[haven.HostID][]vmrestart.Placement) map[haven.HostID][]string {
 	if len(o.Offline) == 0 {
 		return nil
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Outlook is the planner's input for predicting the effect of host failures. It is built as for a real restart,
+// PlanningInput is the planner's input for predicting the effect of host failures. It is built as for a real restart,
 // from the VMs that run now.
-type Outlook struct {
+type PlanningInput struct {
 	Hosts []vmrestart.PlanHost
 	// VMs are those that run or are being started. The field Last of each is its current host.
 	VMs    []vmrestart.PlanVM
@@ -23,19 +23,19 @@ type Outlook struct {
 	Offline map[haven.VMID]map[haven.HostID]string
 }
 
-// Look returns the Outlook for the cluster's current state.
-func Look(s *ledger.State, in Input, cfg Config) Outlook {
-	o := Outlook{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
+// NewPlanningInput returns the PlanningInput for the cluster's current state.
+func NewPlanningInput(s *ledger.State, in Input, cfg Config) PlanningInput {
+	o := PlanningInput{Hosts: Candidates(s, in, cfg), Limits: cfg.Limits, StartsTotal: cfg.StartsTotal}
 	o.VMs = make([]vmrestart.PlanVM, 0, len(s.VMs))
 	lacking := hostsLacking(in)
 	for _, id := range s.VMIDs() {
 		vm := s.VMs[id]
 		switch {
-		case vm.Desired != ledger.DesiredRunning || vm.Passenger:
+		case vm.Desired != ledger.DesiredRunning || vm.Unprotected:
 		case vm.Phase == ledger.PhaseFreed:
 			o.Waits++
 		default:
-			want := Wanted(s, vm, cfg)
+			want := PlanVMFor(s, vm, cfg)
 			want.Lacks = withFirmware(unmetBy(vm, lacking, in), s, vm)
 			o.VMs = append(o.VMs, want)
 		}
@@ -46,7 +46,7 @@ func Look(s *ledger.State, in Input, cfg Config) Outlook {
 
 // Survives plans for the failure of any r hosts at once. It ignores VMs whose policy pins them to their host,
 // because they are not meant to fail over.
-func (o Outlook) Survives(r int) vmrestart.Survival {
+func (o PlanningInput) Survives(r int) vmrestart.Survival {
 	if r == 1 && len(o.Hosts) > 0 && len(o.Unplaced()) == 0 {
 		return vmrestart.Survival{Failures: 1, Cases: len(o.Hosts), Tried: len(o.Hosts)}
 	}
@@ -60,7 +60,7 @@ func (o Outlook) Survives(r int) vmrestart.Survival {
 }
 
 // Tied counts the VMs that may run on their host only.
-func (o Outlook) Tied() (n int) {
+func (o PlanningInput) Tied() (n int) {
 	for _, vm := range o.VMs {
 		if tied(vm) {
 			n++

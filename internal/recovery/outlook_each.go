@@ -13,7 +13,7 @@ const likelyTargets = 24
 
 // Unplaced plans for the failure of each host alone, and returns the VMs that would find no other
 // host. VMs that a policy keeps on their host or does not restart are left out.
-func (o Outlook) Unplaced() map[haven.HostID][]vmrestart.Placement {
+func (o PlanningInput) Unplaced() map[haven.HostID][]vmrestart.Placement {
 	x := indexOutlook(o)
 	all := map[haven.HostID][]vmrestart.Placement{}
 	for host := range x.on {
@@ -26,16 +26,16 @@ func (o Outlook) Unplaced() map[haven.HostID][]vmrestart.Placement {
 
 // outlookIndex lets one host's failure be planned without looking at the whole cluster.
 type outlookIndex struct {
-	Outlook
+	PlanningInput
 	hosts   map[haven.HostID]*vmrestart.PlanHost
 	roomy   []haven.HostID
 	on      map[haven.HostID][]*vmrestart.PlanVM
 	members map[vmrestart.PlanGroup][]*vmrestart.PlanVM
 }
 
-func indexOutlook(o Outlook) outlookIndex {
+func indexOutlook(o PlanningInput) outlookIndex {
 	x := outlookIndex{
-		Outlook: o, hosts: map[haven.HostID]*vmrestart.PlanHost{},
+		PlanningInput: o, hosts: map[haven.HostID]*vmrestart.PlanHost{},
 		on: map[haven.HostID][]*vmrestart.PlanVM{}, members: map[vmrestart.PlanGroup][]*vmrestart.PlanVM{},
 	}
 	for i := range o.Hosts {

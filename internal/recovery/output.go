@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Act is an action that the caller performs for the Machine. Actions with the same key never run concurrently.
-type Act interface{ Key() string }
+// Action is an action that the caller performs for the Machine. Actions with the same key never run concurrently.
+type Action interface{ Key() string }
 
 // Fence powers a host off and confirms that it is off. N is the number of the attempt within the incident.
 type Fence struct {
@@ -48,8 +48,8 @@ func (a FetchDefinition) Key() string { return "fetch/" + string(a.Host) + "/" +
 
 // Done is the result of an action. Each action produces exactly one, with Err set if it failed.
 type Done struct {
-	Act Act
-	Err error
+	Action Action
+	Err    error
 	// Begun is when the action began, by the master's clock.
 	Begun time.Time
 	// Proof is set by a Fence that confirmed the host off. Detail describes the outcome.
@@ -75,19 +75,19 @@ type Done struct {
 	Facts      haven.VMFacts
 	Info       haven.VMInfo
 	Boot       haven.BootID
-	// Later is set by a Revise if the definition that it found has even newer disks than those that Revise.Want asked
+	// NewerDisks is set by a Revise if the definition that it found has even newer disks than those that Revise.Want asked
 	// for.
-	Later bool
+	NewerDisks bool
 	// Readable is set by a CheckDisks: for each disk whether the host can read it.
 	Readable []haven.Tri
-	// Autostart is set by a TakeOver if libvirt's autostart was enabled for the VM.
+	// Autostart is set by a DisableAutostart if libvirt's autostart was enabled for the VM.
 	Autostart bool
 }
 
 // Output is the result of a step. The caller first commits the commands, in order, and then starts the actions.
 type Output struct {
 	Commands []ledger.Command
-	Acts     []Act
+	Actions  []Action
 	// Notices are to be logged and sent to operators.
 	Notices []Notice
 	// Unrecorded are problems that need an operator but have no hold in the ledger, such as two unprotected VMs that

@@ -61,8 +61,8 @@ func (pl *placer) spareMemory(s *ledger.State, of haven.HostID) freeMemory {
 	for _, id := range pl.vmIDs {
 		vm := s.VMs[id]
 		waits := vm.Phase == ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !hasRoom[id] && pl.startsElsewhere(s, vm)
-		r, remediating := vm.Treated()
-		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || remediating && r.Do == ledger.TreatStop
+		r, remediating := vm.CurrentRemediation()
+		stops := vm.Owner != of && pl.pendingStops(vm) > 0 || remediating && r.Action == ledger.RemediationStop
 		if waits || vm.Phase == ledger.PhaseOwned && stops {
 			left.take(vm.MemoryMiB)
 		}
@@ -102,7 +102,7 @@ func (pl *placer) othersFor(s *ledger.State, vm *ledger.VM) []vmrestart.PlanHost
 // whyNoHost returns why none of the hosts may run a VM, or "" if one may. A lack of capacity does not count here;
 // callers check that with spareMemory.
 func (pl *placer) whyNoHost(s *ledger.State, vm *ledger.VM, others []vmrestart.PlanHost) string {
-	vms := []vmrestart.PlanVM{Wanted(s, vm, pl.cfg)}
+	vms := []vmrestart.PlanVM{PlanVMFor(s, vm, pl.cfg)}
 	vms[0].Lacks = withStorage(pl.lacks(s, vm), vm, pl.lacking, pl.in)
 	p := vmrestart.Plan(vms, pl.withDisks(s, vms, others), pl.cfg.Limits)[0]
 	if p.Host != "" || p.Hold == haven.HoldCapacity {

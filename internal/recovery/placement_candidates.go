@@ -14,9 +14,9 @@ import (
 // This file builds the planner's input. It is independent of the Machine, so that restarts, capacity checks and
 // what-if plans all use the same input.
 
-// Wanted returns the planner's description of a VM: its size, its policy, and what it requires of a host. It does
+// PlanVMFor returns the planner's description of a VM: its size, its policy, and what it requires of a host. It does
 // not fill in the hosts on which the VM has recently failed to start.
-func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
+func PlanVMFor(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	obstacles := vm.Obstacles()
 	if len(obstacles) > 0 && s.Pinned(vm) {
 		obstacles = nil // Its user has accepted that it does not fail over.
@@ -24,8 +24,8 @@ func Wanted(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	return describe(vm, s.PolicyOf(vm), cfg, obstacles)
 }
 
-// wantedLive describes a VM for the planning of a live migration.
-func wantedLive(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
+// planVMForMigration describes a VM for the planning of a live migration.
+func planVMForMigration(s *ledger.State, vm *ledger.VM, cfg Config) vmrestart.PlanVM {
 	left := slices.DeleteFunc(slices.Clone(vm.Facts.Obstacles), haven.Obstacle.Travels)
 	return describe(vm, s.PolicyOfMove(vm), cfg, left)
 }
@@ -48,7 +48,7 @@ func describe(vm *ledger.VM, policy haven.Policy, cfg Config, obstacles []haven.
 
 // groupsOf returns a VM's placement groups. Most VMs have none, so it avoids merging their policies.
 func groupsOf(s *ledger.State, vm *ledger.VM) []vmrestart.PlanGroup {
-	if len(vm.Facts.Policy.Groups) == 0 && s.Wishes[vm.ID] == nil {
+	if len(vm.Facts.Policy.Groups) == 0 && s.Overrides[vm.ID] == nil {
 		return nil
 	}
 	return planGroups(s.PolicyOf(vm).Groups)
@@ -147,7 +147,7 @@ func hostAllocations(s *ledger.State, in Input, cfg Config) map[haven.HostID]*ho
 // Candidates describes the hypervisors for the planner, from the ledger and the master's current views.
 func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 	there := hostAllocations(s, in, cfg)
-	outage := slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldStorageOutage })
+	outage := slices.ContainsFunc(in.SafetyLimits, func(h haven.Hold) bool { return h.Reason == haven.HoldStorageOutage })
 	var hosts []vmrestart.PlanHost
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
@@ -175,10 +175,10 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 		returning, reserved := t.reserve(h, &cfg)
 		used := t.promised + reserved + cfg.ReserveMiB + uint64(running)*cfg.OverheadMiB
 		hosts = append(hosts, vmrestart.PlanHost{
-			ID: id, Refuses: refuses(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
+			ID: id, Refuses: whyRefusesVMs(s, h, view), LastResort: quarantined, FreeMiB: free - min(free, used),
 			CPUs: view.Load.CPUs, VCPUs: view.Load.VCPUsRunning + t.vcpus, LoadPercent: view.Load.BusyPercent, Zone: cfg.Zones[id],
 			Starting: t.starting, Slow: t.slow, Running: running, Groups: t.groups, Returning: returning,
-			MachineTypes: offered(view.Offers.MachineTypes), CPUModels: offered(view.Offers.CPUModels), Networks: offered(view.Offers.Networks),
+			MachineTypes: offered(view.Capabilities.MachineTypes), CPUModels: offered(view.Capabilities.CPUModels), Networks: offered(view.Capabilities.Networks),
 		})
 	}
 	return hosts
@@ -262,8 +262,8 @@ func offered(names []string) vmrestart.Offer {
 	return vmrestart.Offer{Known: names != nil, Names: names}
 }
 
-// refuses returns why a host cannot take VMs now, or "".
-func refuses(s *ledger.State, h *ledger.Host, view HostView) string {
+// whyRefusesVMs returns why a host cannot take VMs now, or "".
+func whyRefusesVMs(s *ledger.State, h *ledger.Host, view HostView) string {
 	in := s.Incidents[h.Incident]
 	switch {
 	case h.ProvedDead():

@@ -35,7 +35,7 @@ func TestWhereVMsMayGo(t *testing.T) {
 		{name: "allowed", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}, at: "c"},
 		{name: "preferred", facts: haven.VMFacts{Policy: haven.Policy{PreferredHosts: []haven.HostID{"c"}}}, at: "c"},
 		{name: "an operator's word counts more", facts: haven.VMFacts{Policy: haven.Policy{AllowedHosts: []haven.HostID{"b"}}}, setup: func(w *world) {
-			w.state.Wishes = map[haven.VMID]*ledger.Wish{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
+			w.state.Overrides = map[haven.VMID]*ledger.Wish{vmID("web"): {Policy: haven.Policy{AllowedHosts: []haven.HostID{"c"}}}}
 		}, at: "c"},
 		{name: "a network", facts: haven.VMFacts{Needs: haven.VMNeeds{Networks: []string{"bridge:br0"}}}, offer: map[haven.HostID]haven.HostOffers{"b": {Networks: []string{}}}, at: "c"},
 		{name: "no machine type", facts: haven.VMFacts{Needs: haven.VMNeeds{MachineType: "q35"}}, offer: map[haven.HostID]haven.HostOffers{"b": {MachineTypes: []string{"pc"}}, "c": {MachineTypes: []string{}}}, hold: haven.HoldNoHost, why: "b: machine type q35 is missing; c: machine type q35"},
@@ -60,7 +60,7 @@ func TestWhereVMsMayGo(t *testing.T) {
 				tt.setup(w)
 			}
 			w.stale = func(id haven.HostID, v HostView) HostView {
-				v.Offers = tt.offer[id]
+				v.Capabilities = tt.offer[id]
 				v.Load.CPUs = 2
 				if id == "b" {
 					v.Load.VCPUsRunning = 2

@@ -127,7 +127,7 @@ func (pl *placer) tryAnyway(vm *ledger.VM, want *vmrestart.PlanVM) {
 			check := pl.in.Hosts[id].Unmet[vm.Facts.Needs.Host[i]]
 			want.Lacks[id] = check.String()
 			if !check.Unmounted {
-				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellWord(vm.Name))
+				want.Lacks[id] += fmt.Sprintf(", or if you restored it since: haven vm retry %s --accept-changed-disks", plain.ShellQuote(vm.Name))
 			}
 			continue
 		}
@@ -168,7 +168,7 @@ func FirmwareProblem(vm *ledger.VM) haven.NeedCheck {
 	}
 	c.Remedy = fmt.Sprintf("see the log of havend on %s", vm.LastHost)
 	if vm.Phase != ledger.PhaseOwned {
-		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, plain.ShellWord(vm.Name))
+		c.Remedy = fmt.Sprintf("bring %s back, or start it with %s: haven vm retry %s --accept-firmware-loss", vm.LastHost, instead, plain.ShellQuote(vm.Name))
 	}
 	return c
 }

@@ -131,7 +131,7 @@ func TestNeedsOfAStoppedVMAreKept(t *testing.T) {
 func TestCrashedVMRestartsWithItsLiveDefinition(t *testing.T) {
 	w, vm := needsWorld(t, haven.VMNeeds{})
 	live := vm.Definition.SHA
-	w.delay = func(a Act) time.Duration { // the definition comes before the host confirms the crash
+	w.delay = func(a Action) time.Duration { // the definition comes before the host confirms the crash
 		if _, fetch := a.(FetchDefinition); fetch {
 			return time.Millisecond
 		}

@@ -20,7 +20,7 @@ func OfferRollHosts(s *ledger.State, in Input, hosts []vmrestart.PlanHost) {
 		h, view := *s.Hosts[c.ID], in.Hosts[c.ID]
 		if s.Rollout.Holds(&h) && h.Removal == nil {
 			h.Maintenance, view.Quarantine = nil, ""
-			hosts[i].Refuses, hosts[i].LastResort = refuses(s, &h, view), true
+			hosts[i].Refuses, hosts[i].LastResort = whyRefusesVMs(s, &h, view), true
 		}
 	}
 }
@@ -35,7 +35,7 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 	placement := dryRun(s, in, cfg).placement
 	var vms []vmrestart.PlanVM
 	for _, id := range waiting[:min(len(waiting), planAtOnce)] {
-		want := Wanted(s, s.VMs[id], cfg)
+		want := PlanVMFor(s, s.VMs[id], cfg)
 		want.Lacks = placement.lacks(s, s.VMs[id])
 		if s.Kept(s.VMs[id]) {
 			want.Allowed = []haven.HostID{want.Last}
@@ -59,7 +59,7 @@ func NeededFromRoll(s *ledger.State, in Input, cfg Config) (haven.HostID, *ledge
 // maintenance.
 func strandedByRoll(s *ledger.State, vm *ledger.VM) bool {
 	switch r := s.Rollout; {
-	case vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || vm.Passenger:
+	case vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || vm.Unprotected:
 		return false
 	case s.Kept(vm):
 		return r.State == ledger.RollPaused && rebootedWithOthers(s, s.Hosts[vm.Freed.Host])

@@ -99,7 +99,7 @@ func best(first Route, others ...Route) Route {
 }
 
 // Prediction says whether the VMs of a failed host would be released for a restart, and when.
-// Outlook says where they would go.
+// PlanningInput says where they would go.
 type Prediction struct {
 	// Off is the best route that proves the whole host off. A cloud manager's guests need it.
 	Off Route
@@ -114,9 +114,9 @@ type Prediction struct {
 	NeedsBMC bool
 	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
 	WatchdogStandby string
-	// OpenTarget is set if a surviving host has an unreliable connection, and describes that fault. Such a host might
+	// UncertainTarget is set if a surviving host has an unreliable connection, and describes that fault. Such a host might
 	// still take a VM for which the planner finds no host.
-	OpenTarget Obstacles
+	UncertainTarget Obstacles
 
 	cut     map[haven.VMID]Route
 	awaited map[haven.VMID]Obstacles
@@ -162,9 +162,9 @@ func NewPredictor(s *ledger.State, in Input, cfg Config, f Facts) *Predictor {
 	s = withoutDrain(s)
 	m := New(cfg)
 	m.in, m.now = in, in.Now
-	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: FenceTook(s), restored: generation(s)}
+	p := &Predictor{s: s, m: m, f: f, vms: map[haven.HostID][]*ledger.VM{}, fenceTook: FenceTook(s), restored: restoreHold(s)}
 	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+		if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			p.vms[vm.Owner] = append(p.vms[vm.Owner], vm)
 		}
 	}
@@ -194,7 +194,7 @@ func (p *Predictor) VMs(host haven.HostID) int { return len(p.vms[host]) }
 // InService reports whether a host has registered, and has neither shut down nor been proved off.
 func (p *Predictor) InService(host haven.HostID) bool {
 	h, view := p.s.Hosts[host], p.m.in.Hosts[host]
-	if h == nil || h.Role == haven.RoleWitness || h.Over() {
+	if h == nil || h.Role == haven.RoleWitness || h.ConfirmedOff() {
 		return false
 	}
 	return view.Verdict != haven.VerdictShutdown || p.Dark(host) || slices.ContainsFunc(p.silent, func(o Obstacle) bool { return o.Host == host })
@@ -226,7 +226,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 		out.Obstacles, spare = spare, nil
 	}
 	if o, found := f.doubt(haven.HoldNoHost); found {
-		out.OpenTarget = Obstacles{o}
+		out.UncertainTarget = Obstacles{o}
 	}
 	out.Held = f.startObstacles(&out)
 	out.Obstacles, out.Spare = slices.Concat(out.Obstacles, out.Held), spare

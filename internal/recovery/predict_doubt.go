@@ -14,7 +14,7 @@ import (
 func (f *Facts) unreliableHosts() []haven.HostID {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.Hosts)), func(id haven.HostID) bool {
 		h := f.Hosts[id]
-		return !h.Flaps && !h.StoreFlaps && !h.OnlyMasterMisses
+		return !h.Flaps && !h.StoreFlaps && !h.MasterLinkDown
 	})
 }
 

@@ -49,9 +49,9 @@ type HostFacts struct {
 	Storage []Device
 	// Reached is set if the master counts this host among those that it reaches; see Facts.Living.
 	Reached bool
-	// OnlyMasterMisses is set if only the host's link to the current master is broken. It would report to a new
+	// MasterLinkDown is set if only the host's link to the current master is broken. It would report to a new
 	// master.
-	OnlyMasterMisses bool
+	MasterLinkDown bool
 	// Flaps is set while its verdict keeps changing, and StoreFlaps while one of its stores keeps dropping out.
 	Flaps, StoreFlaps bool
 	// Troubled is set if it already counts against the mass-failure limit.

@@ -30,7 +30,7 @@ const (
 )
 
 // Forecast plans for the failure of these hosts at once. start is how long one start takes.
-func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
+func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[haven.VMID]Stage, start time.Duration) Forecast {
 	f := Forecast{Placed: vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, failed)}
 	waves := make([]vmrestart.WaveVM, 0, len(p.s.VMs))
 	for _, id := range p.s.VMIDs() {
@@ -38,7 +38,7 @@ func (p *Predictor) Forecast(o Outlook, failed []haven.HostID, stages map[haven.
 		policy := p.s.PolicyOf(vm)
 		w := vmrestart.WaveVM{ID: id, Name: vm.Name, Priority: policy.Priority, After: policy.StartAfter, Phase: vmrestart.WaveQueued}
 		switch down := vm.Phase == ledger.PhaseFreed || slices.Contains(failed, vm.Owner); {
-		case vm.Desired != ledger.DesiredRunning || vm.Passenger, down && (policy.Priority == haven.PriorityOff || vm.GaveUp != nil):
+		case vm.Desired != ledger.DesiredRunning || vm.Unprotected, down && (policy.Priority == haven.PriorityOff || vm.GaveUp != nil):
 			w.Phase = vmrestart.WaveAbsent
 		case !down && p.m.in.Hosts[vm.Owner].Connected && (vm.Phase == ledger.PhaseOrdered || p.m.restarts.isRunning(p.s, vm)):
 			w.Phase = vmrestart.WaveRunning // Otherwise nobody reports it ready, and others wait for their timeout.
@@ -102,7 +102,7 @@ func startRounds(now time.Time, vms []vmrestart.WaveVM) map[haven.VMID]int {
 
 // placeInTurns plans again, and overwrites placed with the result. It groups the VMs by turnOf and plans one group
 // at a time, in ascending order, so that each group gets only the capacity that earlier ones have left.
-func (o Outlook) placeInTurns(placed []vmrestart.Placement, failed []haven.HostID, turnOf func(haven.VMID) int) {
+func (o PlanningInput) placeInTurns(placed []vmrestart.Placement, failed []haven.HostID, turnOf func(haven.VMID) int) {
 	hosts, answers := slices.Clone(o.Hosts), map[haven.VMID]vmrestart.Placement{}
 	running := slices.DeleteFunc(slices.Clone(o.VMs), func(vm vmrestart.PlanVM) bool { return slices.Contains(failed, vm.Last) })
 	turns := map[int][]vmrestart.PlanVM{}

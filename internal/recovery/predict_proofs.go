@@ -11,12 +11,12 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// permitted returns what would prevent a power-off or a storage cut, whatever the devices do. check
+// commandObstacles returns what would prevent a power-off or a storage cut, whatever the devices do. check
 // is the machine's check for that command.
-func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
+func (f *failure) commandObstacles(check func(*ledger.State, *ledger.Host, *ledger.Incident, HostView) haven.Hold) Obstacles {
 	// check returns only the first hold that it finds. So the cluster-wide holds are collected here, and hidden from
 	// check, which then finds the hold that is specific to this host.
-	s, safetyLimits := *f.s, f.m.in.Brakes
+	s, safetyLimits := *f.s, f.m.in.SafetyLimits
 	all := slices.Clone(f.unconfirmed)
 	if s.Disarm != nil {
 		all = append(all, Obstacle{Hold: disarmed(f.s)})
@@ -33,9 +33,9 @@ func (f *failure) permitted(check func(*ledger.State, *ledger.Host, *ledger.Inci
 			s.Fences = append(slices.Clip(s.Fences), ledger.Fence{Host: id, Incident: haven.IncidentID(id), At: f.m.now})
 		}
 	}
-	s.Disarm, f.m.in.Brakes = nil, nil
+	s.Disarm, f.m.in.SafetyLimits = nil, nil
 	hold := check(&s, f.h, &ledger.Incident{Host: f.h.ID}, HostView{})
-	f.m.in.Brakes = safetyLimits
+	f.m.in.SafetyLimits = safetyLimits
 	if hold.Reason != "" {
 		all = append(all, Obstacle{Host: f.h.ID, Hold: hold})
 	}
@@ -96,7 +96,7 @@ func (f *failure) byFence() (r Route, faults Obstacles) {
 	level := best(levels[0], levels...)
 	return Route{
 		Proof: haven.ProofPowerOff, After: max(f.confirmedAfter, f.f.Detector.SuspectAfter+f.m.cfg.DumpWait) + silent + level.After,
-		Obstacles: slices.Concat(f.permitted(f.m.fencing.fenceHold), level.Obstacles),
+		Obstacles: slices.Concat(f.commandObstacles(f.m.fencing.fenceHold), level.Obstacles),
 	}, faults
 }
 
@@ -146,7 +146,7 @@ func (f *failure) byWatchdog() []Route {
 // byCut adds each VM's route by a storage cut to a prediction, and returns the route that would
 // release all of them.
 func (f *failure) byCut(p *Prediction) Route {
-	id, permitted := f.h.ID, f.permitted(f.m.fencing.cutHold)
+	id, permitted := f.h.ID, f.commandObstacles(f.m.fencing.cutHold)
 	if f.s.Level < ledger.CutLevel {
 		permitted = Obstacles{{Host: id, Hold: haven.Hold{Reason: haven.HoldNotCovered}, Fault: FaultLevel}}
 	}

@@ -55,7 +55,7 @@ func (p *Predictor) findRouters() {
 	}
 	p.routers = map[string]router{}
 	for _, id := range p.s.HostIDs() {
-		if p.s.Hosts[id].Over() {
+		if p.s.Hosts[id].ConfirmedOff() {
 			continue
 		}
 		for _, vm := range p.m.in.Hosts[id].Inventory.VMs {

@@ -109,7 +109,7 @@ func (f *failure) askAboutEachVM(p *Prediction) {
 }
 
 // migrationInterrupted reports whether a migration by hand has left a VM paused. If its host fails, it is
-// not restarted; see mayBeOutside.
+// not restarted; see giveUpIfOutside.
 func migrationInterrupted(vm *ledger.VM) bool {
 	return vm.Hold.Reason == haven.HoldPaused && vm.MigratesByHand() && vm.Forgiven < vm.Epoch
 }

@@ -48,7 +48,7 @@ func (p *Predictor) count(c *survivors, id haven.HostID, n int) {
 	c.agents += when(view.Connected || view.Verdict == haven.VerdictHealthy || view.Verdict == haven.VerdictStorageLost)
 	c.readers += when(len(facts.Stores) > 0)
 	if h != nil && (h.Role != haven.RoleWitness || len(facts.Stores) > 0) {
-		c.writers += when(!h.Over() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
+		c.writers += when(!h.ConfirmedOff() && h.Maintenance == nil && view.Leave == haven.LeaveNone)
 		c.unheard += when(!view.Connected && view.Verdict != haven.VerdictShutdown && reportsByHeartbeat(view.Verdict))
 		// This host reads no store, but its writes must be arriving. Otherwise its verdict would be storage-lost.
 		c.unheard += when(view.Connected && view.Verdict == haven.VerdictHealthy && facts.readsNoStore())
@@ -106,7 +106,7 @@ func (c survivors) storeWorks() haven.Tri {
 // rejoins reports whether host id, which only the current master cannot reach, would report again because that
 // master fails and another is elected.
 func (f *Facts) rejoins(id, master haven.HostID, failed []haven.HostID) bool {
-	return f.Hosts[id].OnlyMasterMisses && slices.Contains(failed, master) && !slices.Contains(failed, id)
+	return f.Hosts[id].MasterLinkDown && slices.Contains(failed, master) && !slices.Contains(failed, id)
 }
 
 // staysAway reports whether a host that does not report now would survive the failure, and still not report.

@@ -54,7 +54,7 @@ const (
 // whyNotSelected returns why a VM is not selected for protection, or "" if it is. An operator's override takes precedence
 // over restart.protect. With opt-in, a policy in the VM's definition selects it.
 func whyNotSelected(s *ledger.State, protectAll bool, id haven.VMID, hasPolicy bool) Unprotected {
-	w := s.Wishes[id]
+	w := s.Overrides[id]
 	switch {
 	case s.OptedOut(id):
 		return UnprotectedOperator
@@ -121,7 +121,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 	}
 	claim := s.Claimable(vm) && info.State == haven.VMRunning
 	return vm.Definition.SHA != info.DefinitionSHA || factsOutdated(vm) || claim || pr.promoted(s, vm, info) || sourceChanged(s, vm, info) ||
-		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.latest(host)))
+		mayListNeeds(vm, info) && (needsOutdated(s, vm) || networksUnread(s, vm) || pr.doubtsNeeds(vm) || lacksWrites(s, vm, pr.reportedInventory(host)))
 }
 
 // lostLiveChanges reports whether the definition that a host has for an inactive VM is worse than the ledger's,
@@ -129,7 +129,7 @@ func (pr *protector) wantsFetch(s *ledger.State, host haven.HostID, info haven.V
 // changes, such as a switch to a new disk, which the restart needs. It is also so for a stopped VM whose
 // persistent definition lists disks that the VM had stopped using, for example after a snapshot.
 func lostLiveChanges(vm *ledger.VM, info haven.VMInfo) bool {
-	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Passenger
+	abandoned := info.DiskSum != 0 && info.DiskSum == vm.Facts.Source.AbandonedSum && !vm.Unprotected
 	return (vm.Desired == ledger.DesiredRunning || abandoned) && !info.State.Present()
 }
 
@@ -148,7 +148,7 @@ const ownershipKnownAfter = 2 * time.Second
 // an operator has opted out.
 func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 	why := whyNotSelected(s, pr.cfg.ProtectAll, vm.ID, vm.Facts.HasPolicy || factsOutdated(vm))
-	if why == "" || vm.Passenger || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
+	if why == "" || vm.Unprotected || vm.Phase == ledger.PhaseOrdered || vm.Underway() {
 		return
 	}
 	for _, host := range pr.hostIDs {
@@ -170,7 +170,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 		pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: s.Hosts[host].Boot})
 		text := vm.Name + " is no longer protected: restart.protect is opt-in, and the VM has not opted in"
 		if why == UnprotectedOperator {
-			text = vm.Name + " is no longer protected, at the request of " + s.Wishes[vm.ID].By
+			text = vm.Name + " is no longer protected, at the request of " + s.Overrides[vm.ID].By
 		}
 		pr.notice(Notice{Kind: "vm-unprotected", Host: host, VM: vm.ID, About: fmt.Sprint(vm.Epoch), Text: text})
 		return
@@ -180,7 +180,7 @@ func (pr *protector) unprotect(s *ledger.State, vm *ledger.VM) {
 // listedAnywhere reports whether any host's last report lists a VM.
 func (pr *protector) listedAnywhere(vm *ledger.VM) bool {
 	return slices.ContainsFunc(pr.hostIDs, func(id haven.HostID) bool {
-		_, listed := pr.latest(id).Find(vm.ID)
+		_, listed := pr.reportedInventory(id).Find(vm.ID)
 		return listed
 	})
 }
@@ -248,7 +248,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 		!s.Claimable(vm) && !pr.promoted(s, vm, d.Info):
 		return // nothing new
 	case vm != nil:
-		trackOnly = trackOnly && vm.Passenger
+		trackOnly = trackOnly && vm.Unprotected
 	}
 	if !foundOnArrival(s.VMs[act.VM], d.Facts.Source.AbandonedSum) {
 		d.Facts.Source.AbandonedSum = 0
@@ -259,7 +259,7 @@ func (pr *protector) fetchDone(s *ledger.State, act FetchDefinition, d Done) {
 // Record returns the command that stores a fetched VM in the ledger.
 func (a FetchDefinition) Record(d Done, trackOnly bool) ledger.ProtectVM {
 	return ledger.ProtectVM{
-		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Passenger: trackOnly,
+		VM: a.VM, Name: d.Info.Name, Host: a.Host, Boot: d.Boot, Unprotected: trackOnly,
 		MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// TakeOver asks an agent to disable libvirt's autostart for a VM. The VM is protected only afterwards. Otherwise a
+// DisableAutostart asks an agent to disable libvirt's autostart for a VM. The VM is protected only afterwards. Otherwise a
 // host that died in between would start it at its next boot, while it runs elsewhere (P1).
-type TakeOver struct {
+type DisableAutostart struct {
 	Host haven.HostID
 	VM   haven.VMID
 	// Protect is the command to commit on success.
@@ -17,21 +17,21 @@ type TakeOver struct {
 }
 
 // Key allows one request per host and VM at a time.
-func (a TakeOver) Key() string { return "take-over/" + string(a.Host) + "/" + string(a.VM) }
+func (a DisableAutostart) Key() string { return "take-over/" + string(a.Host) + "/" + string(a.VM) }
 
 // protectVM puts a VM and its definition into the ledger. For a new VM, or one known only from a
 // restored ledger, the agent must first take over its autostart.
 func (pr *protector) protectVM(s *ledger.State, c ledger.ProtectVM) {
 	if vm := s.VMs[c.VM]; vm == nil || s.Claimable(vm) {
-		pr.begin(TakeOver{Host: c.Host, VM: c.VM, Protect: c})
+		pr.begin(DisableAutostart{Host: c.Host, VM: c.VM, Protect: c})
 		return
 	}
 	pr.propose(c)
 }
 
-// takeOverDone records a VM as protected, now that its autostart is disabled. If the TakeOver failed, the VM stays
+// disableAutostartDone records a VM as protected, now that its autostart is disabled. If the DisableAutostart failed, the VM stays
 // unprotected until its definition is fetched again.
-func (pr *protector) takeOverDone(act TakeOver, d Done) {
+func (pr *protector) disableAutostartDone(act DisableAutostart, d Done) {
 	if d.Err != nil {
 		return
 	}
@@ -57,7 +57,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			continue
 		}
 		policy, here := s.PolicyOf(vm), vm.Owner == host && !vm.OnTheMove()
-		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Passenger && !vm.RestoresFirmware(), ""
+		replicates, digest := vm.Facts.Needs.FirmwareState && vm.LastHost == host && !vm.Unprotected && !vm.RestoresFirmware(), ""
 		if replicates {
 			digest = vm.Firmware.Digest
 		}
@@ -66,7 +66,7 @@ func Instruct(s *ledger.State, host haven.HostID, inv haven.Inventory, latest fu
 			VM: vm.ID, Here: here, Autostart: vm.Autostart,
 			Isolation: onIsolation(vm.Owner, policy), StorageLost: policy.StorageLost, Heartbeat: policy.Heartbeat != haven.HeartbeatOff,
 			Define:   here && !info.Persistent && info.State.Present() && definedElsewhere(s, vm, latest),
-			Stays:    s.Disarm != nil || vm.Passenger || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
+			Stays:    s.Disarm != nil || vm.Unprotected || slices.ContainsFunc(vm.Facts.Obstacles, func(o haven.Obstacle) bool { return !o.Travels() }),
 			Firmware: replicates, FirmwareDigest: digest, RestoreFirmware: vm.AwaitsFirmwareOn(host),
 		})
 		if isStale(s, vm, host) && inv.Has(vm.ID) == haven.No {

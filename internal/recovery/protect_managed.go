@@ -54,14 +54,14 @@ func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Man
 		host = pr.in.Self // The ledger accepts the command from any host if the VM has no owner.
 	}
 	h := s.Hosts[host]
-	if h == nil || !s.Boots(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.Underway() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
+	if h == nil || !s.IsLiveBoot(host, h.Boot) || vm.Phase == ledger.PhaseOrdered || vm.Underway() || vm.Phase == ledger.PhaseOwned && h.Boot != vm.OwnerBoot {
 		return
 	}
 	if s.OptedIn(vm.ID) {
 		pr.propose(ledger.SetWish{VM: vm.ID, Protect: ledger.ProtectDefault, By: string(pr.in.Self), At: pr.now})
 	}
 	if vm.Move != nil {
-		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Wish: ledger.MoveWish{By: string(pr.in.Self), At: pr.now}})
+		pr.propose(ledger.AskMove{VM: vm.ID, Cancel: true, Request: ledger.MoveWish{By: string(pr.in.Self), At: pr.now}})
 	}
 	pr.propose(ledger.UnprotectVM{VM: vm.ID, Epoch: vm.Epoch, Host: host, Boot: h.Boot})
 	pr.notice(Notice{

@@ -14,9 +14,9 @@ import (
 // learn that they must not (P1), and a CLI command that waits for the migration sees the result.
 const keepTrackedFor = 15 * time.Second
 
-// WhyNoPassenger returns why an unprotected VM cannot become a passenger, or "". A passenger, or tracked VM, is
+// WhyNotTrackable returns why an unprotected VM cannot become a passenger, or "". A passenger, or tracked VM, is
 // recorded in the ledger only so that Haven can migrate it for planned work.
-func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
+func WhyNotTrackable(s *ledger.State, info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":
 		return "it belongs to " + info.Manager.Title() + ": migrate it there"
@@ -24,7 +24,7 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 		return "it is transient: a migration would make it persistent, and a shutdown would remove it"
 	case info.State != haven.VMRunning:
 		return "it is not protected, and " + string(info.State)
-	case !s.TakesPassengers():
+	case !s.CanTrackUnprotected():
 		return "it is not protected, and not all hosts have a version that migrates unprotected VMs"
 	}
 	return ""
@@ -32,7 +32,7 @@ func WhyNoPassenger(s *ledger.State, info haven.VMInfo) string {
 
 // drainsUnprotected reports whether a host's maintenance applies to unprotected VMs too.
 func drainsUnprotected(h *ledger.Host) bool {
-	return h != nil && h.Maintenance != nil && h.Maintenance.Passengers
+	return h != nil && h.Maintenance != nil && h.Maintenance.IncludesUnprotected
 }
 
 // shouldRecord reports whether to add a VM to the ledger, and whether it is only tracked rather than protected.
@@ -40,17 +40,17 @@ func (pr *protector) shouldRecord(s *ledger.State, host haven.HostID, info haven
 	if WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread {
 		return true, false
 	}
-	return drainsUnprotected(s.Hosts[host]) && WhyNoPassenger(s, info) == "", true
+	return drainsUnprotected(s.Hosts[host]) && WhyNotTrackable(s, info) == "", true
 }
 
 // stepTracked advances the tracked VMs: unprotected VMs that are in the ledger only for the duration of planned
-// work, such as draining a host. The ledger marks them as Passenger.
+// work, such as draining a host. The ledger marks them as Unprotected.
 func (pr *protector) stepTracked(s *ledger.State) {
 	rested, lingers := pr.idleSince, pr.nextReminder
 	pr.idleSince, pr.nextReminder = map[haven.VMID]time.Time{}, map[haven.VMID]time.Time{}
 	for _, id := range pr.vmIDs {
 		vm := s.VMs[id]
-		if !vm.Passenger {
+		if !vm.Unprotected {
 			continue
 		}
 		if vm.Phase == ledger.PhaseFreed {
@@ -122,11 +122,11 @@ func (pr *protector) locateTracked(s *ledger.State, vm *ledger.VM) {
 // because its source died, and the source is running again. For a protected VM, the restart would mark that
 // definition as stale, but a tracked VM is not restarted.
 func neverArrived(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
-	if !vm.Passenger || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
+	if !vm.Unprotected || vm.Phase != ledger.PhaseFreed || vm.Migration == nil || vm.Owner == host {
 		return false
 	}
 	h := s.Hosts[vm.Owner]
-	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.Boots(h.ID, h.Boot)
+	return vm.Migration.Result == ledger.MoveLost && vm.Migration.To == host && h != nil && s.IsLiveBoot(h.ID, h.Boot)
 }
 
 // hasPlannedWork reports whether planned work still involves a tracked VM. A VM that is shut down stays tracked
@@ -144,7 +144,7 @@ func (pr *protector) hasPlannedWork(s *ledger.State, vm *ledger.VM) bool {
 // set its definition aside. A host that has shut down is not waited for, because it restores no autostart in its
 // next boot.
 func (pr *protector) ownerKnownToAll(s *ledger.State, vm *ledger.VM) bool {
-	if h := s.Hosts[vm.Owner]; h == nil || !s.Boots(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
+	if h := s.Hosts[vm.Owner]; h == nil || !s.IsLiveBoot(h.ID, h.Boot) || pr.in.Hosts[h.ID].Leave != haven.LeaveNone {
 		return false
 	}
 	return !slices.ContainsFunc(s.MayHave(), func(id haven.HostID) bool {
@@ -170,5 +170,5 @@ func (pr *protector) releaseIfIdle(s *ledger.State, vm *ledger.VM, since time.Ti
 
 // promoted reports whether a tracked VM has been selected for protection.
 func (pr *protector) promoted(s *ledger.State, vm *ledger.VM, info haven.VMInfo) bool {
-	return vm.Passenger && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
+	return vm.Unprotected && WhyUnprotected(s, pr.cfg.ProtectAll, info) == UnprotectedUnread
 }

@@ -11,7 +11,7 @@ import (
 func TestUndefinedPassenger(t *testing.T) {
 	for _, passenger := range []bool{true, false} {
 		m := New(Config{})
-		m.monitor.forgetVM(&ledger.VM{Name: "web", Passenger: passenger})
+		m.monitor.forgetVM(&ledger.VM{Name: "web", Unprotected: passenger})
 		if text := m.out.Notices[0].Text; strings.Contains(text, "no longer protected") == passenger {
 			t.Errorf("passenger %t: %s", passenger, text)
 		}

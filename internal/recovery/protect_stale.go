@@ -15,7 +15,7 @@ func isStale(s *ledger.State, vm *ledger.VM, host haven.HostID) bool {
 		return false
 	}
 	settled := vm.Runs() || vm.Relocated() && s.ClaimOn(vm.ID).Host == ""
-	runsElsewhere := settled && vm.Owner != host && !vm.OnTheMove() && s.Boots(vm.Owner, vm.OwnerBoot)
+	runsElsewhere := settled && vm.Owner != host && !vm.OnTheMove() && s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
 	return runsElsewhere && s.LeftDefinition(vm, host) || neverArrived(s, vm, host)
 }
 

@@ -28,7 +28,7 @@ func TestUnreadDefinitions(t *testing.T) {
 	m := New(w.cfg)
 	info := haven.VMInfo{ID: vm.ID, DefinitionSHA: vm.Definition.SHA, State: haven.VMRunning, Persistent: true}
 	vm.Facts = haven.VMFacts{}
-	old := Done{Act: FetchDefinition{Host: "a", VM: vm.ID}, Info: info, Definition: vm.Definition, Boot: vm.OwnerBoot}
+	old := Done{Action: FetchDefinition{Host: "a", VM: vm.ID}, Info: info, Definition: vm.Definition, Boot: vm.OwnerBoot}
 	m.protection.fetchDone(w.state, FetchDefinition{Host: "a", VM: vm.ID}, old)
 	if len(m.out.Commands) != 0 {
 		t.Errorf("an answer without news is committed: %v", m.out.Commands)

@@ -149,7 +149,7 @@ func newChaos(t *rapid.T) *chaos {
 	c.cfg.Action = rapid.SampledFrom([]haven.FenceAction{haven.ActionOff, haven.ActionReboot}).Draw(t, "action")
 	c.m = New(c.cfg)
 	c.run(10 * time.Second)
-	c.delay = func(Act) time.Duration {
+	c.delay = func(Action) time.Duration {
 		if c.calm || c.rng.IntN(4) > 0 {
 			return 20 * time.Millisecond
 		}
@@ -296,7 +296,7 @@ func (c *chaos) event() {
 		}
 		c.migrate(id, from, to)
 	case 22: // who wants a VM elsewhere, or no more
-		_ = c.apply(ledger.AskMove{VM: c.vm(), Cancel: c.int(4, "cancel") == 0, Wish: ledger.MoveWish{To: []haven.HostID{"", h.id}[c.int(2, "to")], By: "op", At: c.now}})
+		_ = c.apply(ledger.AskMove{VM: c.vm(), Cancel: c.int(4, "cancel") == 0, Request: ledger.MoveWish{To: []haven.HostID{"", h.id}[c.int(2, "to")], By: "op", At: c.now}})
 	case 23: // planned work
 		how := []ledger.MaintenanceVMs{ledger.MaintenanceMigrate, ledger.MaintenanceMigrate, ledger.MaintenanceShutdown}[c.int(3, "how")]
 		_ = c.apply(ledger.SetMaintenance{Host: h.id, On: true, VMs: how, By: "op", At: c.now})
@@ -326,7 +326,7 @@ func (c *chaos) event() {
 	case 20:
 		h.quarantine = []string{"", "flapping"}[c.int(2, "quarantine")]
 	case 15: // a beat that tells what is true now
-		b := &BeatList{Complete: c.int(4, "complete") > 0, Boot: h.boot, Since: c.now.Add(-time.Second)}
+		b := &HeartbeatList{Complete: c.int(4, "complete") > 0, Boot: h.boot, Since: c.now.Add(-time.Second)}
 		for id, info := range h.vms {
 			if info.State.Present() {
 				b.VMs = append(b.VMs, id)
@@ -347,7 +347,7 @@ func (c *chaos) release(h *host) {
 	if h.network || !h.on || !h.agent || len(h.starting) > 0 {
 		return
 	}
-	b := &BeatList{Complete: true, Boot: h.boot, Since: c.now, Releasing: true}
+	b := &HeartbeatList{Complete: true, Boot: h.boot, Since: c.now, Releasing: true}
 	for id, info := range h.vms {
 		switch {
 		case info.State == haven.VMRunning && c.rng.IntN(5) > 0:

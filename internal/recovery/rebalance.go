@@ -108,7 +108,7 @@ func (c *RebalanceClock) Step(s *ledger.State, in Input, auto bool, obstacle str
 		return false, "a roll or a cluster shutdown has begun"
 	case vm == nil || vm.Owner != next.From || vm.Desired != ledger.DesiredRunning:
 		return false, fmt.Sprintf("%s is no longer a protected VM that runs on %s", next.Name, next.From)
-	case s.Hosts[next.To] == nil || s.Hosts[next.To].Over():
+	case s.Hosts[next.To] == nil || s.Hosts[next.To].ConfirmedOff():
 		return false, fmt.Sprintf("%s is off, or has left the cluster", next.To)
 	case last.Tries >= moveTries:
 		return false, fmt.Sprintf("%s could not migrate to %s in %d attempts: %s", next.Name, next.To, last.Tries, last.Detail)

@@ -22,7 +22,7 @@ const (
 
 // Balance returns the input for planning a rebalance: the outlook, plus the hosts' load and which VMs may move.
 // The outlook must have been made from the same s and in.
-func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
+func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
 	b := vmrestart.Balance{Limits: o.Limits, Failures: failures}
 	for _, h := range o.Hosts {
 		b.Hosts = append(b.Hosts, balanceHost(h, in.Hosts[h.ID], cfg))
@@ -54,7 +54,7 @@ func (o Outlook) Balance(s *ledger.State, in Input, cfg Config, failures int) vm
 // mayRebalance reports whether a VM can migrate, and nothing else has plans for it.
 func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 	info, _ := in.Hosts[vm.Owner].Inventory.Find(vm.ID)
-	_, treated := vm.Treated()
+	_, treated := vm.CurrentRemediation()
 	if vm.Phase != ledger.PhaseOwned || info.State != haven.VMRunning || vm.Hold.Reason != "" || treated ||
 		vm.OnTheMove() || vm.Move != nil || vm.Left != nil && s.Hosts[vm.Left.Host] != nil || RebalanceFailed(s, vm, in.Now) {
 		return false
@@ -69,7 +69,7 @@ func mayRebalance(s *ledger.State, in Input, cfg Config, vm *ledger.VM) bool {
 // RebalanceFailed reports whether a VM is left out because a rebalance has just failed to migrate it.
 func RebalanceFailed(s *ledger.State, vm *ledger.VM, now time.Time) bool {
 	last := vm.Migration
-	if last == nil || last.Errand.Cause != ledger.MoveRebalance || s.Rebalance.Caused(last) && s.Rebalance.Next() != nil {
+	if last == nil || last.Request.Cause != ledger.MoveRebalance || s.Rebalance.Caused(last) && s.Rebalance.Next() != nil {
 		return false
 	}
 	return last.Result == ledger.MoveFailed && now.Sub(last.EndedAt) < rebalanceRetry

@@ -50,7 +50,7 @@ func onlyUnchanged(t *testing.T, holds func(p *quietPair, change func()) bool, c
 func TestRebalanceLeavesAlone(t *testing.T) {
 	onlyUnchanged(t, func(p *quietPair, change func()) bool {
 		change()
-		return len(vmrestart.Rebalance(Look(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
+		return len(vmrestart.Rebalance(NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1)).Moves) > 0
 	}, map[string]func(*quietPair){
 		"a pending failback":     func(p *quietPair) { p.vm.Displaced, p.cfg.FailbackAfterFailure = &ledger.Departure{Host: "b"}, true },
 		"failback is off":        func(p *quietPair) { p.vm.Facts.Policy.Failback = haven.FailbackOff },
@@ -104,7 +104,7 @@ func TestRebalanceOverload(t *testing.T) {
 		view.Usage = &usage.Report{Full: true, Mean: 900, Latest: 900, Other: 400, VMs: map[haven.VMID]int{"vm": 500}}
 		p.in.Hosts["a"] = view
 		change()
-		return Look(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1).Hosts[0].CPUPressure
+		return NewPlanningInput(p.s, p.in, p.cfg).Balance(p.s, p.in, p.cfg, 1).Hosts[0].CPUPressure
 	}, map[string]func(*quietPair){
 		"a restarted agent":    func(p *quietPair) { p.in.Hosts["a"].Usage.Full = false },
 		"a peak":               func(p *quietPair) { p.in.Hosts["a"].Usage.Mean = 800 },
@@ -120,7 +120,7 @@ func TestRebalanceYieldsToARestart(t *testing.T) {
 			p := newQuietPair()
 			p.s.Rebalance = &ledger.Rebalance{N: 1, At: p.in.Now, Moves: []ledger.RebalanceMove{{VM: "vm", From: "a", To: "b"}}}
 			p.s.VMs["down"] = &ledger.VM{ID: "down", Hold: haven.Hold{Reason: reason, Since: p.in.Now.Add(after)}}
-			mig := &ledger.Migration{From: "a", To: "b", BegunAt: p.in.Now, Errand: ledger.Errand{Cause: ledger.MoveRebalance, Since: p.in.Now}}
+			mig := &ledger.Migration{From: "a", To: "b", BegunAt: p.in.Now, Request: ledger.Errand{Cause: ledger.MoveRebalance, Since: p.in.Now}}
 			if got := dryRun(p.s, p.in, p.cfg).migrations.withdrawn(p.s, p.vm, mig); got != want {
 				t.Errorf("a hold %s from %s after its start cancels the migration: %t", reason, after, got)
 			}

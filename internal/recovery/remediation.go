@@ -31,12 +31,12 @@ func newRemediator(sc *stepContext, locations *vmLocator, placement *placer) *re
 
 // Remediate asks a host's agent to remediate a VM that is paused or hung.
 type Remediate struct {
-	Host  haven.HostID
-	Boot  haven.BootID
-	VM    haven.VMID
-	Epoch haven.Epoch
-	N     int // the remediation's number in the ledger
-	Do    ledger.Treatment
+	Host   haven.HostID
+	Boot   haven.BootID
+	VM     haven.VMID
+	Epoch  haven.Epoch
+	N      int // the remediation's number in the ledger
+	Action ledger.RemediationAction
 }
 
 // Key allows one remediation per VM at a time.
@@ -71,7 +71,7 @@ func (rm *remediator) diagnose(vm *ledger.VM, info haven.VMInfo) haven.Hold {
 		if info.Reason == "unknown" {
 			why = "QEMU paused it after an error; see its log on the host"
 		}
-		return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("%s. Check it, then run 'virsh resume %s' on its host, or 'haven vm shutdown %[2]s --force' and 'haven vm start %[2]s'", why, plain.ShellWord(vm.Name))}
+		return haven.Hold{Reason: haven.HoldPaused, Detail: fmt.Sprintf("%s. Check it, then run 'virsh resume %s' on its host, or 'haven vm shutdown %[2]s --force' and 'haven vm start %[2]s'", why, plain.ShellQuote(vm.Name))}
 	case haven.StandingRuns:
 		if slices.Contains(rm.in.Hosts[vm.Owner].HungGuests, vm.ID) {
 			return haven.Hold{Reason: haven.HoldGuestHung, Detail: "its guest agent does not answer, and it has no disk or network activity"}
@@ -105,8 +105,8 @@ func (rm *remediator) failedDisk(vm *ledger.VM) string {
 // policy it is only held (P4).
 func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	hold := rm.diagnose(vm, info)
-	r, remediating := vm.Treated()
-	if info.Standing() == haven.StandingUnknown && (!remediating || r.Do != ledger.TreatStop) {
+	r, remediating := vm.CurrentRemediation()
+	if info.Standing() == haven.StandingUnknown && (!remediating || r.Action != ledger.RemediationStop) {
 		return // The process exists but its state is unknown, so holds and remediations stay as they are (P5).
 	}
 	if remediating {
@@ -122,7 +122,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 		return
 	}
 	n, last := rm.recentRemediations(vm, hold.Reason)
-	if do != ledger.TreatResume && n >= remediationsPerHour {
+	if do != ledger.RemediationResume && n >= remediationsPerHour {
 		rm.holdVM(vm, haven.Hold{Reason: haven.HoldNeedsOperator, Detail: fmt.Sprintf("%s again, after %s within an hour", plain.HoldTitle(hold.Reason), plain.Count(n, "remediation"))})
 		return
 	}
@@ -134,18 +134,18 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 	if s.Disarm != nil || s.Hosts[vm.Owner].Maintenance != nil || rm.locations.elsewhere(vm) != "" {
 		return
 	}
-	if do == ledger.TreatResume && !rm.readsDisks(vm) {
+	if do == ledger.RemediationResume && !rm.readsDisks(vm) {
 		return
 	}
 	// A guest that hung may start again where it was, if that host takes VMs.
-	leaves := hold.Reason == haven.HoldIOError || refuses(s, s.Hosts[vm.Owner], rm.in.Hosts[vm.Owner]) != ""
-	if do == ledger.TreatStop && leaves && !rm.wouldStartElsewhere(s, vm) {
+	leaves := hold.Reason == haven.HoldIOError || whyRefusesVMs(s, s.Hosts[vm.Owner], rm.in.Hosts[vm.Owner]) != ""
+	if do == ledger.RemediationStop && leaves && !rm.wouldStartElsewhere(s, vm) {
 		return
 	}
 	rm.propose(ledger.BeginRemedy{VM: vm.ID, Boot: vm.OwnerBoot, Remedy: ledger.Remedy{
-		N: vm.LastRemedy().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Do: do, For: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
+		N: vm.LastRemediation().N + 1, Epoch: vm.Epoch, Host: vm.Owner, Action: do, For: hold.Reason, Term: rm.in.Term, BegunAt: rm.now,
 	}})
-	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemedy().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
+	rm.notice(Notice{Kind: "vm-treated", Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(vm.LastRemediation().N + 1), Text: plain.RemediationBegun(vm.Name, string(do), hold.Reason)})
 	rm.wake(time.Millisecond)
 }
 
@@ -154,7 +154,7 @@ func (rm *remediator) step(s *ledger.State, vm *ledger.VM, info haven.VMInfo) {
 // left.
 func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 	for _, c := range rm.out.Commands {
-		if r, ok := c.(ledger.BeginRemedy); ok && r.Remedy.Do == ledger.TreatStop {
+		if r, ok := c.(ledger.BeginRemedy); ok && r.Remedy.Action == ledger.RemediationStop {
 			rm.wake(time.Millisecond)
 			return false
 		}
@@ -163,20 +163,20 @@ func (rm *remediator) wouldStartElsewhere(s *ledger.State, vm *ledger.VM) bool {
 }
 
 // remediationFor returns the remediation that a VM's policy sets for a hold reason, or "" if the VM is only held.
-func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatment {
+func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.RemediationAction {
 	if reason != haven.HoldIOError && reason != haven.HoldGuestHung {
 		return "" // Avoid merging the policies of the many healthy VMs.
 	}
 	switch p := s.PolicyOf(vm); {
 	case reason == haven.HoldIOError && p.IOError == haven.IOErrorResume:
-		return ledger.TreatResume
+		return ledger.RemediationResume
 	case reason == haven.HoldGuestHung && p.Heartbeat == haven.HeartbeatReset:
-		return ledger.TreatReset
+		return ledger.RemediationReset
 	case p.Priority == haven.PriorityOff: // Haven would not start it again.
 	case reason == haven.HoldIOError && p.IOError == haven.IOErrorRestart:
-		return ledger.TreatStop
+		return ledger.RemediationStop
 	case reason == haven.HoldGuestHung && p.Heartbeat == haven.HeartbeatRestart:
-		return ledger.TreatStop
+		return ledger.RemediationStop
 	}
 	return ""
 }
@@ -184,7 +184,7 @@ func remediationFor(s *ledger.State, vm *ledger.VM, reason string) ledger.Treatm
 // recentRemediations counts the remediations for one hold reason in the last hour, by the masters' timestamps, and
 // returns when the last one ended.
 func (rm *remediator) recentRemediations(vm *ledger.VM, reason string) (n int, last time.Time) {
-	for _, r := range vm.Remedies {
+	for _, r := range vm.Remediations {
 		if r.For == reason && rm.now.Sub(r.BegunAt) < time.Hour {
 			n, last = n+1, r.EndedAt
 		}
@@ -193,9 +193,9 @@ func (rm *remediator) recentRemediations(vm *ledger.VM, reason string) (n int, l
 }
 
 // delay returns how long to wait before the next remediation.
-func (rm *remediator) delay(vm *ledger.VM, do ledger.Treatment, n int, last time.Time) time.Duration {
+func (rm *remediator) delay(vm *ledger.VM, do ledger.RemediationAction, n int, last time.Time) time.Duration {
 	switch {
-	case do == ledger.TreatResume:
+	case do == ledger.RemediationResume:
 		if n == 0 {
 			return 0
 		}
@@ -237,7 +237,7 @@ func (rm *remediator) readsDisks(vm *ledger.VM) bool {
 
 // continueRemediation advances a remediation that is in the ledger, whichever master began it.
 func (rm *remediator) continueRemediation(vm *ledger.VM, r ledger.Remedy, hold haven.Hold) {
-	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Do: r.Do}
+	act := Remediate{Host: vm.Owner, Boot: vm.OwnerBoot, VM: vm.ID, Epoch: vm.Epoch, N: r.N, Action: r.Action}
 	try := rm.attempts[vm.ID]
 	if try.n != r.N {
 		try = remediationAttempts{n: r.N}
@@ -246,10 +246,10 @@ func (rm *remediator) continueRemediation(vm *ledger.VM, r ledger.Remedy, hold h
 	switch {
 	case inFlight, try.endedAt.Equal(rm.now):
 		return
-	case hold.Reason == "" && r.Do != ledger.TreatStop:
+	case hold.Reason == "" && r.Action != ledger.RemediationStop:
 		rm.endRemediation(vm, r, false, "it is running again")
 		return
-	case try.times >= remediationTries && r.Do != ledger.TreatStop: // A stop may be half done, so it is never given up.
+	case try.times >= remediationTries && r.Action != ledger.RemediationStop: // A stop may be half done, so it is never given up.
 		rm.endRemediation(vm, r, true, "its host does not answer")
 		return
 	case try.times > 0 && rm.now.Sub(try.at) < remediationRetry:
@@ -271,7 +271,7 @@ type remediationAttempts struct {
 func (rm *remediator) endRemediation(vm *ledger.VM, r ledger.Remedy, failed bool, detail string) {
 	rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
 	rm.propose(ledger.EndRemedy{VM: vm.ID, N: r.N, Failed: failed, Detail: detail, At: rm.now})
-	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Do), failed, detail)})
+	rm.notice(Notice{Kind: "vm-treatment-over", Alarm: failed, Host: vm.Owner, VM: vm.ID, About: fmt.Sprint(r.N), Text: plain.RemediationEnded(vm.Name, string(r.Action), failed, detail)})
 }
 
 // remediationDone handles the result of a remediation. A stopped VM is freed only when its host has confirmed that it
@@ -281,21 +281,21 @@ func (rm *remediator) remediationDone(s *ledger.State, act Remediate, d Done) {
 	if vm == nil {
 		return
 	}
-	r, under := vm.Treated()
+	r, under := vm.CurrentRemediation()
 	switch {
 	case !under || r.N != act.N || vm.Owner != act.Host || vm.OwnerBoot != act.Boot:
 	case d.Err != nil && !d.Refused: // The remediation stays in the ledger, so the request is repeated.
 	case d.Err != nil:
 		rm.endRemediation(vm, r, true, plain.Error(d.Err))
-	case act.Do != ledger.TreatStop:
+	case act.Action != ledger.RemediationStop:
 		rm.endRemediation(vm, r, false, d.Detail)
 	case d.Gone == haven.Yes:
 		rm.attempts[vm.ID] = remediationAttempts{n: r.N, endedAt: rm.now}
-		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemedy, At: rm.now, Detail: d.Detail})
+		rm.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: act.Host, Boot: act.Boot, By: ledger.FreedByRemediation, At: rm.now, Detail: d.Detail})
 		rm.notice(Notice{Kind: "vm-released", Host: act.Host, VM: vm.ID, Text: vm.Name + " was stopped on its host, as its policy requires: " + d.Detail})
 		rm.wake(time.Millisecond)
 	default:
-		rm.holdVM(vm, unproved(d.Detail))
+		rm.holdVM(vm, unconfirmedStopHold(d.Detail))
 	}
 }
 

@@ -122,7 +122,7 @@ func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 	if len(vms) > 0 {
 		rp.inventories.handOver(s)
 	}
-	if !view.Beat.Releasing || view.Beat.Boot != h.Boot || len(vms) == 0 {
+	if !view.Heartbeat.Releasing || view.Heartbeat.Boot != h.Boot || len(vms) == 0 {
 		return
 	}
 	if in.Response != ResponseIsolation {
@@ -130,10 +130,10 @@ func (rp *responder) freeReleased(s *ledger.State, h *ledger.Host, in *ledger.In
 		return
 	}
 	for _, vm := range vms {
-		if vm.OnTheMove() || rp.locations.departed(vm) || !heartbeatOmits(view.Beat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
+		if vm.OnTheMove() || rp.locations.departed(vm) || !heartbeatOmits(view.Heartbeat, vm.ID, h.Boot, rp.inventories.phaseSince(vm.ID)) {
 			continue
 		}
-		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByBeat, At: rp.now, Detail: "its isolated host reports that it stopped the VM"})
+		rp.propose(ledger.FreeVM{VM: vm.ID, Epoch: vm.Epoch, Host: h.ID, Boot: h.Boot, By: ledger.FreedByHeartbeat, At: rp.now, Detail: "its isolated host reports that it stopped the VM"})
 		rp.notice(Notice{Kind: "vm-released", Host: h.ID, VM: vm.ID, Incident: in.ID, Text: vm.Name + " was stopped by its isolated host, as configured"})
 		rp.wake(time.Millisecond)
 	}
@@ -181,10 +181,10 @@ func (rp *responder) stopAll(s *ledger.State, h *ledger.Host, in *ledger.Inciden
 	slices.SortStableFunc(vms, func(x, y *ledger.VM) int { return cmp.Compare(rp.stopRequests(y), rp.stopRequests(x)) })
 	left, others := rp.placement.spareMemory(s, h.ID), rp.placement.others(s, h)
 	for _, vm := range vms {
-		r, remediating := vm.Treated()
+		r, remediating := vm.CurrentRemediation()
 		switch why := rp.placement.whyNoHost(s, vm, others); {
 		case vm.OnTheMove():
-		case remediating && r.Do == ledger.TreatStop:
+		case remediating && r.Action == ledger.RemediationStop:
 			rp.stop(h, vm) // spareMemory has counted it already
 		case why != "" && rp.stopRequests(vm) == 0:
 			rp.holdVM(vm, haven.Hold{Reason: haven.HoldNoHost, Detail: "its host lost its storage, and no other host may run it; it is left where it is: " + why})
@@ -203,8 +203,8 @@ func (rp *responder) responseHold(s *ledger.State, h *ledger.Host, view HostView
 		return disarmed(s)
 	case h.Maintenance != nil:
 		return maintenanceHold(h)
-	case len(rp.in.Brakes) > 0:
-		return rp.in.Brakes[0]
+	case len(rp.in.SafetyLimits) > 0:
+		return rp.in.SafetyLimits[0]
 	case view.Hold.Reason != "":
 		return view.Hold
 	case !view.Connected:
@@ -259,7 +259,7 @@ func (rp *responder) stopDone(s *ledger.State, act Stop, d Done) {
 	if d.Err != nil {
 		why = plain.Error(d.Err)
 	}
-	rp.holdVM(vm, unproved(why))
+	rp.holdVM(vm, unconfirmedStopHold(why))
 }
 
 // stopping reports whether a VM's owner is being asked to stop it.

@@ -167,9 +167,9 @@ func (rs *restarter) groupIsMigrating(s *ledger.State, vm *ledger.VM) bool {
 
 // wanted describes a VM that is to start now, for the planner.
 func (rs *restarter) wanted(s *ledger.State, vm *ledger.VM) vmrestart.PlanVM {
-	want := Wanted(s, vm, rs.cfg)
+	want := PlanVMFor(s, vm, rs.cfg)
 	want.Lacks = rs.placement.lacks(s, vm)
-	atHome := vm.Freed.By == ledger.FreedByOperator && s.Boots(vm.Owner, vm.OwnerBoot) && refuses(s, s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]) == ""
+	atHome := vm.Freed.By == ledger.FreedByOperator && s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && whyRefusesVMs(s, s.Hosts[vm.Owner], rs.in.Hosts[vm.Owner]) == ""
 	if atHome || nextTryOf(vm, *s.PolicyOf(vm).RestartsInPlace, rs.now).inPlace {
 		want.Preferred = []haven.HostID{vm.Owner}
 	} else {
@@ -273,7 +273,7 @@ func (rs *restarter) ready(s *ledger.State, vm *ledger.VM, turn vmrestart.Turn) 
 	case !turn.Start: // due skipped its dependencies, because an outdated report showed it running.
 		rs.holdForDependencies(vm, turn)
 		return presence{}, false
-	case len(answers.present) > 1, rs.locations.mayBeOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
+	case len(answers.present) > 1, rs.locations.giveUpIfOutside(vm), !rs.revisions.current(vm), rs.waitsForRelease(vm):
 		return presence{}, false
 	}
 	return answers, true
@@ -311,7 +311,7 @@ const lastHostWait = 5 * time.Second
 func (rs *restarter) waitsForLastHost(s *ledger.State, vm *ledger.VM) bool {
 	h, view := s.Hosts[vm.Freed.Host], rs.in.Hosts[vm.Freed.Host]
 	left := lastHostWait - rs.now.Sub(rs.inventories.phaseSince(vm.ID))
-	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || refuses(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
+	if vm.Freed.By != ledger.FreedByReboot || left <= 0 || whyRefusesVMs(s, h, view) == "" || h.Maintenance != nil || h.Fenced != nil || view.Quarantine != "" {
 		return false
 	}
 	rs.wake(left)

@@ -78,7 +78,7 @@ func nextTryOf(vm *ledger.VM, restarts int, now time.Time) nextTry {
 	switch vm.Freed.By {
 	case ledger.FreedByRefusal:
 		return nextTry{pause: refusalPause(refused)}
-	case ledger.FreedByGone, ledger.FreedByFailure, ledger.FreedByRemedy:
+	case ledger.FreedByGone, ledger.FreedByFailure, ledger.FreedByRemediation:
 	default:
 		return nextTry{} // The VM itself did not fail.
 	}

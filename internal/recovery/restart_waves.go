@@ -18,7 +18,7 @@ func (rs *restarter) turns(s *ledger.State) []vmrestart.Turn {
 	var queue, rest []vmrestart.WaveVM
 	after := false
 	for _, vm := range s.VMs {
-		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) || vm.Passenger {
+		if vm.Phase != ledger.PhaseFreed || vm.Desired != ledger.DesiredRunning || rs.locations.isDuplicate(vm.ID) || vm.Unprotected {
 			continue
 		}
 		w := rs.waveVM(s, vm)

@@ -77,7 +77,7 @@ func newReviser(sc *stepContext, inventories *inventoryCache) *reviser {
 func (rv *reviser) step(s *ledger.State) {
 	for _, id := range rv.vmIDs {
 		vm := s.VMs[id]
-		if vm.Facts.Source.DiskSum == 0 || vm.Passenger {
+		if vm.Facts.Source.DiskSum == 0 || vm.Unprotected {
 			continue
 		}
 		rv.noteDisks(vm)
@@ -195,7 +195,7 @@ func (rv *reviser) reviseDone(s *ledger.State, act Revise, d Done) {
 	}
 	delete(rv.results, vm.ID)
 	rv.change(vm, ledger.ReviseVM{
-		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Later: d.Later && act.Want == vm.Revision.Seen.Sum,
+		VM: vm.ID, Epoch: vm.Epoch, From: act.From, Later: d.NewerDisks && act.Want == vm.Revision.Seen.Sum,
 		Name: d.Info.Name, MemoryMiB: d.Info.MemoryMiB, VCPUs: d.Info.VCPUs, Definition: d.Definition, Facts: d.Facts,
 	})
 }
@@ -221,7 +221,7 @@ func (rv *reviser) current(vm *ledger.VM) bool {
 	case q.Want != 0:
 		why = fmt.Sprintf("its disks changed on %s after its definition was recorded, and Haven cannot find the new ones. "+
 			"Bring %[1]s back if it is down. Or correct the disks in %[2]s on %[3]s, run 'virsh define %[2]s' there, and then 'haven vm retry %[4]s --definition-from %[3]s'. %[5]s",
-			r.Seen.Host, plain.ShellWord(last.saved), last.asked.Host, name, orAccept)
+			r.Seen.Host, plain.ShellQuote(last.saved), last.asked.Host, name, orAccept)
 	case r.Blocks():
 		why = r.Superseded
 	default:

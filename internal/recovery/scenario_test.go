@@ -262,7 +262,7 @@ var deeds = map[string]deed{
 	}),
 	// beat HOST SEEN-BEFORE|none VM… is the list in its beat, which is fresh or of before.
 	"beat": hostDeed(func(w *world, h *host, f []string) {
-		b := &BeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now}
+		b := &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now}
 		if f[2] == "old" {
 			b.Since = w.begin
 		}
@@ -389,10 +389,10 @@ var deeds = map[string]deed{
 		default:
 			wish.Policy.StorageLost = haven.StorageLostPolicy(f[3])
 		}
-		if w.state.Wishes == nil {
-			w.state.Wishes = map[haven.VMID]*ledger.Wish{}
+		if w.state.Overrides == nil {
+			w.state.Overrides = map[haven.VMID]*ledger.Wish{}
 		}
-		w.state.Wishes[vmID(f[1])] = wish
+		w.state.Overrides[vmID(f[1])] = wish
 		return wish.Policy.Validate()
 	}),
 	// autostart VM HOST is a user who wants it started with its host.
@@ -410,7 +410,7 @@ var deeds = map[string]deed{
 	"hangs": hostDeed(func(_ *world, h *host, f []string) { h.hung = f[2] }),
 	// releases HOST: it stopped its VMs, and its beat says so. The list is of now.
 	"releases": hostDeed(func(w *world, h *host, f []string) {
-		h.beat = &BeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now, Releasing: true}
+		h.beat = &HeartbeatList{Complete: f[2] != "incomplete", Boot: h.boot, Since: w.now, Releasing: true}
 		for id, info := range h.vms {
 			if f[2] == "still" && info.State.Present() {
 				h.beat.VMs = append(h.beat.VMs, id)

@@ -64,17 +64,17 @@ const movePatience = 20 * time.Second
 // whether it is destroyed if it does not.
 func (sh *shutdownHandler) mustShutDown(s *ledger.State, vm *ledger.VM) (yes, force bool) {
 	h, view := s.Hosts[vm.Owner], sh.in.Hosts[vm.Owner]
-	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.Boots(vm.Owner, vm.OwnerBoot) {
+	if vm.Phase != ledger.PhaseOwned || vm.Desired != ledger.DesiredRunning || vm.OnTheMove() || h == nil || !s.IsLiveBoot(vm.Owner, vm.OwnerBoot) {
 		return false, false
 	}
 	if s.Shutdown.Active() {
-		return sh.stopsGuests(s.Shutdown) && !vm.Passenger && s.Shutdown.Boots[h.ID] == h.Boot, false
+		return sh.stopsGuests(s.Shutdown) && !vm.Unprotected && s.Shutdown.Boots[h.ID] == h.Boot, false
 	}
 	if s.MaintenanceOf(h, vm) == ledger.MaintenanceShutdown {
 		// A later request to migrate takes precedence: the guest may be ignoring the shutdown.
 		return vm.Move == nil || !vm.Move.At.After(h.Maintenance.At), false
 	}
-	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Passenger || len(vm.Obstacles()) > 0 {
+	if view.Leave != haven.LeaveShutdown || !view.Connected || s.Disarm != nil || vm.Unprotected || len(vm.Obstacles()) > 0 {
 		return false, false
 	}
 	switch sh.cfg.OnShutdown[h.ID] {
@@ -150,8 +150,8 @@ func (sh *shutdownHandler) mayResume(s *ledger.State, vm *ledger.VM) bool {
 	}
 	copied := slices.ContainsFunc(sh.hostIDs, func(id haven.HostID) bool {
 		view := sh.in.Hosts[id]
-		has := view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Beat.VMs, vm.ID)
-		return has && id != vm.Owner && !s.Hosts[id].Over()
+		has := view.Inventory.Has(vm.ID) == haven.Yes || !view.Connected && slices.Contains(view.Heartbeat.VMs, vm.ID)
+		return has && id != vm.Owner && !s.Hosts[id].ConfirmedOff()
 	})
 	return !copied && vm.Hold.Reason != haven.HoldRunsTwice
 }

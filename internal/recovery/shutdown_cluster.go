@@ -16,7 +16,7 @@ import (
 func StopOrder(s *ledger.State, now time.Time) (groups [][]*ledger.VM) {
 	var vms []vmrestart.WaveVM
 	for _, vm := range s.VMs {
-		if p := s.PolicyOf(vm); vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+		if p := s.PolicyOf(vm); vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			vms = append(vms, vmrestart.WaveVM{ID: vm.ID, Name: vm.Name, Priority: p.Priority, After: p.StartAfter, Phase: vmrestart.WaveQueued, Queued: now})
 		}
 	}
@@ -72,8 +72,8 @@ func (sh *shutdownHandler) notDue(s *ledger.State) map[haven.VMID]bool {
 // MayStillRun reports whether a cluster shutdown should wait for a VM to stop.
 func MayStillRun(s *ledger.State, in Input, vm *ledger.VM) bool {
 	verdict := in.Hosts[vm.Owner].Verdict
-	return vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger &&
-		s.Boots(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
+	return vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected &&
+		s.IsLiveBoot(vm.Owner, vm.OwnerBoot) && !verdict.Actionable() && verdict != haven.VerdictShutdown
 }
 
 // stopsGuests reports whether a cluster shutdown still stops VMs, which it does until a minute after GuestTimeout.
@@ -91,5 +91,5 @@ func (sh *shutdownHandler) guestsOverdue(s *ledger.State) bool {
 // stopsWithCluster reports whether a VM's stop counts as part of a cluster shutdown, whoever asked
 // for it. A guest may watch the UPS itself, and must still start again when power returns.
 func stopsWithCluster(s *ledger.State, vm *ledger.VM) bool {
-	return s.Shutdown.GoingDown() && !vm.Passenger
+	return s.Shutdown.GoingDown() && !vm.Unprotected
 }

@@ -56,7 +56,7 @@ func (sh *shutdownHandler) holdStranded(s *ledger.State, vm *ledger.VM) {
 		}
 	}
 	end, runs := shutdownDeadline(s, vm, sh.cfg.RestartAfterShutdown)
-	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Beat.Boot) {
+	if runs && end.After(sh.now) && !h.Unregistered(sh.in.Hosts[h.ID].Heartbeat.Boot) {
 		sh.await(Timer{Kind: TimerShutdown, Host: h.ID}, end.Sub(sh.now))
 	}
 	sh.holdVM(vm, haven.Hold{Reason: haven.HoldHostShutDown, Detail: fmt.Sprintf("its host %s was shut down", h.ID)})
@@ -89,7 +89,7 @@ func shutdownDeadline(s *ledger.State, vm *ledger.VM, delay time.Duration) (time
 func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[haven.HostID]bool {
 	overdue := map[haven.HostID]bool{}
 	for _, vm := range s.VMs {
-		if end, runs := shutdownDeadline(s, vm, delay); runs && now.After(end) && !s.Hosts[vm.Owner].Over() {
+		if end, runs := shutdownDeadline(s, vm, delay); runs && now.After(end) && !s.Hosts[vm.Owner].ConfirmedOff() {
 			overdue[vm.Owner] = true
 		}
 	}
@@ -100,17 +100,17 @@ func OverdueShutdowns(s *ledger.State, now time.Time, delay time.Duration) map[h
 func (al *alerter) strandedIntervention(s *ledger.State, vm *ledger.VM) Intervention {
 	h := s.Hosts[vm.Owner]
 	iv := Intervention{Host: h.ID, Down: true, Why: fmt.Sprintf("%s was shut down.", h.ID), Advice: plain.HoldAdvice(haven.HoldHostShutDown, h.ID, "")}
-	if h.Over() {
+	if h.ConfirmedOff() {
 		iv.Why = fmt.Sprintf("%s was shut down and is off.", h.ID)
 	}
 	at := vm.Hold.Since.Add(al.cfg.RestartAfterShutdown).UTC().Format(time.DateTime)
 	switch {
 	case s.Disarm != nil:
 		iv.Why += " Recovery is disarmed, so nothing starts before 'haven arm'."
-	case h.Unregistered(al.in.Hosts[h.ID].Beat.Boot):
+	case h.Unregistered(al.in.Hosts[h.ID].Heartbeat.Boot):
 		iv.Why = fmt.Sprintf("%s has rebooted, but its agent does not report. Haven gives it a minute, and then starts its VMs on other hosts.", h.ID)
 	case al.cfg.RestartAfterShutdown <= 0 || h.Maintenance != nil:
-	case h.Over():
+	case h.ConfirmedOff():
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven starts its VMs on other hosts.", at)
 	case al.cfg.FenceAfterShutdown[h.ID]:
 		iv.Why += fmt.Sprintf(" Unless it is back by %s UTC, Haven fences it if its helper has stopped, and starts its VMs on other hosts once it is confirmed off.", at)

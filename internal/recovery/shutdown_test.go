@@ -25,7 +25,7 @@ func TestPausedGuestIsResumedOnlyIfSafe(t *testing.T) {
 		"older agents":             {owner: paused, level: resumeLevel - 1},
 		"paused by a migration":    {owner: has(haven.VMPaused, "migration"), level: resumeLevel},
 		"runs elsewhere":           {owner: paused, other: has(haven.VMRunning, ""), level: resumeLevel},
-		"runs on an isolated host": {owner: paused, other: HostView{Beat: BeatList{VMs: []haven.VMID{web}}}, level: resumeLevel},
+		"runs on an isolated host": {owner: paused, other: HostView{Heartbeat: HeartbeatList{VMs: []haven.VMID{web}}}, level: resumeLevel},
 		"shares its disk":          {owner: paused, hold: haven.HoldRunsTwice, level: resumeLevel},
 	} {
 		s := ledger.New("c")

@@ -47,12 +47,12 @@ const refreshHoldEvery = 5 * time.Minute
 func (sc *stepContext) propose(c ...ledger.Command) { sc.out.Commands = append(sc.out.Commands, c...) }
 
 // begin starts an action, unless one with the same key is in flight. It reports whether it did.
-func (sc *stepContext) begin(a Act) bool {
+func (sc *stepContext) begin(a Action) bool {
 	if _, inFlight := sc.inFlight[a.Key()]; inFlight {
 		return false
 	}
 	sc.inFlight[a.Key()] = sc.now
-	sc.out.Acts = append(sc.out.Acts, a)
+	sc.out.Actions = append(sc.out.Actions, a)
 	return true
 }
 
@@ -68,8 +68,10 @@ func (sc *stepContext) entry(evidence []haven.Evidence, format string, args ...a
 	return ledger.Entry{At: sc.now, Term: sc.in.Term, By: sc.in.Self, What: fmt.Sprintf(format, args...), Evidence: evidence}
 }
 
-// latest returns the inventory in a host's last report.
-func (sc *stepContext) latest(host haven.HostID) haven.Inventory { return sc.in.Hosts[host].Inventory }
+// reportedInventory returns the inventory in a host's last report.
+func (sc *stepContext) reportedInventory(host haven.HostID) haven.Inventory {
+	return sc.in.Hosts[host].Inventory
+}
 
 // holdIncident records why an incident cannot advance, once for each reason.
 func (sc *stepContext) holdIncident(in *ledger.Incident, hold haven.Hold) {

@@ -16,7 +16,7 @@ func TestListingBoot(t *testing.T) {
 		rebooted bool
 		want     haven.BootID
 	}{{"b", true, "new"}, {"b", false, "old"}, {"a", true, "old"}} {
-		view := HostView{Rebooted: tt.rebooted, Beat: BeatList{Boot: "new"}}
+		view := HostView{Rebooted: tt.rebooted, Heartbeat: HeartbeatList{Boot: "new"}}
 		if got := listingBoot(s, &ledger.VM{Owner: tt.owner, OwnerBoot: "old"}, h, &view); got != tt.want {
 			t.Errorf("%+v: got %s", tt, got)
 		}
@@ -28,7 +28,7 @@ func TestNewMasterWaitsOnlyForAHelperThatMayWrite(t *testing.T) {
 	s := &ledger.State{Hosts: map[haven.HostID]*ledger.Host{"a": h}}
 	for _, stopped := range []bool{true, false} {
 		m := New(Config{})
-		m.in.Hosts = map[haven.HostID]HostView{"a": {Stored: StoredBeats{Stopped: stopped}}}
+		m.in.Hosts = map[haven.HostID]HostView{"a": {Stored: StoredHeartbeats{Stopped: stopped}}}
 		if _, known := m.inventories.unregisteredVMs(s, "a"); known != stopped || (len(m.out.Timers) == 0) != stopped {
 			t.Errorf("heartbeats stopped %t: known %t, timers %v", stopped, known, m.out.Timers)
 		}
@@ -45,7 +45,7 @@ func TestWatchdogProofAtStartNeedsSilence(t *testing.T) {
 	} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{Verdict: haven.VerdictUnknown, Stored: StoredBeats{Stopped: true}, Evidence: []haven.Evidence{
+		view := HostView{Verdict: haven.VerdictUnknown, Stored: StoredHeartbeats{Stopped: true}, Evidence: []haven.Evidence{
 			{Kind: haven.EvidenceProbeAgent, Observer: "b", Value: haven.No}, {Kind: haven.EvidenceProbeTCP, Observer: "b", Value: haven.No},
 		}}
 		change(&view)
@@ -59,7 +59,7 @@ func TestMastersProbesSufficeOnlyWithTwoHosts(t *testing.T) {
 	for _, pair := range []bool{false, true} {
 		m := New(Config{DarkAfter: time.Second})
 		m.in.Starting = true
-		view := HostView{Pair: pair, Verdict: haven.VerdictUnknown, Stored: StoredBeats{Stopped: true}}
+		view := HostView{Pair: pair, Verdict: haven.VerdictUnknown, Stored: StoredHeartbeats{Stopped: true}}
 		for _, kind := range []haven.EvidenceKind{haven.EvidenceGossip, haven.EvidenceProbeAgent, haven.EvidenceProbeTCP} {
 			view.Evidence = append(view.Evidence, haven.Evidence{Kind: kind, Observer: "master", Value: haven.No})
 		}

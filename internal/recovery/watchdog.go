@@ -77,7 +77,7 @@ func (r *WatchdogRule) leavesQuorum(h *ledger.Host) bool {
 // outlives reports whether the agent of other, which may be nil, would be available after a failure of h. While
 // that is unknown, as for a new master, it returns the value that leaves the watchdog of h unchanged.
 func (r *WatchdogRule) outlives(other, h *ledger.Host) bool {
-	if other == nil || other.ID == h.ID || other.Over() {
+	if other == nil || other.ID == h.ID || other.ConfirmedOff() {
 		return false
 	}
 	view, now := r.Input.Hosts[other.ID], r.Input.Now

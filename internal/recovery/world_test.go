@@ -48,7 +48,7 @@ type world struct {
 	onFails string
 	// fence decides what a power-off leads to; delay how long an act takes.
 	fence func(h *host) (proves bool, after time.Duration, detail string)
-	delay func(a Act) time.Duration
+	delay func(a Action) time.Duration
 	// commit may lose the commands of a step.
 	commit func(cmds []ledger.Command) bool
 	// stale may show the machine an older view of a host.
@@ -101,7 +101,7 @@ type host struct {
 	orders   map[haven.VMID]orderAt
 	onOrder  string // refuse, fail, lock, unknown, lose: what becomes of orders
 	takes    time.Duration
-	beat     *BeatList
+	beat     *HeartbeatList
 	old      *HostView // the report that counts, when it is not the present one
 	// quarantine is what the detector says; onStop what becomes of a stop: "" ends
 	// the VM, stuck leaves its process in the kernel, forget ends it and the answer
@@ -146,7 +146,7 @@ func newWorld() *world {
 		log: func(string, ...any) {},
 	}
 	w.fence = func(*host) (bool, time.Duration, string) { return true, 2 * time.Second, "off, read twice" }
-	w.delay = func(Act) time.Duration { return 20 * time.Millisecond }
+	w.delay = func(Action) time.Duration { return 20 * time.Millisecond }
 	w.commit = func([]ledger.Command) bool { return true }
 	w.stale = func(_ haven.HostID, fresh HostView) HostView { return fresh }
 	if err := w.apply(ledger.Found{Cluster: "c", Generation: 1, By: "op", At: w.now}); err != nil {
@@ -332,7 +332,7 @@ func (w *world) run(d time.Duration) {
 // step steps the machine once and does what it wants, in the order of the
 // contract. It says whether anything was proposed.
 func (w *world) step() (bool, time.Duration) {
-	in := Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, Brakes: w.brakes, Hosts: map[haven.HostID]HostView{}, Done: w.done}
+	in := Input{Now: w.now, Self: w.self, Term: haven.Term{Generation: w.state.Generation, Term: w.term}, SafetyLimits: w.brakes, Hosts: map[haven.HostID]HostView{}, Done: w.done}
 	w.done = nil
 	for _, h := range w.sorted() {
 		w.register(h)
@@ -352,8 +352,8 @@ func (w *world) step() (bool, time.Duration) {
 	}
 	if len(out.Commands) > 0 && !w.commit(out.Commands) {
 		w.log("(not committed)")
-		for _, a := range out.Acts {
-			w.done = append(w.done, Done{Act: a, Begun: w.now, Err: errors.New("decisions were not committed")})
+		for _, a := range out.Actions {
+			w.done = append(w.done, Done{Action: a, Begun: w.now, Err: errors.New("decisions were not committed")})
 		}
 		return false, 250 * time.Millisecond
 	}
@@ -362,7 +362,7 @@ func (w *world) step() (bool, time.Duration) {
 		w.log("%s", summary(w, c, err))
 		w.watchRejections(c, err)
 	}
-	for _, a := range out.Acts {
+	for _, a := range out.Actions {
 		w.act(a)
 	}
 	return len(out.Commands) > 0, out.Wake
@@ -418,7 +418,7 @@ func (w *world) view(h *host) (v HostView) {
 		v.SuspectedFor = w.now.Sub(h.since)
 	}
 	if h.beat != nil {
-		v.Beat = *h.beat
+		v.Heartbeat = *h.beat
 	}
 	if h.disowned {
 		v.Disowned = w.inventory(h).VMs
@@ -523,7 +523,7 @@ func (w *world) factsOf(id haven.VMID) haven.VMFacts {
 func (w *world) treat(a Remediate, end func(Done)) {
 	h := w.hosts[a.Host]
 	switch {
-	case a.Do == ledger.TreatStop:
+	case a.Action == ledger.RemediationStop:
 		w.stop(Stop{Host: a.Host, Boot: a.Boot, VM: a.VM, Epoch: a.Epoch}, end)
 	case !h.on || !h.agent || !h.network || h.mute || h.boot != a.Boot:
 		end(Done{Err: haven.ErrUnavailable})
@@ -586,7 +586,7 @@ func (w *world) start(h *host, id haven.VMID) {
 }
 
 // act begins an act.
-func (w *world) act(a Act) {
+func (w *world) act(a Action) {
 	reign, begun := w.reign, w.now
 	key := fmt.Sprintf("%s of master %d", a.Key(), reign)
 	if f, ok := a.(Fence); ok {
@@ -606,7 +606,7 @@ func (w *world) act(a Act) {
 	}
 	end := func(d Done) {
 		w.flying[key]--
-		d.Act, d.Begun = a, begun
+		d.Action, d.Begun = a, begun
 		if reign == w.reign || w.self == "again" {
 			w.done = append(w.done, d)
 		}
@@ -636,8 +636,8 @@ func (w *world) act(a Act) {
 		w.mostExamining = max(w.mostExamining, w.examining)
 		w.in(w.delay(a), func() { w.examining--; w.examine(a, end) })
 	case Remediate:
-		w.log("act    %s %s on %s", a.Do, w.names[a.VM], a.Host)
-		if r, under := w.state.VMs[a.VM].Treated(); !under || r.N != a.N {
+		w.log("act    %s %s on %s", a.Action, w.names[a.VM], a.Host)
+		if r, under := w.state.VMs[a.VM].CurrentRemediation(); !under || r.N != a.N {
 			w.violation("P7: %s is treated and the ledger does not say so", w.names[a.VM])
 		}
 		w.in(w.delay(a), func() { w.treat(a, end) })
@@ -666,7 +666,7 @@ func (w *world) act(a Act) {
 			facts.HasPolicy = info.HasPolicy
 			end(Done{Info: info, Boot: h.boot, Definition: w.definitionOf(a.VM), Facts: facts})
 		})
-	case TakeOver:
+	case DisableAutostart:
 		w.in(0, func() { w.takeOver(a, end) })
 	}
 }
@@ -687,7 +687,7 @@ func (w *world) examine(a CheckDisks, end func(Done)) {
 }
 
 // takeOver is an agent that switches a VM's autostart off.
-func (w *world) takeOver(a TakeOver, end func(Done)) {
+func (w *world) takeOver(a DisableAutostart, end func(Done)) {
 	h := w.hosts[a.Host]
 	info, ok := h.vms[a.VM]
 	if !ok || !h.on || !h.agent || !h.network || h.keeps {
@@ -876,7 +876,7 @@ func summary(w *world, c ledger.Command, err error) string {
 		s = fmt.Sprintf("close %s: %s", c.ID, c.Outcome)
 	case ledger.ProtectVM:
 		s = fmt.Sprintf("protect %s on %s", name(c.VM), c.Host)
-		if c.Passenger {
+		if c.Unprotected {
 			s = fmt.Sprintf("%s on %s is a passenger", name(c.VM), c.Host)
 		}
 	case ledger.ForgetVM:
@@ -903,13 +903,13 @@ func summary(w *world, c ledger.Command, err error) string {
 			}
 		}
 	case ledger.BeginMigration:
-		s = fmt.Sprintf("migrate %s from %s to %s (%s)", name(c.VM), c.Migration.From, c.Migration.To, c.Migration.Errand.Cause)
+		s = fmt.Sprintf("migrate %s from %s to %s (%s)", name(c.VM), c.Migration.From, c.Migration.To, c.Migration.Request.Cause)
 	case ledger.EndMigration:
 		s = fmt.Sprintf("migration of %s is over: %s: %s", name(c.VM), c.Result, c.Detail)
 	case ledger.DeferMigration:
 		s = fmt.Sprintf("%s waits to move: %s", name(c.VM), c.Detail)
 	case ledger.BeginRemedy:
-		s = fmt.Sprintf("treat %s: %s for %s", name(c.VM), c.Remedy.Do, c.Remedy.For)
+		s = fmt.Sprintf("treat %s: %s for %s", name(c.VM), c.Remedy.Action, c.Remedy.For)
 	case ledger.EndRemedy:
 		s = fmt.Sprintf("treatment of %s is over, failed %t: %s", name(c.VM), c.Failed, c.Detail)
 	case ledger.HoldVM:

@@ -46,7 +46,7 @@ func (c diskConflict) key() [2]haven.VMID {
 func (wt *writerTracker) step(s *ledger.State) {
 	wt.reported.Prune(func(id haven.HostID) bool { return s.Hosts[id] == nil })
 	for _, id := range wt.hostIDs {
-		wt.contested = append(wt.contested, wt.reported.Set(id, id, wt.latest(id).Writers, wt.now)...)
+		wt.contested = append(wt.contested, wt.reported.Set(id, id, wt.reportedInventory(id).Writers, wt.now)...)
 	}
 	wt.conflicts = map[haven.VMID][]diskConflict{}
 	alarms := map[[2]haven.VMID]conflictAlarm{}
@@ -109,15 +109,15 @@ func (wt *writerTracker) writes(s *ledger.State, w *diskid.Writer) haven.Tri {
 		return haven.No
 	case slices.ContainsFunc(view.Disowned, func(info haven.VMInfo) bool { return info.ID == w.VM && canWrite(info) }):
 		return haven.Yes
-	case h.Over() || view.Inventory.Boot != h.Boot:
+	case h.ConfirmedOff() || view.Inventory.Boot != h.Boot:
 		return haven.No
 	case view.Connected:
 		return haven.Yes
-	case slices.Contains(view.Beat.VMs, w.VM):
-		if reportsByHeartbeat(view.Verdict) && !view.Beat.Farewell {
+	case slices.Contains(view.Heartbeat.VMs, w.VM):
+		if reportsByHeartbeat(view.Verdict) && !view.Heartbeat.Final {
 			return haven.Yes
 		}
-	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Beat, w.VM, h.Boot, view.Reported):
+	case shutDownCleanly(view, h.Boot), heartbeatOmits(view.Heartbeat, w.VM, h.Boot, view.Reported):
 		return haven.No
 	}
 	return haven.Unknown
@@ -153,10 +153,10 @@ func (wt *writerTracker) reportUnrecorded(s *ledger.State, c diskConflict, since
 	iv := writerIntervention(wt.holdFor(s, c))
 	iv.Reason, iv.Since = haven.HoldRunsTwice, since
 	for _, w := range []*diskid.Writer{c.first, c.second} {
-		if vm := s.VMs[w.VM]; vm != nil && !vm.Passenger && s.Level >= writersLevel {
+		if vm := s.VMs[w.VM]; vm != nil && !vm.Unprotected && s.Level >= writersLevel {
 			return
 		}
-		info, _ := wt.latest(w.Host).Find(w.VM)
+		info, _ := wt.reportedInventory(w.Host).Find(w.VM)
 		iv.VMs = append(iv.VMs, &ledger.VM{ID: w.VM, Name: cmp.Or(info.Name, string(w.VM))})
 	}
 	wt.out.Unrecorded = append(wt.out.Unrecorded, iv)
@@ -171,7 +171,7 @@ func (wt *writerTracker) holdFor(s *ledger.State, c diskConflict) haven.Hold {
 
 // describe names a writer with its UUID, because both VMs often have the same name.
 func (wt *writerTracker) describe(s *ledger.State, w *diskid.Writer) string {
-	info, _ := wt.latest(w.Host).Find(w.VM)
+	info, _ := wt.reportedInventory(w.Host).Find(w.VM)
 	if vm := s.VMs[w.VM]; vm != nil {
 		info.Name = vm.Name
 	}
@@ -185,7 +185,7 @@ func (wt *writerTracker) sharesDisk(s *ledger.State, vm *ledger.VM) bool {
 	if !held && len(wt.conflicts[vm.ID]) == 0 || s.Level < writersLevel {
 		return false
 	}
-	if vm.Phase == ledger.PhaseOwned && wt.latest(vm.Owner).Has(vm.ID) != haven.No {
+	if vm.Phase == ledger.PhaseOwned && wt.reportedInventory(vm.Owner).Has(vm.ID) != haven.No {
 		for _, c := range wt.conflicts[vm.ID] {
 			if !wt.alarms[c.key()].raised {
 				continue
@@ -215,11 +215,11 @@ const relistWithin = 5 * time.Second
 // awaitsReport reports whether the conflict of a held VM may only be missing from the reports,
 // because the master or an agent has just started.
 func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
-	if wt.latest(vm.Hold.WriterHost).Has(vm.Hold.Writer) == haven.No {
+	if wt.reportedInventory(vm.Hold.WriterHost).Has(vm.Hold.Writer) == haven.No {
 		return false
 	}
 	unheard := func(id haven.HostID) bool {
-		return s.Hosts[id] != nil && !s.Hosts[id].Over() && wt.latest(id).Boot == ""
+		return s.Hosts[id] != nil && !s.Hosts[id].ConfirmedOff() && wt.reportedInventory(id).Boot == ""
 	}
 	for _, other := range s.VMs {
 		if other.Hold.Writer == vm.Hold.Writer && (unheard(other.Owner) || unheard(other.Hold.WriterHost)) {
@@ -232,7 +232,7 @@ func (wt *writerTracker) awaitsReport(s *ledger.State, vm *ledger.VM) bool {
 
 // writerIntervention returns the advice for a hold that names a second writer.
 func writerIntervention(hold haven.Hold) Intervention {
-	iv := Intervention{Host: hold.WriterHost, Advice: holds.StopWriter().For(hold.WriterHost, plain.ShellWord(string(hold.Writer)))}
+	iv := Intervention{Host: hold.WriterHost, Advice: holds.StopWriter().For(hold.WriterHost, plain.ShellQuote(string(hold.Writer)))}
 	if hold.Reason == haven.HoldDiskInUse {
 		iv.Down, iv.Why = true, "It is not started because "+hold.Detail+"."
 		iv.Advice.Text = fmt.Sprintf("It starts by itself once the other VM stops or detaches the disk. If that VM is the wrong one, run on %s", iv.Host)

@@ -17,12 +17,12 @@ import (
 func (wt *writerTracker) checkNoClones(s *ledger.State, vm *ledger.VM) error {
 	var reported diskid.Index[haven.HostID]
 	for _, id := range wt.hostIDs {
-		reported.Set(id, id, wt.latest(id).BackingFiles, wt.now)
+		reported.Set(id, id, wt.reportedInventory(id).BackingFiles, wt.now)
 	}
 	var recorded diskid.Index[haven.VMID]
 	for _, id := range wt.vmIDs {
 		if other := s.VMs[id]; wt.unreported(s, other) {
-			recorded.Set(id, other.LastHost, readDisks(other), wt.now)
+			recorded.Set(id, other.LastHost, readOnlyDisks(other), wt.now)
 		}
 	}
 	for _, disk := range vm.Facts.Needs.Writes {
@@ -56,16 +56,16 @@ func (wt *writerTracker) unreported(s *ledger.State, vm *ledger.VM) bool {
 // reportLags reports whether the owner's report lacks a recorded disk of a VM. After a storage error,
 // a host reports the VM's previous images until its next attempt to identify them.
 func (wt *writerTracker) reportLags(vm *ledger.VM) bool {
-	reported := wt.latest(vm.Owner).Writers
+	reported := wt.reportedInventory(vm.Owner).Writers
 	return slices.ContainsFunc(vm.Facts.Needs.Writes, func(disk haven.WritableDisk) bool {
 		return !slices.ContainsFunc(reported, func(w haven.DiskWriter) bool { return w.VM == vm.ID && w.Disk.Name == disk.Name })
 	})
 }
 
-// readDisks returns the images that a VM needs and does not write to. The ledger does not distinguish backing
+// readOnlyDisks returns the images that a VM needs and does not write to. The ledger does not distinguish backing
 // files from read-only disks, which may be shared on purpose. The images are therefore marked Shareable, so that
 // they do not conflict with a writer that declares its disk shareable too.
-func readDisks(vm *ledger.VM) (all []haven.DiskWriter) {
+func readOnlyDisks(vm *ledger.VM) (all []haven.DiskWriter) {
 	for _, need := range vm.Facts.Needs.Host {
 		written := slices.ContainsFunc(vm.Facts.Needs.Writes, func(w haven.WritableDisk) bool { return w.Name == need.Name })
 		if need.Kind == haven.NeedDisk && !written {

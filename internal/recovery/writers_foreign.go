@@ -25,7 +25,7 @@ func ForeignImages(s *ledger.State, in Input, id haven.VMID, host haven.HostID, 
 	}
 	var recorded diskid.Index[haven.VMID]
 	for _, other := range s.VMs {
-		disks := readDisks(other)
+		disks := readOnlyDisks(other)
 		for _, disk := range other.Facts.Needs.Writes {
 			disks = append(disks, haven.DiskWriter{VM: other.ID, Disk: disk})
 		}

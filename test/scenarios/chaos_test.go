@@ -197,7 +197,7 @@ func TestGuestOutlivesEIO(t *testing.T) {
 	all := faults()
 	fails := all[slices.IndexFunc(all, func(f fault) bool { return f.name == "storage fails" })]
 	c.rage([]blow{{fault: fails, host: slices.Index(c.lab.Hosts(), h), to: fails.most}})
-	c.vm(time.Minute, g, "resumed", func(v client.VM) bool { return !isDown(v) && len(v.Treated) > 0 })
+	c.vm(time.Minute, g, "resumed", func(v client.VM) bool { return !isDown(v) && len(v.Remediations) > 0 })
 	before, err := g.Header()
 	c.ok(err)
 	c.eventually(30*time.Second, "its next write", func() bool {

@@ -141,12 +141,12 @@ func (s *site) pausedVMs(home *lab.Host) {
 	}
 	s.ok(home.Storage(s.t.Context(), lab.StorageOK))
 	v = s.vm(3*time.Minute, resume, "going on", func(v client.VM) bool { return v.State == haven.VMRunning && v.Hold.Reason == "" })
-	s.t.Logf("resume went on after %d treatments", len(v.Treated))
+	s.t.Logf("resume went on after %d treatments", len(v.Remediations))
 
 	// Nobody touched the others. Their users let them go on.
 	for _, g := range []*lab.Guest{report, users} {
-		if v := s.vm(30*time.Second, g, "paused", func(v client.VM) bool { return v.State == haven.VMPaused }); len(v.Treated) > 0 {
-			s.t.Errorf("P4: %s is %s, treated %v", g.Name, v.State, v.Treated)
+		if v := s.vm(30*time.Second, g, "paused", func(v client.VM) bool { return v.State == haven.VMPaused }); len(v.Remediations) > 0 {
+			s.t.Errorf("P4: %s is %s, treated %v", g.Name, v.State, v.Remediations)
 		}
 		_, err := home.Virsh(s.t.Context(), "resume", g.Name)
 		s.ok(err)
@@ -176,9 +176,9 @@ func (s *site) hungGuests(home *lab.Host) {
 	hung := time.Now()
 	w := s.elsewhere(3*time.Minute, panics, before)
 	s.t.Logf("hung, and wrote again after %s", w.At.Sub(hung).Round(time.Millisecond))
-	v := s.vm(time.Minute, panics, "reset", func(v client.VM) bool { return len(v.Treated) == 1 && v.Treated[0].Result == "done" })
-	if v.Treated[0].Do != "reset" || v.Epoch != 1 {
-		s.t.Errorf("it was treated by %+v, epoch %d", v.Treated, v.Epoch)
+	v := s.vm(time.Minute, panics, "reset", func(v client.VM) bool { return len(v.Remediations) == 1 && v.Remediations[0].Result == "done" })
+	if v.Remediations[0].Do != "reset" || v.Epoch != 1 {
+		s.t.Errorf("it was treated by %+v, epoch %d", v.Remediations, v.Epoch)
 	}
 	s.once(2, panics)
 	s.once(1, stalls)

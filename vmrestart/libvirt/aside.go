@@ -66,7 +66,7 @@ func (c *Client) SetAside(ctx context.Context, id haven.VMID, dir string) error 
 		}
 		return undefine(l, d, []byte(xml), drop)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // refuseActive returns ErrAlreadyRunning for an active VM.

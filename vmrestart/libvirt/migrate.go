@@ -96,7 +96,7 @@ func (c *Client) Migrate(ctx context.Context, id haven.VMID, o MigrateOptions) (
 		c.release(id)
 	}
 	if err != nil {
-		return false, changed(op, sent, err)
+		return false, classifyChangeError(op, sent, err)
 	}
 	if err := c.left(ctx, id); err != nil {
 		return false, err
@@ -320,5 +320,5 @@ func (c *Client) onPaused(ctx context.Context, op string, id haven.VMID, otherwi
 		}
 		return do(l, d)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }

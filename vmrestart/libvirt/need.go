@@ -298,7 +298,7 @@ func (c *Client) checkName(ctx context.Context, need haven.Need) haven.NeedCheck
 			return needMet(), nil
 		}
 		return needUnmet(fmt.Sprintf("domain %s has the UUID of %s", d.Name, need.Name),
-			fmt.Sprintf("if it is an old definition of this VM, rename it: virsh domrename %s %s", need.Value, plain.ShellWord(need.Name))), err
+			fmt.Sprintf("if it is an old definition of this VM, rename it: virsh domrename %s %s", need.Value, plain.ShellQuote(need.Name))), err
 	})
 	if err != nil {
 		return needUnanswered("the name "+need.Name, err)

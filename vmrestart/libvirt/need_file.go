@@ -272,8 +272,8 @@ func (n Needs) checkFile(ctx context.Context, need haven.Need) haven.NeedCheck {
 		useProgram:   "install it, or copy it from the VM's host",
 		useDevice:    "load its kernel module, or remove the device from the VM",
 		useSocket:    "start the service that listens on it",
-		usePipe:      "create it: mkfifo " + plain.ShellWord(path),
-		useDirectory: "create it, with the owner that it has on the VM's host: mkdir -p " + plain.ShellWord(path),
+		usePipe:      "create it: mkfifo " + plain.ShellQuote(path),
+		useDirectory: "create it, with the owner that it has on the VM's host: mkdir -p " + plain.ShellQuote(path),
 	}[need.Value], "copy it from the VM's host, or move it to shared storage")
 	return needUnmet(what+" does not exist", remedy+"; if a hook creates it, add "+path+" to restart.shared_paths")
 }

@@ -76,11 +76,11 @@ func (c *Client) checkNetwork(ctx context.Context, need haven.Need) haven.NeedCh
 	}
 	if need.Value != "" && !slices.ContainsFunc(network.PortGroups, func(g libvirtxml.NetworkPortGroup) bool { return g.Name == need.Value }) {
 		return needUnmet(what+" has no portgroup "+need.Value,
-			fmt.Sprintf("add it as on the VM's host: virsh net-update %s add portgroup FILE --live --config", plain.ShellWord(need.Name)))
+			fmt.Sprintf("add it as on the VM's host: virsh net-update %s add portgroup FILE --live --config", plain.ShellQuote(need.Name)))
 	}
 	if devices := forwardDevices(&network); len(devices) > 0 && !slices.ContainsFunc(devices, c.hasInterface) {
 		return needUnmet(fmt.Sprintf("%s uses the device %s, which does not exist", what, devices[0]),
-			"create the device, or correct the network: virsh net-edit "+plain.ShellWord(need.Name))
+			"create the device, or correct the network: virsh net-edit "+plain.ShellQuote(need.Name))
 	}
 	return needMet()
 }
@@ -124,7 +124,7 @@ func (c *Client) checkFilter(ctx context.Context, need haven.Need) haven.NeedChe
 	switch {
 	case isLibvirtError(err, lv.ErrNoNwfilter):
 		return needUnmet("network filter "+missing+" is not defined",
-			fmt.Sprintf("copy it from the VM's host: virsh nwfilter-dumpxml %s there, virsh nwfilter-define here", plain.ShellWord(missing)))
+			fmt.Sprintf("copy it from the VM's host: virsh nwfilter-dumpxml %s there, virsh nwfilter-define here", plain.ShellQuote(missing)))
 	case err != nil:
 		return needLookupFailed("network filter "+need.Name, "nwfilter", err)
 	}

@@ -168,7 +168,7 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 		return needTooNew(need)
 	}
 	what, optional := "storage pool "+pool, want.Has("optional")
-	define := fmt.Sprintf("define it as on the VM's host: virsh pool-dumpxml %s there, virsh pool-define here", plain.ShellWord(pool))
+	define := fmt.Sprintf("define it as on the VM's host: virsh pool-dumpxml %s there, virsh pool-define here", plain.ShellQuote(pool))
 	v, err := n.Client.describeVolume(ctx, Volume{pool, name})
 	switch {
 	case optional && volumeAbsent(err):
@@ -187,20 +187,20 @@ func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) have
 	trusted := home || v.sameSource(want)
 	dormant := !v.active && v.pool.Type != "dir"  // Its volumes appear when it starts.
 	if dormant && need.Kind == haven.NeedMedium { // If the start cannot activate the pool, it must empty the drive.
-		return needUnmet(what+" is not active", "start it: virsh pool-start "+plain.ShellWord(pool))
+		return needUnmet(what+" is not active", "start it: virsh pool-start "+plain.ShellQuote(pool))
 	}
 	if trusted && (dormant || v.path == "") {
 		return needMet()
 	}
 	result := needUnmet(fmt.Sprintf("%s does not have the same source as on the VM's host, or lacks volume %s", what, name),
-		define+"; then: virsh pool-refresh "+plain.ShellWord(pool))
+		define+"; then: virsh pool-refresh "+plain.ShellQuote(pool))
 	if v.path != "" {
 		// An optional volume that is absent from a dormant pool may appear as another file.
 		result = n.checkSameFile(ctx, sameFile{noun: "volume", path: v.path, id: want.Get("id"), optional: optional && !dormant}, trusted)
 	}
 	if result.Met == haven.No && dormant {
 		return needUnmet(what+" is not active, and its definition does not show the same storage as on the VM's host",
-			fmt.Sprintf("start it: virsh pool-start %s; virsh pool-autostart %[1]s", plain.ShellWord(pool)))
+			fmt.Sprintf("start it: virsh pool-start %s; virsh pool-autostart %[1]s", plain.ShellQuote(pool)))
 	}
 	return result
 }

@@ -76,7 +76,7 @@ func (c *Client) DestroyCopy(ctx context.Context, vm string) error {
 			return nil
 		})
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // destroyKeepingFiles locks a domain's files, and then destroys it unless lastCheck fails.

@@ -118,7 +118,7 @@ func (n Needs) checkInserted(ctx context.Context, need haven.Need) haven.NeedChe
 		return needTooNew(need)
 	}
 	what := fmt.Sprintf("the image %s in drive %s", need.Name, want.Get("drive"))
-	eject := fmt.Sprintf("eject it on the VM's host: virsh change-media %s %s --eject --live --force", plain.ShellWord(want.Get("vm")), want.Get("drive"))
+	eject := fmt.Sprintf("eject it on the VM's host: virsh change-media %s %s --eject --live --force", plain.ShellQuote(want.Get("vm")), want.Get("drive"))
 	if !filepath.IsAbs(need.Name) {
 		result := n.checkVolume(ctx, haven.Need{Kind: NeedVolume, Name: need.Name}, true)
 		if result.Met == haven.No {

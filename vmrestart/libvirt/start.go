@@ -37,7 +37,7 @@ func (c *Client) Define(ctx context.Context, xml []byte) error {
 		_, err := l.DomainDefineXMLFlags(string(xml), 0)
 		return err
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // Keep makes a transient VM persistent, with its current definition. It is for a VM that was migrated
@@ -60,7 +60,7 @@ func (c *Client) Keep(ctx context.Context, id haven.VMID) error {
 		_, err = l.DomainDefineXMLFlags(string(source.XML), 0)
 		return err
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // SetAutostart sets whether libvirtd starts the VM when the host boots. Turning it off is synced to
@@ -84,7 +84,7 @@ func (c *Client) SetAutostart(ctx context.Context, id haven.VMID, on bool) error
 		}
 		return nil
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // Destroy powers the VM off at once. Success does not prove that it is gone, because a write may still
@@ -99,7 +99,7 @@ func (c *Client) Destroy(ctx context.Context, id haven.VMID) error {
 		}
 		return l.DomainDestroyFlags(d, lv.DomainDestroyDefault)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // Start stores the definition, unless the host already has it, and starts the VM. xml must be the
@@ -137,7 +137,7 @@ func (c *Client) StartDefined(ctx context.Context, id haven.VMID) error {
 		}
 		return bootStored(l, d, false)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // startWith implements Start. If a is not nil and the definition does not fit this host, it boots an adapted copy
@@ -173,7 +173,7 @@ func (c *Client) startWith(ctx context.Context, id haven.VMID, xml []byte, o Sta
 		c.release(id)
 	}
 	if err != nil {
-		return nil, changed(op, sent, err)
+		return nil, classifyChangeError(op, sent, err)
 	}
 	return notes, nil
 }
@@ -204,7 +204,7 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	if err := c.refuseLocked(ctx, l, xml); err != nil {
 		return nil, err
 	}
-	saved, err := c.keepSavedIfAny(ctx, l, d, p, o.AsideDir)
+	saved, err := c.backUpSavedImageIfAny(ctx, l, d, p, o.AsideDir)
 	if err != nil {
 		return nil, err
 	}
@@ -251,8 +251,8 @@ func (c *Client) start(ctx context.Context, l *lv.Libvirt, p Parsed, xml string,
 	}
 }
 
-// keepSavedIfAny reports whether the domain has a managed-save image. If so, it backs the image up in dir.
-func (c *Client) keepSavedIfAny(ctx context.Context, l *lv.Libvirt, d lv.Domain, p Parsed, dir string) (bool, error) {
+// backUpSavedImageIfAny reports whether the domain has a managed-save image. If so, it backs the image up in dir.
+func (c *Client) backUpSavedImageIfAny(ctx context.Context, l *lv.Libvirt, d lv.Domain, p Parsed, dir string) (bool, error) {
 	const op = "start VM"
 	saved, err := l.DomainHasManagedSaveImage(d, 0)
 	if err != nil || saved == 0 {
@@ -261,7 +261,7 @@ func (c *Client) keepSavedIfAny(ctx context.Context, l *lv.Libvirt, d lv.Domain,
 	if dir == "" {
 		return true, &Error{Op: op, Kind: ErrSavedImage}
 	}
-	if err := c.keepSaved(ctx, p, dir); err != nil {
+	if err := c.backUpSavedImage(ctx, p, dir); err != nil {
 		return true, &Error{Op: op, Kind: ErrSavedImage, Err: err}
 	}
 	return true, nil
@@ -319,8 +319,8 @@ func startResult(l *lv.Libvirt, d lv.Domain, err error) error {
 	return &Error{Op: op, Kind: ErrOutcomeUnknown, Err: errors.Join(err, stateErr)}
 }
 
-// keepSaved backs up a VM's managed-save image in dir, before libvirt deletes it.
-func (c *Client) keepSaved(ctx context.Context, p Parsed, dir string) error {
+// backUpSavedImage backs up a VM's managed-save image in dir, before libvirt deletes it.
+func (c *Client) backUpSavedImage(ctx context.Context, p Parsed, dir string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -398,9 +398,9 @@ func (c *Client) change(ctx context.Context, op string, fn func(ctx context.Cont
 	return !stage.CompareAndSwap(stageOpen, stageGivenUp), err
 }
 
-// changed classifies the error of a modifying call. A request that was sent but not answered yields
+// classifyChangeError classifies the error of a modifying call. A request that was sent but not answered yields
 // ErrOutcomeUnknown.
-func changed(op string, sent bool, err error) error {
+func classifyChangeError(op string, sent bool, err error) error {
 	var done *Error
 	if err == nil || errors.As(err, &done) || fromLibvirt(err) || !sent {
 		return failed(op, err)

@@ -19,7 +19,7 @@ func (c *Client) Shutdown(ctx context.Context, id haven.VMID) error {
 		}
 		return l.DomainShutdownFlags(*d, lv.DomainShutdownDefault)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // Stop asks the guest to shut down if graceful is set, and otherwise destroys the VM. It succeeds if
@@ -36,7 +36,7 @@ func (h Hypervisor) Stop(ctx context.Context, id haven.VMID, graceful bool) erro
 		}
 		return l.DomainDestroyFlags(*d, lv.DomainDestroyDefault)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }
 
 // activeDomain looks up a domain. It returns nil if the domain is inactive or does not exist.

@@ -33,5 +33,5 @@ func (c *Client) Reset(ctx context.Context, id haven.VMID) error {
 		}
 		return l.DomainResume(*d)
 	})
-	return changed(op, sent, err)
+	return classifyChangeError(op, sent, err)
 }

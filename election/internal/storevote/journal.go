@@ -41,12 +41,14 @@ func chain(sum [sha256.Size]byte, chunk []byte) [sha256.Size]byte {
 	return sha256.Sum256(slices.Concat(sum[:], chunk))
 }
 
-func journalAt(seat, block int) int { return journalsAt + seat*journalBlocks + block%journalBlocks }
+func journalBlock(seat, block int) int {
+	return firstJournalBlock + seat*journalBlocks + block%journalBlocks
+}
 
 // extend appends e to the journal of record s. It writes the full chunks to the ring, and returns the updated
 // record, which the caller must write. It begins a new journal if e does not continue the old journal, or
 // does not fit into it.
-func (m *medium) extend(ctx context.Context, seat int, s stored, e Entries) (stored, error) {
+func (m *voteDevice) extend(ctx context.Context, seat int, s recordWithTail, e Entries) (recordWithTail, error) {
 	if len(e.Data) > JournalSize {
 		e = Entries{After: e.Last, Last: e.Last}
 	}
@@ -57,7 +59,7 @@ func (m *medium) extend(ctx context.Context, seat int, s stored, e Entries) (sto
 	s.Last, s.tail = e.Last, slices.Concat(s.tail, e.Data)
 	s.Journal.Size += uint32(len(e.Data))
 	for len(s.tail) >= chunkSize {
-		first, count := journalAt(seat, next), min(len(s.tail)/chunkSize, journalBlocks-next%journalBlocks)
+		first, count := journalBlock(seat, next), min(len(s.tail)/chunkSize, journalBlocks-next%journalBlocks)
 		var blocks []byte
 		for i := range count {
 			blocks = append(blocks, m.seal(first+i, s.tail[:chunkSize])...)
@@ -71,11 +73,11 @@ func (m *medium) extend(ctx context.Context, seat int, s stored, e Entries) (sto
 	return s, nil
 }
 
-func (m *medium) readJournal(ctx context.Context, seat int, s stored) (Entries, error) {
+func (m *voteDevice) readJournal(ctx context.Context, seat int, s recordWithTail) (Entries, error) {
 	e := Entries{After: s.Journal.Base, Last: s.Last}
 	var sum [sha256.Size]byte
 	for next, end := int(s.Journal.Start), int(s.Journal.Start+s.Journal.Size/chunkSize); next < end; {
-		first, count := journalAt(seat, next), min(end-next, journalBlocks-next%journalBlocks)
+		first, count := journalBlock(seat, next), min(end-next, journalBlocks-next%journalBlocks)
 		blocks, err := m.dev.ReadBlocks(ctx, first, count)
 		if err != nil {
 			return e, err

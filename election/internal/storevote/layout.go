@@ -32,13 +32,13 @@ type Device interface {
 // A new vote takes the next area, where late writes of the previous vote do not land.
 const (
 	BlockSize = 4096
-	Blocks    = journalsAt + 2*journalBlocks
+	Blocks    = firstJournalBlock + 2*journalBlocks
 
-	areas         = 4
-	lanes         = 8
-	recordBlocks  = 2 * lanes
-	journalsAt    = 1 + areas*2*recordBlocks
-	journalBlocks = 512
+	areas             = 4
+	lanes             = 8
+	recordBlocks      = 2 * lanes
+	firstJournalBlock = 1 + areas*2*recordBlocks
+	journalBlocks     = 512
 )
 
 // The header is the magic, the number of the area in one byte, and a MAC that names the vote.
@@ -73,16 +73,16 @@ func derive(key []byte, purpose string) []byte {
 	return mac.Sum(nil)
 }
 
-// medium is a Device that has been opened for one vote, with that vote's key. All blocks but the header are
+// voteDevice is a Device that has been opened for one vote, with that vote's key. All blocks but the header are
 // encrypted, and can be decrypted only for the same vote and block number.
-type medium struct {
+type voteDevice struct {
 	dev    Device
 	key    []byte
 	header []byte
 	aead   cipher.AEAD
 }
 
-func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*medium, error) {
+func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*voteDevice, error) {
 	found, err := dev.ReadBlocks(ctx, 0, 1)
 	if err != nil {
 		return nil, fmt.Errorf("read the vote's header: %w", err)
@@ -96,14 +96,14 @@ func openMedium(ctx context.Context, dev Device, keys [][]byte, name string) (*m
 			return nil, err
 		}
 		aead, err := cipher.NewGCMWithRandomNonce(block)
-		return &medium{dev: dev, key: key, header: found, aead: aead}, err
+		return &voteDevice{dev: dev, key: key, header: found, aead: aead}, err
 	}
 	return nil, ErrGone
 }
 
 // check reads the header again, and returns ErrGone if the vote was replaced. Otherwise, everything read
 // before the call belongs to this vote.
-func (m *medium) check(ctx context.Context) error {
+func (m *voteDevice) check(ctx context.Context) error {
 	found, err := m.dev.ReadBlocks(ctx, 0, 1)
 	if err == nil && !bytes.Equal(found, m.header) {
 		return ErrGone
@@ -111,15 +111,17 @@ func (m *medium) check(ctx context.Context) error {
 	return err
 }
 
-func (m *medium) recordAt(seat int) int { return 1 + (2*int(m.header[len(magic)])+seat)*recordBlocks }
+func (m *voteDevice) recordAt(seat int) int {
+	return 1 + (2*int(m.header[len(magic)])+seat)*recordBlocks
+}
 
-func (m *medium) seal(at int, data []byte) []byte {
+func (m *voteDevice) seal(at int, data []byte) []byte {
 	padded := make([]byte, BlockSize-m.aead.Overhead())
 	copy(padded, data)
 	return m.aead.Seal(nil, nil, padded, fmt.Append(nil, at))
 }
 
-func (m *medium) unseal(at int, block []byte) ([]byte, bool) {
+func (m *voteDevice) unseal(at int, block []byte) ([]byte, bool) {
 	data, err := m.aead.Open(nil, nil, block, fmt.Append(nil, at))
 	return data, err == nil
 }

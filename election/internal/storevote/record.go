@@ -28,33 +28,33 @@ type Record struct {
 	Journal Journal
 }
 
-// stored is the content of a record's block: the record, followed by the last bytes of its journal that do
+// recordWithTail is the content of a record's block: the record, followed by the last bytes of its journal that do
 // not fill a chunk.
-type stored struct {
+type recordWithTail struct {
 	Record
 	tail []byte
 }
 
 // reader reads one seat's record, which is the newest intact one in any of the seat's blocks.
 type reader struct {
-	m       *medium
+	m       *voteDevice
 	first   int
 	raw     [recordBlocks][]byte // the blocks as the previous pass read them
-	decoded [recordBlocks]*stored
+	decoded [recordBlocks]*recordWithTail
 }
 
 const maxPasses = 5
 
 // read returns a record that is no older than the last one acknowledged before the call, and its block.
 // A block that was torn since the previous pass may have held that record, so the pass is repeated.
-func (r *reader) read(ctx context.Context) (newest stored, at int, err error) {
+func (r *reader) read(ctx context.Context) (newest recordWithTail, at int, err error) {
 	for range maxPasses {
 		data, err := r.m.dev.ReadBlocks(ctx, r.first, recordBlocks)
 		if err != nil {
 			if errors.Is(r.m.check(ctx), ErrGone) {
 				err = ErrGone
 			}
-			return stored{}, 0, err
+			return recordWithTail{}, 0, err
 		}
 		if r.decode(data) {
 			continue
@@ -66,7 +66,7 @@ func (r *reader) read(ctx context.Context) (newest stored, at int, err error) {
 		}
 		return newest, at, r.m.check(ctx)
 	}
-	return stored{}, 0, errors.New("the vote's record was torn in every read")
+	return recordWithTail{}, 0, errors.New("the vote's record was torn in every read")
 }
 
 func (r *reader) decode(data []byte) (newlyTorn bool) {
@@ -76,7 +76,7 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 			continue
 		}
 		r.raw[i], r.decoded[i] = bytes.Clone(block), nil
-		var s stored
+		var s recordWithTail
 		plain, whole := r.m.unseal(r.first+i, block)
 		n, err := binary.Decode(plain, binary.LittleEndian, &s.Record)
 		if !whole || err != nil {
@@ -96,17 +96,17 @@ func (r *reader) decode(data []byte) (newlyTorn bool) {
 // in both cases the writer moves to the next lane. It assumes only that no write stays in flight for a
 // full cycle through all lanes.
 type writer struct {
-	m        *medium
+	m        *voteDevice
 	first    int
 	nextLane func(above uint64) (uint64, error)
 
-	own            stored // the last acknowledged record, or at first the one that was read
+	own            recordWithTail // the last acknowledged record, or at first the one that was read
 	ownAt          int
 	lane, sequence uint64 // lane is 0 if a new one is needed
 	failed         bool
 }
 
-func (w *writer) write(ctx context.Context, s stored) (err error) {
+func (w *writer) write(ctx context.Context, s recordWithTail) (err error) {
 	if w.failed { // Retry the same block until the storage works, so that an outage uses only one lane.
 		if _, err := w.attempt(ctx, &s); err != nil {
 			return err
@@ -127,7 +127,7 @@ func (w *writer) write(ctx context.Context, s stored) (err error) {
 	return err
 }
 
-func (w *writer) attempt(ctx context.Context, s *stored) (at int, err error) {
+func (w *writer) attempt(ctx context.Context, s *recordWithTail) (at int, err error) {
 	if at = 2 * int(w.lane%lanes); at == w.ownAt {
 		at++
 	}

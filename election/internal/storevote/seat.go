@@ -18,11 +18,11 @@ type Options struct {
 
 // Seat is one server's access to a vote. It is not safe for concurrent use.
 type Seat struct {
-	m      *medium
+	m      *voteDevice
 	seat   int
 	writer writer
 	reader reader // of the other seat
-	other  stored
+	other  recordWithTail
 	// checked is set if the last read found the vote, and no write has been tried since.
 	checked bool
 }
@@ -115,7 +115,7 @@ func (s *Seat) checkBeforeWrite(ctx context.Context) error {
 	return s.m.check(ctx)
 }
 
-func (s *Seat) exchange(ctx context.Context, term uint64, next stored) error {
+func (s *Seat) exchange(ctx context.Context, term uint64, next recordWithTail) error {
 	next.Term, next.Pulse = term, next.Pulse+1
 	s.checked = false
 	if err := s.writer.write(ctx, next); err != nil {
@@ -134,7 +134,7 @@ func (s *Seat) Pulse(ctx context.Context) error {
 	return s.rewrite(ctx, next)
 }
 
-func (s *Seat) rewrite(ctx context.Context, next stored) error {
+func (s *Seat) rewrite(ctx context.Context, next recordWithTail) error {
 	if err := s.checkBeforeWrite(ctx); err != nil {
 		return err
 	}

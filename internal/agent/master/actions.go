@@ -19,8 +19,8 @@ const (
 )
 
 // perform carries out one action, and passes its result to the reconciler.
-func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
-	d := recovery.Done{Act: act, Begun: time.Now()}
+func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Action) {
+	d := recovery.Done{Action: act, Begun: time.Now()}
 	switch act := act.(type) {
 	case recovery.Fence:
 		pill := ac.d.Fencer.SendPill(ctx, m.Leadership, act)
@@ -57,10 +57,10 @@ func (ac *Actions) perform(ctx context.Context, m *Term, act recovery.Act) {
 		ac.ProtectErrors.note(act.VM, d.Err)
 	case recovery.Revise:
 		d.Err = ac.revise(ctx, m, act, &d)
-	case recovery.TakeOver:
+	case recovery.DisableAutostart:
 		ctx, cancel := context.WithTimeout(ctx, FetchTimeout)
 		defer cancel()
-		d.Autostart, d.Err = ac.TakeOver(ctx, m.Leadership, act)
+		d.Autostart, d.Err = ac.DisableAutostart(ctx, m.Leadership, act)
 		ac.ProtectErrors.note(act.VM, d.Err)
 	case recovery.CheckMigration:
 		ac.reconciler.CheckMigrations(ctx, 0, WithIDs(act.VM))

@@ -82,11 +82,11 @@ func (sv *Server) claim(ctx context.Context, m *Term, q peer.ClaimRequest) (refu
 		switch conflict := recovery.CheckClaim(s, in, cfg, c, q.Departed); {
 		case conflict != nil && !q.Override: // Check this first: after a mere error, the host may allow the start.
 			refusal, inUse = conflict.Error(), errors.As(conflict, new(recovery.InUseError))
-		case !s.Boots(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
+		case !s.IsLiveBoot(c.Host, c.Boot) || unheard && in.Now.Sub(m.ReadyAt) < firstReportsWithin:
 			err = fmt.Errorf("the master is waiting for this or another host to register: %w", haven.ErrUnavailable)
 		case q.Override:
 		case needsFirmware(vm, c.Host) && vm.LacksFirmware() && settings.StartGuard == config.GuardEnforce:
-			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellWord(vm.Name))
+			refusal = fmt.Sprintf("only %s has its current UEFI variables and TPM state. Start it there, or run: haven vms %s", vm.LastHost, plain.ShellQuote(vm.Name))
 		case shortage.Why != "" && settings.Admission == config.GuardEnforce:
 			refusal = shortage.Why + ". " + makeRoom
 		}

@@ -13,7 +13,7 @@ import (
 
 // ServeConfirmMigration verifies this agent's leadership, and reports whether a migration from or
 // to the calling host is still valid.
-func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, q peer.StandsRequest) (peer.ConfirmAnswer, error) {
+func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, q peer.ConfirmMigrationRequest) (peer.ConfirmAnswer, error) {
 	m := sv.d.Consensus.Leading()
 	if m == nil {
 		return peer.ConfirmAnswer{}, haven.ErrNotMaster
@@ -25,7 +25,7 @@ func (sv *Server) ServeConfirmMigration(ctx context.Context, from haven.HostID, 
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		ans.Term = haven.Term{Generation: s.Generation, Term: m.Term.Term}
 		ans.Why = vms.MigrationRefusal(s, from, q)
-		ans.Stands = ans.Why == ""
+		ans.Valid = ans.Why == ""
 	})
 	return ans, nil
 }
@@ -59,7 +59,7 @@ func (sv *Server) ServeConfirmOrder(ctx context.Context, from haven.HostID, q pe
 		case elsewhere != "":
 			ans.Why = fmt.Sprintf("it runs on %s: somebody started it there", elsewhere)
 		default:
-			ans.Stands = true
+			ans.Valid = true
 		}
 	})
 	return ans, nil
@@ -83,15 +83,15 @@ func (sv *Server) seenRunning(s *ledger.State, id haven.VMID, except haven.HostI
 
 // ServeConfirmRemediation verifies this agent's leadership, and reports whether a remediation is
 // still valid.
-func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.TreatStands, error) {
+func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID, q peer.RemediateRequest) (peer.ConfirmRemediationAnswer, error) {
 	m := sv.d.Consensus.Leading()
 	if m == nil {
-		return peer.TreatStands{}, haven.ErrNotMaster
+		return peer.ConfirmRemediationAnswer{}, haven.ErrNotMaster
 	}
 	if err := sv.d.Consensus.VerifyLeadership(ctx, m); err != nil {
-		return peer.TreatStands{}, err
+		return peer.ConfirmRemediationAnswer{}, err
 	}
-	ans := peer.TreatStands{}
+	ans := peer.ConfirmRemediationAnswer{}
 	sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		vm, h := s.VMs[q.VM], s.Hosts[from]
 		switch {
@@ -100,8 +100,8 @@ func (sv *Server) ServeConfirmRemediation(ctx context.Context, from haven.HostID
 		case s.Disarm != nil:
 			ans.Why = "recovery is disarmed by " + s.Disarm.By
 		default:
-			r, under := vm.Treated()
-			if ans.Stands = under && r.N == q.N && string(r.Do) == q.Do; !ans.Stands {
+			r, under := vm.CurrentRemediation()
+			if ans.Valid = under && r.N == q.N && string(r.Action) == q.Action; !ans.Valid {
 				ans.Why = "it is no longer needed"
 			}
 		}

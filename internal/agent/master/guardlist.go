@@ -42,7 +42,7 @@ func guardSum(s *ledger.State) string {
 	sum, h := uint64(0), fnv.New64a()
 	var buf []byte
 	for id, vm := range s.VMs {
-		if !vm.Passenger {
+		if !vm.Unprotected {
 			buf = append(buf[:0], id...)
 			h.Reset()
 			_, _ = h.Write(buf)
@@ -111,7 +111,7 @@ func (g *guardLists) follow(s *ledger.State, at ledger.Position) {
 	}
 	change, protected := guardChange{from: g.sum}, make(map[haven.VMID]bool, len(s.VMs))
 	for id, vm := range s.VMs {
-		if vm.Passenger {
+		if vm.Unprotected {
 			continue
 		}
 		if protected[id] = true; !g.protected[id] {

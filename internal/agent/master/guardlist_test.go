@@ -19,7 +19,7 @@ func TestGuardListFollowsTheLedger(t *testing.T) {
 		vm := rapid.SampledFrom([]haven.VMID{"a", "b", "c", "d"})
 		t.Repeat(map[string]func(*rapid.T){
 			"protect": func(t *rapid.T) {
-				s.VMs[vm.Draw(t, "vm")] = &ledger.VM{Passenger: rapid.Bool().Draw(t, "unprotected")}
+				s.VMs[vm.Draw(t, "vm")] = &ledger.VM{Unprotected: rapid.Bool().Draw(t, "unprotected")}
 				at.Index++
 			},
 			"forget":     func(t *rapid.T) { delete(s.VMs, vm.Draw(t, "vm")); at.Index++ },
@@ -31,7 +31,7 @@ func TestGuardListFollowsTheLedger(t *testing.T) {
 				if list.Sum != h.Sum {
 					h.VMs, h.Sum = list.Update(h.VMs), list.Sum
 				}
-				want := slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return s.VMs[id].Passenger })
+				want := slices.DeleteFunc(s.VMIDs(), func(id haven.VMID) bool { return s.VMs[id].Unprotected })
 				if !slices.Equal(h.VMs, want) || n == 0 && list.Partial {
 					t.Fatalf("host %d has %v after %+v, want %v", n, h.VMs, list, want)
 				}

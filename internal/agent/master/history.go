@@ -44,7 +44,7 @@ func (ac *Actions) ServeSaveHistory(ctx context.Context, from haven.HostID, u pe
 	var events []ledger.Event
 	var room int
 	ac.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		events, room = s.Tell(save), min(s.HistoryRoom(u.VM), ledger.MaxPackedBytes)
+		events, room = s.EventsOf(save), min(s.HistoryRoom(u.VM), ledger.MaxPackedBytes)
 	})
 	if len(u.Copy.Data) > room {
 		return peer.None{}, api.Refused("the metadata takes %d KiB, and the ledger has room for %d KiB; delete old snapshots or checkpoints", len(u.Copy.Data)>>10+1, room>>10)

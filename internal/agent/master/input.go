@@ -43,12 +43,12 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	j := rn.d.Detector.Latest()
 	reports := map[haven.HostID]*evidence.HostReport{}
 	for _, h := range j.Output.Holds {
-		in.Brakes = append(in.Brakes, rn.d.Detector.HoldOf(h))
+		in.SafetyLimits = append(in.SafetyLimits, rn.d.Detector.HoldOf(h))
 	}
 	for _, h := range j.Output.Hosts {
 		reports[h.Host] = rn.d.Evidence.ReportOf(h.Host)
 		v := rn.HostView(in.Now, h, reports[h.Host])
-		v.Boot, v.Beat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
+		v.Boot, v.Heartbeat, v.Departed = j.Boots[h.Host], j.VMLists[h.Host], j.Departed[h.Host]
 		v.Stored, v.Outdated = j.Stored[h.Host], in.Now.Sub(j.At) > detect.MaxResultAge
 		v.Unmet, v.Managed = m.survey.Unmet(h.Host), rn.d.Config.Current().PlatformName(h.Host) != ""
 		v.StorageFaults = m.survey.StorageFaults(h.Host)
@@ -69,7 +69,7 @@ func (rn *Reconciler) CurrentInput(m *Term) (recovery.Input, map[haven.HostID]*e
 	cfg := rn.d.Config.Current()
 	for id := range cfg.Hosts {
 		if _, evaluated := in.Hosts[id]; !evaluated && cfg.PlatformName(id) != "" {
-			in.Unjudged = append(in.Unjudged, id)
+			in.Unevaluated = append(in.Unevaluated, id)
 		}
 	}
 	return in, reports
@@ -92,7 +92,7 @@ func (rn *Reconciler) HostView(now time.Time, h detector.Judgement, rep *evidenc
 		v.SuspectedFor = rn.d.Clock.At(now) - h.SuspectedSince
 	}
 	if rep != nil {
-		v.Reported, v.Offers, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
+		v.Reported, v.Capabilities, v.Ready, v.HungGuests = rep.At, rep.Capabilities, readySince(rep), rep.HungGuests
 		v.Inventory, v.Load, v.Refuses, v.Orders, v.Released = rep.LastInventory, rep.Load, rep.Refuses, rep.Orders, rep.Released
 		v.Usage, v.DiskFaults, v.WatchdogStandby = rep.Usage, rep.DiskFaults, rep.WatchdogStandby
 		for _, store := range rep.Observer.Stores {
@@ -117,11 +117,11 @@ func (rn *Reconciler) FillLedgerViews(s *ledger.State, in *recovery.Input, repor
 			v.BMC = rn.d.Fencer.BMCState(in.Now, s.Incidents[h.Incident])
 			in.Hosts[id] = v
 		}
-		if h := s.Hosts[id]; s.Contests(h, v.Beat.Boot) && rn.Boots.doubts(h, v.Beat.Boot) {
+		if h := s.Hosts[id]; s.Contests(h, v.Heartbeat.Boot) && rn.Boots.doubts(h, v.Heartbeat.Boot) {
 			v.Contested = true
 			in.Hosts[id] = v
-		} else if s.Contests(h, v.Beat.Boot) {
-			v.Rebooted = rn.Boots.accepts(h, v.Beat.Boot)
+		} else if s.Contests(h, v.Heartbeat.Boot) {
+			v.Rebooted = rn.Boots.accepts(h, v.Heartbeat.Boot)
 			in.Hosts[id] = v
 		}
 		if vms := rn.d.Evidence.RejectedVMs(id, in.Now.Add(-rn.d.Hosts.ConnectedFor())); len(vms) > 0 {

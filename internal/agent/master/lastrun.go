@@ -15,7 +15,7 @@ import (
 // detect an outdated definition or managed-save image (P10). It returns nil for an unprotected VM.
 func lastRun(s *ledger.State, in recovery.Input, c ledger.Claim) *peer.LastRun {
 	vm := s.VMs[c.VM]
-	if vm == nil || vm.Passenger {
+	if vm == nil || vm.Unprotected {
 		return nil
 	}
 	r, source := vm.Revision, vm.Facts.Source

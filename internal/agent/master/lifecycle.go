@@ -75,7 +75,7 @@ func (sv *Server) operate(ctx context.Context, q VMRequest, verb string, do func
 		case op.record == nil || recovery.CaughtUp(op.record, op.inventory):
 			return do(op, ctx)
 		default:
-			err = op.refuse("Haven has not yet recorded its stop or its latest definition on %s. Try again, or run: haven vms %s", op.Host, plain.ShellWord(q.Name))
+			err = op.refuse("Haven has not yet recorded its stop or its latest definition on %s. Try again, or run: haven vms %s", op.Host, plain.ShellQuote(q.Name))
 		}
 		if time.Since(began) > catchUpWithin || !sleep.For(ctx, catchUpEvery) {
 			return err
@@ -98,7 +98,7 @@ func (op *vmOperation) readRecord() (hostOn bool) {
 		if vm := s.VMs[op.VM]; vm != nil {
 			op.record, op.Host = new(*vm), vm.Owner
 		}
-		hostOn = s.Hosts[op.Host] != nil && !s.Hosts[op.Host].Over()
+		hostOn = s.Hosts[op.Host] != nil && !s.Hosts[op.Host].ConfirmedOff()
 		op.hostBusy = op.hostBusy || recovery.StartsOthers(s, op.Host, op.VM)
 	})
 	return hostOn
@@ -138,7 +138,7 @@ func (op *vmOperation) check(rule func(*ledger.State, recovery.Input, recovery.C
 	switch {
 	case err == nil:
 		return nil
-	case op.sv.reconciler.CollectsReports(op.term, input):
+	case op.sv.reconciler.AwaitsFirstReports(op.term, input):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	}
 	return op.refuse("%s", err)
@@ -161,7 +161,7 @@ func (op *vmOperation) hostError(err error) error {
 		return op.refuse("%s: %s", op.Host, hostRefusal(err))
 	}
 	return fmt.Errorf("%s has not confirmed the request (%s), and may still %s %s; check with 'haven vms %s': %w",
-		op.Host, plain.Error(err), op.verb, op.Name, plain.ShellWord(op.Name), haven.ErrUnavailable)
+		op.Host, plain.Error(err), op.verb, op.Name, plain.ShellQuote(op.Name), haven.ErrUnavailable)
 }
 
 func (op *vmOperation) stoppedRequest(boot haven.BootID) peer.StoppedRequest {
@@ -204,13 +204,13 @@ func (op *vmOperation) start(ctx context.Context) error {
 	op.sv.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { inPlace = recovery.StartsInPlace(s, vm, op.info) })
 	switch {
 	case op.active() && op.info.State == haven.VMPaused:
-		return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellWord(op.Name))
+		return op.refuse("it is paused on %s, not shut off. For details, run: haven vms %s", op.Host, plain.ShellQuote(op.Name))
 	case op.active():
 		return api.Refused("%s is already running on %s", op.Name, op.Host)
 	case inPlace:
 		return op.startInPlace(ctx)
 	case vm.Hold.Reason != "" && vm.Desired == ledger.DesiredRunning:
-		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.VMHoldTitle(vm.Hold.Reason), plain.ShellWord(vm.Name))
+		return api.Refused("%s is on hold: %s. For the next step, run: haven explain %s", vm.Name, plain.VMHoldTitle(vm.Hold.Reason), plain.ShellQuote(vm.Name))
 	}
 	err := op.check(func(s *ledger.State, in recovery.Input, cfg recovery.Config) error {
 		if !s.VMs[op.VM].IsStopped() {

@@ -36,7 +36,7 @@ func (ac *Actions) performMove(ctx context.Context, m *consensus.Leadership, act
 
 // finishMigration asks a host to resume or discard the copy that a migration left there.
 func (ac *Actions) finishMigration(ctx context.Context, m *consensus.Leadership, act recovery.FinishMigration, d *recovery.Done) {
-	q := peer.LandRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.Term}
+	q := peer.FinishMigrationRequest{VM: act.VM, N: act.N, Boot: act.Boot, Discard: act.Discard, Term: m.Term}
 	_, d.Err = ac.d.Peers.FinishMigration.Call(ctx, act.Host, q)
 }
 

@@ -164,7 +164,7 @@ func (bc *BootCheck) find(h *ledger.Host, match func(openClaim) bool) (openClaim
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
 	for _, c := range slices.Backward(bc.claims[h.ID]) {
-		if c.against == h.Boot && !h.Over() && time.Since(c.last) <= claimLasts && match(c) {
+		if c.against == h.Boot && !h.ConfirmedOff() && time.Since(c.last) <= claimLasts && match(c) {
 			return c, true
 		}
 	}

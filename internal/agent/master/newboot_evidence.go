@@ -48,13 +48,13 @@ func (bc *BootCheck) active(h *ledger.Host, snaps []storagebeat.Snapshot) bool {
 	if slices.ContainsFunc(lastRecords(h, snaps), func(v storagebeat.View) bool { return v.Writing() && v.Age < quiet }) {
 		return true
 	}
-	writes := func(b peer.BeatView) bool {
+	writes := func(b peer.HeartbeatView) bool {
 		return b.Host == h.ID && (b.FormerBoot == h.Boot && b.FormerAge.Duration() < quiet ||
 			b.Boot == h.Boot && !b.Undated && b.Left == haven.LeaveNone && b.ChangedAge.Duration() < quiet)
 	}
 	return slices.ContainsFunc(bc.d.Evidence.Connected(connected), func(reader haven.HostID) bool {
 		rep := bc.d.Evidence.ReportOf(reader)
-		return rep != nil && slices.ContainsFunc(rep.Beats, writes)
+		return rep != nil && slices.ContainsFunc(rep.Heartbeats, writes)
 	})
 }
 

@@ -31,10 +31,10 @@ func (ac *Actions) takeDefinition(answer peer.DefinitionAnswer, d *recovery.Done
 	return err
 }
 
-// TakeOver asks a host to disable a VM's autostart, and returns the previous setting.
-func (ac *Actions) TakeOver(ctx context.Context, m *consensus.Leadership, act recovery.TakeOver) (autostart bool, err error) {
-	q := peer.TakeOverRequest{VM: act.VM, Term: m.Term}
-	ans, err := ac.d.Peers.TakeOver.Call(ctx, act.Host, q)
+// DisableAutostart asks a host to disable a VM's autostart, and returns the previous setting.
+func (ac *Actions) DisableAutostart(ctx context.Context, m *consensus.Leadership, act recovery.DisableAutostart) (autostart bool, err error) {
+	q := peer.DisableAutostartRequest{VM: act.VM, Term: m.Term}
+	ans, err := ac.d.Peers.DisableAutostart.Call(ctx, act.Host, q)
 	return ans.Autostart, err
 }
 

@@ -86,12 +86,12 @@ func (rn *Reconciler) reconcile(ctx context.Context) (time.Duration, bool) {
 	}
 	if err != nil {
 		rn.d.Log.Warn("decisions were not committed", "error", err)
-		rn.failActions(ctx, m, out.Acts, err)
+		rn.failActions(ctx, m, out.Actions, err)
 		return detect.IdleInterval, true
 	}
 	rn.logDecisions(out.Commands)
 	rn.measureRecoveries(out.Commands)
-	for _, act := range out.Acts {
+	for _, act := range out.Actions {
 		rn.d.Tasks.Go(func() { rn.actions.perform(ctx, m, act) })
 	}
 	if len(out.Commands) > 0 {
@@ -164,10 +164,10 @@ func (rn *Reconciler) logDecisions(cmds []ledger.Command) {
 }
 
 // awaitedOn returns the conditions that a host should probe to find out whether its VMs are ready.
-func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadyWish) {
+func (rn *Reconciler) awaitedOn(host haven.HostID) (list []peer.ReadinessCheck) {
 	if awaited := rn.awaited.Load(); awaited != nil {
 		for _, c := range (*awaited)[host] {
-			list = append(list, peer.ReadyWish(c))
+			list = append(list, peer.ReadinessCheck(c))
 		}
 	}
 	return list

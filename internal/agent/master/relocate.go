@@ -51,7 +51,7 @@ func (op *vmOperation) relocate(ctx context.Context) error {
 	}
 	return op.Commit(ctx, ledger.RelocateVM{
 		VM: op.VM, Epoch: sent.Epoch, DefinitionSHA: sent.Definition.SHA, FirmwareDigest: sent.Firmware.Digest,
-		To: target.Host, ToBoot: target.Boot, Errand: cause, At: time.Now(),
+		To: target.Host, ToBoot: target.Boot, Request: cause, At: time.Now(),
 	})
 }
 
@@ -75,14 +75,14 @@ func (op *vmOperation) track(ctx context.Context) error {
 	}
 	unlisted := &ledger.VM{
 		ID: op.VM, Name: op.Name, Owner: op.Host, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredStopped,
-		Facts: d.Facts, Passenger: true,
+		Facts: d.Facts, Unprotected: true,
 	}
 	if _, err := op.place(unlisted, nil); err != nil {
 		return err
 	}
 	record := recovery.FetchDefinition{Host: op.Host, VM: op.VM}.Record(d, true)
 	record.Stopped = true
-	record.Autostart, err = op.sv.reconciler.actions.TakeOver(ctx, op.term.Leadership, recovery.TakeOver{Host: op.Host, VM: op.VM})
+	record.Autostart, err = op.sv.reconciler.actions.DisableAutostart(ctx, op.term.Leadership, recovery.DisableAutostart{Host: op.Host, VM: op.VM})
 	if err != nil {
 		return err
 	}
@@ -118,9 +118,9 @@ func (op *vmOperation) collect(ctx context.Context) (q peer.ReceiveRequest, err 
 	case now == nil || now.Epoch != vm.Epoch || now.Definition.SHA != vm.Definition.SHA:
 		return q, op.refuse("it has changed meanwhile; try again")
 	case now.LastHost == "":
-		return q, op.refuse("it has not run since the hosts were upgraded. Start it first with 'haven vm start %s'", plain.ShellWord(op.Name))
+		return q, op.refuse("it has not run since the hosts were upgraded. Start it first with 'haven vm start %s'", plain.ShellQuote(op.Name))
 	case now.LacksFirmware():
-		return q, op.refuse("%s. Start it first with 'haven vm start %s'", recovery.FirmwareProblem(now).Problem, plain.ShellWord(op.Name))
+		return q, op.refuse("%s. Start it first with 'haven vm start %s'", recovery.FirmwareProblem(now).Problem, plain.ShellQuote(op.Name))
 	}
 	q.Name, q.Details = op.record.Name, *startDetails(op.record, "")
 	if op.info.Persistent {

@@ -50,7 +50,7 @@ func (sv *Server) ServeReport(ctx context.Context, from haven.HostID, report pee
 	if b := r.PreviousBoot; b != nil {
 		sv.d.Evidence.LastAlive.AddStamp(r.Host, lastalive.Stamp{Boot: b.Boot, At: time.Now().Add(-b.Age.Duration()), VMs: b.VMs, Complete: b.Complete})
 	}
-	ack.Settings = sv.d.Settings.Heard(r.Host, r.Settings)
+	ack.Settings = sv.d.Settings.NoteHostVersion(r.Host, r.Settings)
 	if why := sv.register(ctx, r.Identity, r.Departed, cfg.Version()); why != nil {
 		if errors.Is(why, ledger.ErrRejected) {
 			ack.Rejected, ack.WantInventory = ledger.Reason(why), !sv.d.Evidence.AddRejectedReport(r, time.Now())

@@ -45,8 +45,8 @@ func (rn *Reconciler) queueResult(ctx context.Context, m *Term, d recovery.Done)
 }
 
 // failActions fails actions that were never begun. The recovery machine expects a result for each.
-func (rn *Reconciler) failActions(ctx context.Context, m *Term, acts []recovery.Act, why error) {
+func (rn *Reconciler) failActions(ctx context.Context, m *Term, acts []recovery.Action, why error) {
 	for _, act := range acts {
-		rn.d.Tasks.Go(func() { rn.queueResult(ctx, m, recovery.Done{Act: act, Begun: time.Now(), Err: why}) })
+		rn.d.Tasks.Go(func() { rn.queueResult(ctx, m, recovery.Done{Action: act, Begun: time.Now(), Err: why}) })
 	}
 }

@@ -25,14 +25,14 @@ func TestActsOfAnEarlierMastery(t *testing.T) {
 	fence := recovery.Fence{Host: "kvm-02", N: 1}
 	rn.current.Store(first)
 	node.SetLeading(first.Leadership)
-	rn.queueResult(t.Context(), first, recovery.Done{Act: fence})
+	rn.queueResult(t.Context(), first, recovery.Done{Action: fence})
 	rn.current.Store(second)
 	node.SetLeading(second.Leadership)
-	rn.queueResult(t.Context(), first, recovery.Done{Act: fence})
+	rn.queueResult(t.Context(), first, recovery.Done{Action: fence})
 	if got := rn.takeResults(second); len(got) != 0 {
 		t.Errorf("the second term was told of %v", got)
 	}
-	rn.failActions(t.Context(), second, []recovery.Act{fence, recovery.ListVMs{Host: "kvm-03"}}, errors.New("not committed"))
+	rn.failActions(t.Context(), second, []recovery.Action{fence, recovery.ListVMs{Host: "kvm-03"}}, errors.New("not committed"))
 	tasks.Wait()
 	got := rn.takeResults(second)
 	if len(got) != 2 || got[0].Err == nil || got[1].Err == nil {

@@ -33,7 +33,7 @@ func (ac *Actions) revise(ctx context.Context, m *Term, act recovery.Revise, d *
 	if err != nil {
 		return err
 	}
-	d.Detail, d.Later = answer.Saved, answer.Later
+	d.Detail, d.NewerDisks = answer.Saved, answer.Later
 	return ac.takeDefinition(answer.DefinitionAnswer, d)
 }
 

@@ -52,7 +52,7 @@ func (ac *Actions) performStop(ctx context.Context, m *consensus.Leadership, act
 
 // remediate asks a host to resume, reset or stop a VM.
 func (ac *Actions) remediate(ctx context.Context, m *consensus.Leadership, act recovery.Remediate, d *recovery.Done) {
-	q := peer.TreatRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Do: string(act.Do), Term: m.Term}
+	q := peer.RemediateRequest{VM: act.VM, Epoch: act.Epoch, Boot: act.Boot, N: act.N, Action: string(act.Action), Term: m.Term}
 	ans, err := ac.d.Peers.Remediate.Call(ctx, act.Host, q)
 	d.Err = err
 	if e, ok := errors.AsType[*client.Error](d.Err); ok {

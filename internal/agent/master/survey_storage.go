@@ -22,9 +22,9 @@ const (
 	storagePerVM    = time.Millisecond
 	// storageAtOnce is how many hosts are asked concurrently. Each answers within a second.
 	storageAtOnce = 128
-	// urgentAsks is how many times in a row a host is asked while it answers that its test is still pending.
+	// maxPendingPolls is how many times in a row a host is asked while it answers that its test is still pending.
 	// That takes long enough for the test either to finish or to be reported as hung.
-	urgentAsks = 6
+	maxPendingPolls = 6
 )
 
 // RunStorage has the hosts test the VMs' storage. It is a task of its own, because hung storage
@@ -51,7 +51,7 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 		if !m.LastInput().Hosts[q.Host].Connected {
 			return // No VM would be placed on this host anyway.
 		}
-		for range urgentAsks {
+		for range maxPendingPolls {
 			q.At = time.Now()
 			answer, err := sv.askStorage(ctx, m, q)
 			// A call that was cut short by the caller's deadline is not the host's fault, and is not recorded.
@@ -64,7 +64,7 @@ func (sv *Surveyor) testStorage(ctx context.Context, m *Term, urgent []haven.Hos
 		}
 		if len(urgent) > 0 {
 			// If the test still has no result, stop assuming that this host's storage works.
-			m.survey.DoubtStorage(q.Host)
+			m.survey.DistrustUntestedStorage(q.Host)
 		}
 	})
 	return changed.Load()

@@ -114,9 +114,9 @@ func (rn *Reconciler) endTerm() {
 // connections are unreliable.
 const collectReportsFor = 7 * time.Second
 
-// CollectsReports reports whether this master is still waiting for first reports: its term has just begun,
+// AwaitsFirstReports reports whether this master is still waiting for first reports: its term has just begun,
 // and the given input has no report from some host that is alive.
-func (rn *Reconciler) CollectsReports(m *Term, in recovery.Input) bool {
+func (rn *Reconciler) AwaitsFirstReports(m *Term, in recovery.Input) bool {
 	unheard := func(id haven.HostID) bool { return !in.Hosts[id].Connected }
 	return in.Now.Sub(m.ReadyAt) < max(rn.d.Hosts.ConnectedFor(), collectReportsFor) && slices.ContainsFunc(rn.d.Consensus.LiveHosts(), unheard)
 }

@@ -89,7 +89,7 @@ func (au *Audit) recorded(r api.Route) api.Route {
 
 // what returns the request's method and path, followed by its details as JSON if it has any.
 func (d *auditedWrite) what() string {
-	p, q := d.with, d.call.Act
+	p, q := d.with, d.call.AuditDetails
 	p.Cancel, p.Drain, p.Now, p.Stopped, p.VMs, p.To = q.Cancel, q.Drain, q.Now, q.Stopped, q.VMs, q.To
 	p.State, p.Tokens = q.FirmwareState, q.Tokens
 	with, err := json.Marshal(p)
@@ -99,11 +99,11 @@ func (d *auditedWrite) what() string {
 	return d.call.What() + " " + string(with)
 }
 
-// act returns the request's audit entry.
-func (d *auditedWrite) act() ledger.Act {
+// auditEntry returns the request's audit entry.
+func (d *auditedWrite) auditEntry() ledger.Act {
 	c := d.call
 	act := ledger.Act{
-		By: c.Act.By, Reason: c.Act.Reason, Force: c.Act.Force, At: c.At,
+		By: c.AuditDetails.By, Reason: c.AuditDetails.Reason, Force: c.AuditDetails.Force, At: c.At,
 		What: plain.Clip(d.what(), maxReason), Role: string(c.Role), Via: string(c.Via), From: c.Remote, Agent: d.agent,
 	}
 	if act.By == "" {
@@ -119,21 +119,21 @@ func (d *auditedWrite) act() ledger.Act {
 // this master's term, after which the result might not be recorded.
 func (au *Audit) begin(ctx context.Context) error {
 	d := auditOf(ctx)
-	act := d.act()
+	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeBegun
-	err := au.commitOne(ctx, ledger.RecordAct{Act: act})
+	err := au.commitAudited(ctx, ledger.RecordAct{Act: act})
 	d.entered, d.begun = false, true // Record the end too: the commit may have succeeded despite an error.
 	return err
 }
 
-// enter returns cmds with the request's audit entry added, and sets d.entered so that later batches get
+// addEntry returns cmds with the request's audit entry added, and sets d.entered so that later batches get
 // none. If cmds already has an audit entry, that entry is completed with the request's details.
-func (d *auditedWrite) enter(cmds []ledger.Command) []ledger.Command {
+func (d *auditedWrite) addEntry(cmds []ledger.Command) []ledger.Command {
 	if d.entered {
 		return cmds
 	}
 	d.entered = true
-	act := d.act()
+	act := d.auditEntry()
 	for i, c := range cmds {
 		if r, ok := c.(ledger.RecordAct); ok {
 			act.Action, act.Host, act.Reason, act.Outcome = r.Action, r.Host, r.Reason, r.Outcome
@@ -149,7 +149,7 @@ func (d *auditedWrite) enter(cmds []ledger.Command) []ledger.Command {
 // recorded together with a ledger command. Malformed requests are not recorded.
 func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	d.entered = true
-	act := d.act()
+	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeDone
 	if err != nil {
 		act.Outcome, act.Detail = ledger.OutcomeFailed, plain.Clip(plain.Error(err), maxReason)
@@ -167,16 +167,16 @@ func (au *Audit) recordEnd(ctx context.Context, d *auditedWrite, err error) {
 	defer cancel()
 	record := au.recordAct
 	if d.begun {
-		record = au.recordLater
+		record = au.recordWithRetries
 	}
 	if err := record(ctx, act); err != nil {
 		au.d.Log.Warn("cannot record an action in the audit log", "by", act.By, "what", act.What, "outcome", act.Outcome, "error", err)
 	}
 }
 
-// recordLater retries until a master records the entry or ctx ends. The entry may be recorded
+// recordWithRetries retries until a master records the entry or ctx ends. The entry may be recorded
 // twice.
-func (au *Audit) recordLater(ctx context.Context, act ledger.Act) error {
+func (au *Audit) recordWithRetries(ctx context.Context, act ledger.Act) error {
 	again := time.NewTicker(recordRetry)
 	defer again.Stop()
 	for {
@@ -195,7 +195,7 @@ func (au *Audit) recordLater(ctx context.Context, act ledger.Act) error {
 // recordAct commits an audit entry, through the master if this agent is not the master.
 func (au *Audit) recordAct(ctx context.Context, act ledger.Act) error {
 	if au.d.Consensus.IsMaster() {
-		return au.commitOne(ctx, ledger.RecordAct{Act: act})
+		return au.commitAudited(ctx, ledger.RecordAct{Act: act})
 	}
 	master, ok := au.d.Consensus.Master()
 	if !ok || master == au.d.Host {
@@ -218,7 +218,7 @@ func (au *Audit) ServeAudit(ctx context.Context, from haven.HostID, q peer.Recor
 	if q.PowerOn {
 		act.Action = haven.ActionOn
 	}
-	return client.Done{Status: "done"}, au.commitOne(ctx, ledger.RecordAct{Act: act})
+	return client.Done{Status: "done"}, au.commitAudited(ctx, ledger.RecordAct{Act: act})
 }
 
 // endAct records the result of an action that continued after its audit entry was committed.
@@ -226,7 +226,7 @@ func (au *Audit) endAct(ctx context.Context, end ledger.EndAct) {
 	end.Detail = plain.Clip(end.Detail, maxReason)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), consensus.ApplyTimeout)
 	defer cancel()
-	if err := au.commitOne(ctx, end); err != nil {
+	if err := au.commitAudited(ctx, end); err != nil {
 		au.d.Log.Warn("cannot record the result of an action in the audit log", "by", end.By, "outcome", end.Outcome, "error", err)
 	}
 }
@@ -244,7 +244,7 @@ func (au *Audit) viewAudit(bool) (any, error) { return au.Entries(), nil }
 func (au *Audit) Entries() []client.Audit {
 	out := []client.Audit{}
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range slices.Backward(s.Acts) {
+		for _, act := range slices.Backward(s.AuditLog) {
 			v := viewAct(act)
 			if what, with, ok := strings.Cut(v.What, " {"); ok { // An escaped path has no space or brace.
 				v.What, v.With = what, "{"+with
@@ -260,7 +260,7 @@ func (au *Audit) Entries() []client.Audit {
 func (au *Audit) viewActs(bool) (any, error) {
 	out := []client.FenceAct{}
 	au.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
-		for _, act := range slices.Backward(s.Acts) {
+		for _, act := range slices.Backward(s.AuditLog) {
 			if act.Action != "" {
 				out = append(out, client.FenceAct{At: act.At, Action: act.Action, Host: act.Host, By: act.By, Reason: act.Reason, Force: act.Force})
 			}
@@ -269,10 +269,10 @@ func (au *Audit) viewActs(bool) (any, error) {
 	return out, nil
 }
 
-// commitOne commits commands as one batch, together with the audit entry of the request that ctx belongs
+// commitAudited commits commands as one batch, together with the audit entry of the request that ctx belongs
 // to. If the ledger rejects a command, it returns a conflict error with the reason.
-func (au *Audit) commitOne(ctx context.Context, cmds ...ledger.Command) error {
-	cmds = auditOf(ctx).enter(cmds)
+func (au *Audit) commitAudited(ctx context.Context, cmds ...ledger.Command) error {
+	cmds = auditOf(ctx).addEntry(cmds)
 	errs, err := au.d.Consensus.Commit(ctx, cmds...)
 	if err != nil {
 		return err

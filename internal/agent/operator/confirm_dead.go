@@ -43,7 +43,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	if kept {
 		// The host went off during maintenance and is already confirmed off, but its VMs wait for it to return.
 		// The operator's confirmation ends that wait, so that they restart elsewhere.
-		return cm.audit.commitOne(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
+		return cm.audit.commitAudited(ctx, ledger.SetMaintenance{Host: id, LetGo: true, By: q.By, Reason: q.Reason, At: c.At})
 	}
 	if !q.Force && (j.Verdict != haven.VerdictShutdown || !j.PowerOff) {
 		if err := cm.checkOff(id, j.Evidence); err != nil {
@@ -59,7 +59,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 	}
 	cmds := cm.endOpenBoots(id, q, c.At)
 	if dead && len(cmds) > 0 {
-		return cm.audit.commitOne(ctx, cmds...)
+		return cm.audit.commitAudited(ctx, cmds...)
 	}
 	now := c.At
 	entry := ledger.Entry{
@@ -75,7 +75,7 @@ func (cm *Commands) confirmDead(ctx context.Context, c *api.Call, q client.Act) 
 		ID: incident, Entry: entry, Manual: cm.d.Master.ManualRelease(id), Force: q.Force,
 		Proof: haven.Proof{Kind: haven.ProofOperator, Host: id, Boot: boot, By: q.By, At: now, Detail: q.Reason, Evidence: j.Evidence},
 	})
-	return cm.audit.commitOne(ctx, cmds...)
+	return cm.audit.commitAudited(ctx, cmds...)
 }
 
 // checkOff returns an error while the machine that is registered as host id shows signs of life. If a
@@ -122,7 +122,7 @@ func (cm *Commands) CheckConfirmation(ctx context.Context, id haven.HostID, q cl
 	over, known := false, false
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[id]; h != nil {
-			over, known = h.Boot != "" && h.Over(), h.Boot != "" || h.Released != ""
+			over, known = h.Boot != "" && h.ConfirmedOff(), h.Boot != "" || h.Released != ""
 		}
 	})
 	if err := requireName(q); err != nil && !known { // A known host needs no name here: the ledger requires that it is confirmed off or released.

@@ -25,7 +25,7 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 	if listed && (vm.State == haven.VMUnknown || vm.Reason == client.ReasonHeartbeat) {
 		why = string(vm.Owner) + " does not report its state"
 	} else if listed {
-		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNoPassenger(s, info) })
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { why = recovery.WhyNotTrackable(s, info) })
 	}
 	if why != "" {
 		return nil, api.Refused("%s cannot move: %s", cmp.Or(vm.Name, string(vm.VM)), why)
@@ -41,13 +41,13 @@ func (cm *Commands) enrol(ctx context.Context, vm client.VM, q client.Act) (ledg
 	}
 	unlisted := &ledger.VM{
 		ID: vm.VM, Name: vm.Name, Owner: vm.Owner, OwnerBoot: d.Boot, Phase: ledger.PhaseOwned, Desired: ledger.DesiredRunning,
-		MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Facts: d.Facts, Passenger: true,
+		MemoryMiB: vm.MemoryMiB, VCPUs: vm.VCPUs, Facts: d.Facts, Unprotected: true,
 	}
 	if err := cm.checkMove(ctx, vm.Name, vm.VM, unlisted, q); err != nil {
 		return nil, err
 	}
 	record := fetch.Record(d, true)
 	var err error
-	record.Autostart, err = cm.d.Actions.TakeOver(ctx, m, recovery.TakeOver{Host: vm.Owner, VM: vm.VM})
+	record.Autostart, err = cm.d.Actions.DisableAutostart(ctx, m, recovery.DisableAutostart{Host: vm.Owner, VM: vm.VM})
 	return record, err
 }

@@ -16,7 +16,7 @@ import (
 func (ap *API) Add(routes ...api.Route) { ap.added = append(ap.added, routes...) }
 
 // Sign sets the name under which a request is recorded, and validates the name and reason.
-func (*Audit) Sign(q *client.Act, c *api.Call) error { return signAct(q, c) }
+func (*Audit) Sign(q *client.Act, c *api.Call) error { return attributeRequest(q, c) }
 
 // Forward passes a signed request to the master, on the operator's behalf.
 func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
@@ -36,7 +36,7 @@ func (au *Audit) AtMasterWithin(timeout time.Duration, serve func(stale bool) (a
 
 // Commit commits commands, with the audit entry of the request that ctx belongs to, if any.
 func (au *Audit) Commit(ctx context.Context, cmds ...ledger.Command) error {
-	return au.commitOne(ctx, cmds...)
+	return au.commitAudited(ctx, cmds...)
 }
 
 // Describe adds a text to the request's audit entry. Every viewer can read it.

@@ -34,7 +34,7 @@ func (cm *Commands) feasible(what string, whenPossible bool, check func(*ledger.
 	switch {
 	case err == nil || waits && whenPossible:
 		return nil
-	case cm.d.Master.CollectsReports(m, in):
+	case cm.d.Master.AwaitsFirstReports(m, in):
 		return fmt.Errorf("a new master is still collecting the hosts' reports; try again in a moment: %w", haven.ErrUnavailable)
 	case waits:
 		return api.Refused("%s: %s. Nothing was changed. To migrate what can move now, and the rest once it can, add --when-possible", what, why)

@@ -16,7 +16,7 @@ func (cm *Commands) restoreFirmware(ctx context.Context, c *api.Call, q client.A
 	if err != nil {
 		return err
 	}
-	name := plain.ShellWord(vm.Name)
+	name := plain.ShellQuote(vm.Name)
 	switch {
 	case vm.Phase == string(ledger.PhaseOwned) && vm.Desired == string(ledger.DesiredRunning):
 		return api.Refused("%s is not stopped; first run: haven vm shutdown %s --wait", vm.Name, name)
@@ -27,7 +27,7 @@ func (cm *Commands) restoreFirmware(ctx context.Context, c *api.Call, q client.A
 	if err != nil {
 		return api.Refused("cannot restore state %d of %s: %s", earlier.N, vm.Name, err)
 	}
-	return cm.audit.commitOne(ctx, ledger.RestoreFirmware{VM: vm.VM, N: earlier.N, Digest: digest})
+	return cm.audit.commitAudited(ctx, ledger.RestoreFirmware{VM: vm.VM, N: earlier.N, Digest: digest})
 }
 
 // discardFirmware deletes an earlier UEFI and TPM state.
@@ -36,7 +36,7 @@ func (cm *Commands) discardFirmware(ctx context.Context, c *api.Call, q client.A
 	if err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, ledger.DiscardFirmware{VM: vm.VM, N: earlier.N})
+	return cm.audit.commitAudited(ctx, ledger.DiscardFirmware{VM: vm.VM, N: earlier.N})
 }
 
 func (cm *Commands) findFirmware(name string, n int) (vm client.VM, earlier ledger.EarlierFirmware, err error) {
@@ -53,7 +53,7 @@ func (cm *Commands) findFirmware(name string, n int) (vm client.VM, earlier ledg
 		}
 	})
 	if !found {
-		err = api.Refused("%s has no earlier UEFI and TPM state %d; to list its states, run: haven vm firmware list %s", vm.Name, n, plain.ShellWord(name))
+		err = api.Refused("%s has no earlier UEFI and TPM state %d; to list its states, run: haven vm firmware list %s", vm.Name, n, plain.ShellQuote(name))
 	}
 	return vm, earlier, err
 }

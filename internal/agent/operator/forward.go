@@ -72,10 +72,10 @@ const (
 	maxReason = 1000
 )
 
-// signAct sets q.By, the name for the audit log, and validates the name and reason. No cryptography is
+// attributeRequest sets q.By, the name for the audit log, and validates the name and reason. No cryptography is
 // involved. Only an admin may supply another name, which is recorded as "NAME as ADMIN". A forwarded
 // request keeps the name that the first agent set.
-func signAct(q *client.Act, c *api.Call) error {
+func attributeRequest(q *client.Act, c *api.Call) error {
 	switch {
 	case q.By == "" || c.From == "" && c.Role != pki.RoleAdmin:
 		q.By = c.By
@@ -91,7 +91,7 @@ func signAct(q *client.Act, c *api.Call) error {
 			return api.BadRequest(fmt.Errorf("%s must be one line of at most %d characters", w.name, w.limit))
 		}
 	}
-	c.Act = *q
+	c.AuditDetails = *q
 	return nil
 }
 

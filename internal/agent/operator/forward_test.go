@@ -36,7 +36,7 @@ func TestSign(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			q := client.Act{By: tt.by, Reason: tt.reason}
-			err := signAct(&q, &tt.call)
+			err := attributeRequest(&q, &tt.call)
 			if (err == nil) != (tt.want != "") || err == nil && q.By != tt.want {
 				t.Errorf("by %q, error %v, want %q", q.By, err, tt.want)
 			}

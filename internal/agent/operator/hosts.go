@@ -14,7 +14,7 @@ import (
 
 func (cm *Commands) arm(armed bool) func(context.Context, *api.Call, client.Act) error {
 	return func(ctx context.Context, _ *api.Call, q client.Act) error {
-		return cm.audit.commitOne(ctx, ledger.SetArmed{Armed: armed, Now: !armed && q.Now, By: q.By, Reason: q.Reason, At: time.Now()})
+		return cm.audit.commitAudited(ctx, ledger.SetArmed{Armed: armed, Now: !armed && q.Now, By: q.By, Reason: q.Reason, At: time.Now()})
 	}
 }
 
@@ -30,7 +30,7 @@ func (cm *Commands) maintenance(on bool) func(context.Context, *api.Call, client
 				return err
 			}
 		}
-		return cm.audit.commitOne(ctx, ledger.SetMaintenance{
+		return cm.audit.commitAudited(ctx, ledger.SetMaintenance{
 			Host: id, On: on, VMs: ledger.MaintenanceVMs(q.VMs), By: q.By, Reason: q.Reason, At: time.Now(),
 		})
 	}
@@ -61,7 +61,7 @@ func (cm *Commands) releaseFenced(ctx context.Context, c *api.Call, q client.Act
 	if fenced == nil {
 		return api.Refused("%s is not waiting to be released after fencing", id)
 	}
-	return cm.audit.commitOne(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
+	return cm.audit.commitAudited(ctx, ledger.ReleaseFenced{Host: id, Incident: fenced.Incident, By: q.By, Reason: q.Reason, At: c.At})
 }
 
 // releaseHost tells the cluster to stop waiting for a host to report after the ledger was restored.
@@ -73,7 +73,7 @@ func (cm *Commands) releaseHost(ctx context.Context, c *api.Call, q client.Act) 
 	if err := cmp.Or(requireName(q), cm.CheckConfirmation(ctx, id, q)); err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
+	return cm.audit.commitAudited(ctx, ledger.ReleaseHost{Host: id, By: q.By, At: time.Now()})
 }
 
 // trustPower makes Haven trust a host's fence devices again. That takes effect at once only if the host's
@@ -87,12 +87,12 @@ func (cm *Commands) trustPower(ctx context.Context, c *api.Call, q client.Act) (
 	unverified := cm.d.Power.Verify(ctx, id)
 	if unverified == nil {
 		clears := cm.d.Power.LedgerTrust(id).Cleared + 1
-		return done, cm.audit.commitOne(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
+		return done, cm.audit.commitAudited(ctx, ledger.LearnPower{Host: id, By: q.By, Reason: q.Reason, At: c.At, Clears: clears})
 	}
 	when := fmt.Sprintf(`once %s reports and the BMC reads "on". If you have checked that the host is off, and its VMs must restart now, run: haven fence confirm %[1]s`, id)
 	if cm.d.Ledger.Level() < ledger.TrustRequestLevel {
 		return done, api.Refused("the BMC of %s cannot be trusted yet, because %v. Repeat this command %s", id, unverified, when)
 	}
 	done.Notes = []string{fmt.Sprintf("Nothing changes for %s yet, because %v. The trust takes effect %s", id, unverified, when)}
-	return done, cm.audit.commitOne(ctx, ledger.RequestTrust{Host: id, Request: cm.d.Power.TrustRequest(id, q.By), Reason: q.Reason, At: c.At})
+	return done, cm.audit.commitAudited(ctx, ledger.RequestTrust{Host: id, Request: cm.d.Power.TrustRequest(id, q.By), Reason: q.Reason, At: c.At})
 }

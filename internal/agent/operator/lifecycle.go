@@ -25,7 +25,7 @@ func (cm *Commands) shutDownVM(ctx context.Context, c *api.Call, q client.Act) e
 	// For a protected VM, the audit entry is committed before the host is called, so a failure of that call
 	// must be added to the entry.
 	if d := auditOf(ctx); err != nil && d.entered {
-		act := d.act()
+		act := d.auditEntry()
 		cm.audit.endAct(ctx, ledger.EndAct{By: act.By, At: act.At, Outcome: ledger.OutcomeFailed, Detail: plain.Error(err)})
 	}
 	return err
@@ -42,7 +42,7 @@ func (cm *Commands) onVM(ctx context.Context, name string, q client.Act, do func
 	case vm.Owner == "":
 		return fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
 	}
-	return do(ctx, master.VMRequest{VM: vm.VM, Name: vm.Name, Host: vm.Owner, Act: q, Commit: cm.audit.commitOne})
+	return do(ctx, master.VMRequest{VM: vm.VM, Name: vm.Name, Host: vm.Owner, Act: q, Commit: cm.audit.commitAudited})
 }
 
 // movesStopped reports whether the named VM is off and meant to stay off. A request to migrate such a VM
@@ -91,7 +91,7 @@ func (cm *Commands) DrainStopped(ctx context.Context, host haven.HostID, by, rea
 	var all []master.VMRequest
 	cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, vm := range stoppedOn(s, host) {
-			all = append(all, master.VMRequest{VM: vm.ID, Name: vm.Name, Host: host, Act: client.Act{By: by, Reason: reason}, Commit: cm.audit.commitOne})
+			all = append(all, master.VMRequest{VM: vm.ID, Name: vm.Name, Host: host, Act: client.Act{By: by, Reason: reason}, Commit: cm.audit.commitAudited})
 		}
 	})
 	ctx = context.WithValue(ctx, auditKey{}, nil) // The audit entry belongs to the removal itself.

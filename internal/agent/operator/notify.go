@@ -18,7 +18,7 @@ import (
 // notifyActed sends a notification about an operator's action.
 func (cm *Commands) notifyActed(c *api.Call, q client.Act, with auditDetails) {
 	what, text := strings.TrimPrefix(c.URI(), "/v1/"), ""
-	act := (&auditedWrite{call: c, with: with}).act()
+	act := (&auditedWrite{call: c, with: with}).auditEntry()
 	if act.By = q.By; c.Path("action") != "" {
 		act.Outcome = ledger.OutcomeBegun // The result of a power command has its own notification.
 	}

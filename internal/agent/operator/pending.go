@@ -29,7 +29,7 @@ func (au *Audit) RecordLater(act ledger.Act) error { return au.pendingActs.Put(a
 func (*Audit) Detach(ctx context.Context) ledger.Act {
 	d := auditOf(ctx)
 	d.entered = true
-	act := d.act()
+	act := d.auditEntry()
 	act.Outcome = ledger.OutcomeDone
 	return act
 }

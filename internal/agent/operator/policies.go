@@ -17,7 +17,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := signAct(&q.Act, c); err != nil {
+	if err := attributeRequest(&q.Act, c); err != nil {
 		return nil, err
 	}
 	if err := q.Set.Validate(); err != nil {
@@ -39,7 +39,7 @@ func (cm *Commands) setPolicy(ctx context.Context, c *api.Call) (any, error) {
 	if err != nil {
 		return nil, cm.audit.refusal(ctx, nil, err)
 	}
-	if err := cm.audit.commitOne(ctx, override); err != nil {
+	if err := cm.audit.commitAudited(ctx, override); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "vm", vm.Name, "protect", q.Protect, "clear", q.Clear)
@@ -60,7 +60,7 @@ func (cm *Commands) awaitUnprotected(ctx context.Context, id haven.VMID) {
 	defer cancel()
 	for {
 		changed, protected := cm.d.Ledger.Changed(), false
-		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { protected = s.VMs[id] != nil && !s.VMs[id].Passenger })
+		cm.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { protected = s.VMs[id] != nil && !s.VMs[id].Unprotected })
 		if !protected {
 			return
 		}

@@ -27,7 +27,7 @@ const operateLimit = time.Minute
 
 func (cm *Commands) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
 	act := ledger.Act{Action: ledger.ActCapReset, By: q.By, Reason: q.Reason, At: c.At}
-	return cm.audit.commitOne(ctx, ledger.RecordAct{Act: act})
+	return cm.audit.commitAudited(ctx, ledger.RecordAct{Act: act})
 }
 
 // operate carries out an operator's action on a host's power, at the master.
@@ -36,7 +36,7 @@ func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := signAct(&q, c); err != nil {
+	if err := attributeRequest(&q, c); err != nil {
 		return nil, err
 	}
 	m := cm.d.Consensus.Leading()
@@ -109,7 +109,7 @@ func (cm *Commands) command(
 	act := ledger.Act{
 		Action: answer.Action, Host: answer.Host, By: q.By, Reason: reasonOf(q), Force: q.Force, At: c.At, Outcome: ledger.OutcomeBegun,
 	}
-	if err := cm.audit.commitOne(ctx, ledger.RecordAct{Act: act}); err != nil {
+	if err := cm.audit.commitAudited(ctx, ledger.RecordAct{Act: act}); err != nil {
 		leave()
 		return nil, err
 	}

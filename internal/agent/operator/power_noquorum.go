@@ -73,7 +73,7 @@ func (cm *Commands) masterKnown() bool {
 func (cm *Commands) powerOnWithoutQuorum(ctx context.Context, c *api.Call, answer client.FenceAnswer, q client.Act) (any, error) {
 	id, d := answer.Host, auditOf(ctx)
 	d.entered = true
-	act := d.act()
+	act := d.auditEntry()
 	record := func(outcome ledger.Outcome, detail string) {
 		act.Outcome, act.Detail = outcome, plain.Clip(strings.TrimSuffix("without a quorum: "+detail, ": "), maxReason)
 		if err := cm.audit.pendingActs.Put(act); err != nil { // A full disk may be what cost the quorum.

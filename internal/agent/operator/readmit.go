@@ -26,7 +26,7 @@ func (cm *Commands) readmit(ctx context.Context, c *api.Call, q client.Act) erro
 	if err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, cmd)
+	return cm.audit.commitAudited(ctx, cmd)
 }
 
 func readmission(s *ledger.State, id haven.HostID, devices []string, q client.Act, entry ledger.Entry) (ledger.Command, error) {

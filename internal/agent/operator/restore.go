@@ -79,11 +79,11 @@ func restoreNotes(saved, present *ledger.State, configured []haven.HostID) (note
 
 // optedOut reports whether an operator has ended the protection of a VM.
 func optedOut(s *ledger.State, id haven.VMID) bool {
-	w := s.Wishes[id]
+	w := s.Overrides[id]
 	return w != nil && w.Protect != nil && !*w.Protect
 }
 
 func protects(s *ledger.State, id haven.VMID) bool {
 	vm := s.VMs[id]
-	return vm != nil && !vm.Passenger && !optedOut(s, id)
+	return vm != nil && !vm.Unprotected && !optedOut(s, id)
 }

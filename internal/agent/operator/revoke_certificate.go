@@ -25,7 +25,7 @@ func (cm *Commands) revokeCertificate(ctx context.Context, c *api.Call) (any, er
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := signAct(&q.Act, c); err != nil {
+	if err := attributeRequest(&q.Act, c); err != nil {
 		return nil, err
 	}
 	if !cm.d.Consensus.IsMaster() {
@@ -111,7 +111,7 @@ func (cm *Commands) mayRevoke(ctx context.Context, c *api.Call, r pki.Revocation
 func knowsName(s *ledger.State, name string) bool {
 	return slices.ContainsFunc(s.Removed, func(r ledger.Removed) bool { return string(r.Host) == name }) ||
 		slices.ContainsFunc(s.Revocations, func(r pki.Revocation) bool { return r.HostOnly && r.Name == name }) ||
-		slices.ContainsFunc(s.Acts, func(a ledger.Act) bool {
+		slices.ContainsFunc(s.AuditLog, func(a ledger.Act) bool {
 			return a.Via == string(api.ViaCertificate) && strings.HasSuffix(a.By, a.Role+" "+name)
 		})
 }

@@ -38,7 +38,7 @@ func (cm *Commands) revoke(ctx context.Context, q client.Act, from ledger.Creato
 	if q.Tokens {
 		answer.Ended, cmds = cm.descendants(from, q.By)
 	}
-	if err := cm.audit.commitOne(ctx, append(cmds, end)...); err != nil {
+	if err := cm.audit.commitAudited(ctx, append(cmds, end)...); err != nil {
 		return client.Revoked{}, err
 	}
 	answer.Remaining, _ = cm.descendants(from, q.By) // after the commit, to include any that were created meanwhile

@@ -203,7 +203,7 @@ func (ap *API) acting(serve action) func(context.Context, *api.Call) (any, error
 		if err := c.Decode(&q); err != nil {
 			return nil, err
 		}
-		if err := signAct(&q, c); err != nil {
+		if err := attributeRequest(&q, c); err != nil {
 			return nil, err
 		}
 		if !ap.d.Consensus.IsMaster() {

@@ -33,7 +33,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	if err := c.Decode(&q); err != nil {
 		return nil, err
 	}
-	if err := signAct(&q.Act, c); err != nil {
+	if err := attributeRequest(&q.Act, c); err != nil {
 		return nil, err
 	}
 	if q.Days == 0 {
@@ -52,7 +52,7 @@ func (cm *Commands) grantToken(ctx context.Context, c *api.Call) (any, error) {
 	secret, hash := newToken()
 	now := time.Now()
 	t := ledger.Token{Name: q.Name, Role: q.Role, Hash: hash, By: q.By, At: now, Until: now.AddDate(0, 0, q.Days), Origin: cm.audit.Origin(c)}
-	if err := cm.audit.commitOne(ctx, ledger.GrantToken{Token: t}); err != nil {
+	if err := cm.audit.commitAudited(ctx, ledger.GrantToken{Token: t}); err != nil {
 		return nil, err
 	}
 	cm.d.Log.Warn("operator acted", "by", q.By, "what", c.URI(), "reason", q.Reason, "token_name", t.Name, "role", t.Role)

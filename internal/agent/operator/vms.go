@@ -28,7 +28,7 @@ func (cm *Commands) retryVM(ctx context.Context, c *api.Call, q client.Act) erro
 	if err := cm.checkDefinitionFrom(ctx, vm, q.DefinitionFrom); err != nil {
 		return err
 	}
-	return cm.audit.commitOne(ctx, ledger.RetryVM{
+	return cm.audit.commitAudited(ctx, ledger.RetryVM{
 		VM: vm.VM, Epoch: vm.Epoch, By: q.By, At: time.Now(), AcceptFirmwareLoss: q.AcceptFirmwareLoss, AcceptChangedDisks: q.AcceptChangedDisks,
 		AcceptOldDisks: q.AcceptOldDisks, DefinitionFrom: q.DefinitionFrom,
 	})
@@ -81,7 +81,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 	if !q.Cancel && cm.movesStopped(name) {
 		return cm.onVM(ctx, name, q, cm.d.Admission.MoveStopped)
 	}
-	ask := ledger.AskMove{Cancel: q.Cancel, Wish: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
+	ask := ledger.AskMove{Cancel: q.Cancel, Request: ledger.MoveWish{To: q.To, By: q.By, Reason: q.Reason, At: time.Now()}}
 	if len(found) == 0 {
 		return cm.askMoveUnprotected(ctx, name, ask, q)
 	}
@@ -91,7 +91,7 @@ func (cm *Commands) askMove(ctx context.Context, c *api.Call, q client.Act) erro
 			return err
 		}
 	}
-	return cm.audit.commitOne(ctx, ask)
+	return cm.audit.commitAudited(ctx, ask)
 }
 
 // askMoveUnprotected adds an unprotected VM to the ledger for its migration, and records the migration
@@ -106,5 +106,5 @@ func (cm *Commands) askMoveUnprotected(ctx context.Context, name string, ask led
 		return err
 	}
 	ask.VM = vm.VM
-	return cm.audit.commitOne(ctx, record, ask)
+	return cm.audit.commitAudited(ctx, record, ask)
 }

@@ -32,7 +32,7 @@ func (ap *API) readVMs(ctx context.Context, c *api.Call, timeout time.Duration, 
 	if known.Generation() == 0 {
 		return nil, ap.audit.noLedger()
 	}
-	answer, err := read(ap.d.Views.Of(known))
+	answer, err := read(ap.d.Views.WithLedger(known))
 	if errors.Is(err, haven.ErrNotFound) {
 		err = fmt.Errorf("no master can be reached, and %s knows no protected VM %q; see 'haven status': %w", ap.d.Host, c.Path("vm"), haven.ErrUnavailable)
 	}
@@ -73,7 +73,7 @@ func (ap *API) serveDefinition(ctx context.Context, c *api.Call) (any, error) {
 	if known.Generation() == 0 || hasMaster && !ap.d.Consensus.Election.Votes() {
 		return nil, api.Refused("%s has no current copy of the ledger; run the command on a voter, which 'haven raft' lists", ap.d.Host)
 	}
-	definition, err := ap.d.Views.Of(known).Definition(c.Path("vm"))
+	definition, err := ap.d.Views.WithLedger(known).Definition(c.Path("vm"))
 	if err != nil {
 		return nil, err
 	}

@@ -115,7 +115,7 @@ func giveBackAll(ctx context.Context, store vms.TakenStore, boot haven.BootID, s
 }
 
 func giveBackOne(ctx context.Context, id haven.VMID, set func(context.Context, haven.VMID, bool) error) error {
-	ctx, cancel := context.WithTimeout(ctx, vms.KeepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, vms.DefinitionTimeout)
 	defer cancel()
 	return set(ctx, id, true)
 }

@@ -42,7 +42,7 @@ func (r Real) BugReport(file string) bugreport.Alone {
 	alone.Examine = func(ctx context.Context) doctor.Report {
 		ctx, cancel := context.WithTimeout(ctx, ExamineTimeout)
 		defer cancel()
-		seen := r.See(ctx, file)
+		seen := r.CollectFacts(ctx, file)
 		for i := range seen.Facts {
 			seen.Facts[i].NoAgent = "this report was made without it"
 		}

@@ -25,11 +25,11 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// See collects the facts for "haven doctor" when no agent on this host answers. It makes its own
+// CollectFacts collects the facts for "haven doctor" when no agent on this host answers. It makes its own
 // connections to libvirt, the stores and the fence devices, takes no lock and changes nothing. It reads
 // the configuration from file and ignores r.Config.
-func (r Real) See(ctx context.Context, file string) doctor.Seen {
-	s := doctor.Seen{By: r.Host, Now: time.Now(), Alone: true}
+func (r Real) CollectFacts(ctx context.Context, file string) doctor.Collected {
+	s := doctor.Collected{By: r.Host, Now: time.Now(), Alone: true}
 	f := doctor.Facts{Host: r.Host, Version: r.Version}
 	// Allow twice the time that an agent does. No other agent is waiting for this result, and a timeout
 	// would keep a host that is merely busy from passing the checks of "haven join".
@@ -43,15 +43,15 @@ func (r Real) See(ctx context.Context, file string) doctor.Seen {
 	}
 	f = m.Facts
 	f.Host, f.Version = r.Host, r.Version
-	if r.Config = m.Next; r.Config != nil { // m.Next is the configuration in the file, or nil if that is invalid.
-		r.look(ctx, &f, &s, m)
+	if r.Config = m.FileConfig; r.Config != nil { // m.Next is the configuration in the file, or nil if that is invalid.
+		r.addConfiguredFacts(ctx, &f, &s, m)
 	}
 	s.Facts = []doctor.Facts{f}
 	return s
 }
 
-// look adds the facts that need a valid configuration.
-func (r Real) look(ctx context.Context, f *doctor.Facts, s *doctor.Seen, m diagnose.MachineFacts) {
+// addConfiguredFacts adds the facts that need a valid configuration.
+func (r Real) addConfiguredFacts(ctx context.Context, f *doctor.Facts, s *doctor.Collected, m diagnose.MachineFacts) {
 	self, ok := r.Config.Host(r.Host)
 	if !ok {
 		f.Config.Problems = append(f.Config.Problems, doctor.Problem{
@@ -152,7 +152,7 @@ func (r Real) testFences(ctx context.Context) []doctor.Devices {
 	}
 	hosts := r.Config.Hypervisors()
 	all := make([]doctor.Devices, len(hosts))
-	slots := make(chan struct{}, diagnose.ReachedAtOnce)
+	slots := make(chan struct{}, diagnose.MaxParallelProbes)
 	var wg sync.WaitGroup
 	for i, id := range hosts {
 		all[i].Host = id

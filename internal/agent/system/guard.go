@@ -28,7 +28,7 @@ func (r Real) openGuard(d *agent.Deps, virt *libvirt.Client, closers *[]func() e
 	}
 	saved, _ := files.Load() // If the saved list of protected VMs is lost, the master sends it again.
 	var warnOnce sync.Once
-	test := &hookTest{virt: virt, deaf: deaf}
+	test := &hookTest{virt: virt, listenErr: deaf}
 	d.Hypervisor.Guard = &startguard.Host{
 		Saved: saved, Listener: listener, Drain: files.Drain, Test: test.run, HasSavedMemory: virt.HasSavedMemory,
 		Save: func(s hook.Saved) error {
@@ -66,8 +66,8 @@ const (
 
 // hookTest checks that libvirt calls the hook.
 type hookTest struct {
-	virt *libvirt.Client
-	deaf error // why the agent has no socket for the hook
+	virt      *libvirt.Client
+	listenErr error // why the agent has no socket for the hook
 
 	mu       sync.Mutex
 	result   error
@@ -80,8 +80,8 @@ func (t *hookTest) run(ctx context.Context, fresh bool) error {
 	defer t.mu.Unlock()
 	file, err := os.Stat(hook.Path)
 	switch {
-	case t.deaf != nil:
-		return t.deaf
+	case t.listenErr != nil:
+		return t.listenErr
 	case err != nil || file.Mode()&0o100 == 0:
 		t.until = time.Time{}
 		return fmt.Errorf("%s is missing or not executable", hook.Path)

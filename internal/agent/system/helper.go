@@ -115,7 +115,7 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 	list := get(ctx, c, cfg, password, host, "/")
 	about := <-unit
 	if list.value != haven.Yes && about.value != haven.Yes {
-		return list.value, list.words
+		return list.value, list.detail
 	}
 	if about.status == http.StatusUnauthorized || about.status == http.StatusTooManyRequests {
 		return haven.Yes, detect.HelperWrongPassword
@@ -133,7 +133,7 @@ func askHelper(ctx context.Context, c *http.Client, cfg *config.Config, password
 // reply is the result of one request to a helper.
 type reply struct {
 	value  haven.Tri
-	words  string
+	detail string
 	status int
 	body   []byte
 }
@@ -145,27 +145,27 @@ func get(ctx context.Context, c *http.Client, cfg *config.Config, password *conf
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+members.HostPort(host.Address, cfg.Helper.Port)+path, nil)
 	if err != nil {
-		return reply{value: haven.Unknown, words: err.Error()}
+		return reply{value: haven.Unknown, detail: err.Error()}
 	}
 	req.Close = len(host.OtherAddresses) > 0 // A reused connection would test only one of the host's addresses.
 	if cfg.Helper.Username != "" {
 		text, err := password.Text()
 		if err != nil {
-			return reply{value: haven.Unknown, words: err.Error()}
+			return reply{value: haven.Unknown, detail: err.Error()}
 		}
 		req.SetBasicAuth(cfg.Helper.Username, text)
 	}
 	resp, err := c.Do(req)
 	if err != nil {
-		return reply{value: detect.AnswerOf(err), words: err.Error()}
+		return reply{value: detect.AnswerOf(err), detail: err.Error()}
 	}
 	defer func() { _ = resp.Body.Close() }() // The body was only read.
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxHelperAnswer))
 	if err != nil {
-		return reply{value: haven.Unknown, words: err.Error()} // The helper began to answer, so it may be alive.
+		return reply{value: haven.Unknown, detail: err.Error()} // The helper began to answer, so it may be alive.
 	}
 	if resp.StatusCode == http.StatusUnauthorized && cfg.Helper.Username != "" {
 		password.Refused()
 	}
-	return reply{value: haven.Yes, words: resp.Status, status: resp.StatusCode, body: body}
+	return reply{value: haven.Yes, detail: resp.Status, status: resp.StatusCode, body: body}
 }

@@ -66,14 +66,14 @@ func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]
 			continue
 		}
 		if was.Lost { // It is no longer protected, so its autostart is the operator's.
-			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellWord(was.Name))
+			fmt.Fprintf(out, "%s did not get its autostart back. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 			continue
 		}
 		own := which == handover.ReleaseAll && was.Here || which == handover.ReleaseCurrent && was.Ours(boot)
 		if own && !was.Autostart {
 			continue
 		}
-		limited, cancel := context.WithTimeout(ctx, vms.KeepTimeout)
+		limited, cancel := context.WithTimeout(ctx, vms.DefinitionTimeout)
 		err := set(limited, id, own)
 		cancel()
 		switch {
@@ -85,7 +85,7 @@ func releaseVMs(ctx context.Context, which handover.Release, all map[haven.VMID]
 		case own:
 			fmt.Fprintf(out, "%s has its autostart back.\n", was.Name)
 		case was.Autostart:
-			fmt.Fprintf(out, "%s may run on another host, so its autostart stays off. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellWord(was.Name))
+			fmt.Fprintf(out, "%s may run on another host, so its autostart stays off. If it belongs here, run: virsh autostart %s\n", was.Name, plain.ShellQuote(was.Name))
 		default:
 			fmt.Fprintf(out, "%s may run on another host. Check that before you start it here.\n", was.Name)
 		}

@@ -43,7 +43,7 @@ func TestDoctorReportsTheTunnelUntilADirectMigration(t *testing.T) {
 	m := libvirtMover{log: slog.New(slog.DiscardHandler)}
 	for _, direct := range []error{errors.New("permission denied"), nil} {
 		m.recordTransport(transfer.Job{To: "b"}, direct)
-		r := doctor.Examine(doctor.Seen{Facts: []doctor.Facts{{Host: "a", Agent: true, System: doctor.System{Tunnelled: m.tunnelled.Load()}}}})
+		r := doctor.Examine(doctor.Collected{Facts: []doctor.Facts{{Host: "a", Agent: true, System: doctor.System{Tunnelled: m.tunnelled.Load()}}}})
 		warns := slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool {
 			return f.Weight == doctor.Warn && strings.Contains(f.Found, "to b, fell back to libvirt's tunnel: permission denied")
 		})

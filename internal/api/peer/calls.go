@@ -43,7 +43,7 @@ type Calls struct {
 	// About snapshot and checkpoint metadata.
 	FetchHistory   *Endpoint[HistoryRequest, HistoryAnswer]
 	SaveHistory    *Endpoint[HistoryUpdate, None]
-	RestoreHistory *Endpoint[LandRequest, None]
+	RestoreHistory *Endpoint[FinishMigrationRequest, None]
 
 	// Before a migration: the master to the source, and the source to the target.
 	MigrationNeeds   *Endpoint[MigrationNeedsRequest, MigrationNeeds]
@@ -59,8 +59,8 @@ type Calls struct {
 	RenewCertificate   *Endpoint[RenewRequest, Chain]
 	Report             *Endpoint[Report, Ack]
 	ConfirmOrder       *Endpoint[ConfirmRequest, ConfirmAnswer]
-	ConfirmMigration   *Endpoint[StandsRequest, ConfirmAnswer]
-	ConfirmRemediation *Endpoint[TreatRequest, TreatStands]
+	ConfirmMigration   *Endpoint[ConfirmMigrationRequest, ConfirmAnswer]
+	ConfirmRemediation *Endpoint[RemediateRequest, ConfirmRemediationAnswer]
 	ConfirmPill        *Endpoint[PillRequest, PillAnswer]
 	Permit             *Endpoint[PermitRequest, PermitAnswer]
 	SaveFirmware       *Endpoint[FirmwareUpdate, client.Done]
@@ -74,34 +74,34 @@ type Calls struct {
 	Guard              *Endpoint[GuardReport, GuardList]
 
 	// The master to a host. A migration's source also calls FinishMigration.
-	Inventory       *Endpoint[uint64, haven.Inventory]
-	Definition      *Endpoint[haven.VMID, DefinitionAnswer]
-	Revise          *Endpoint[ReviseRequest, ReviseAnswer]
-	Order           *Endpoint[OrderRequest, haven.OrderReport]
-	TakeOver        *Endpoint[TakeOverRequest, TakeOverAnswer]
-	Migrate         *Endpoint[MigrateRequest, haven.MigrationReport]
-	FinishMigration *Endpoint[LandRequest, bool]
-	ShutDown        *Endpoint[ShutDownRequest, StopAnswer]
-	CanRoll         *Endpoint[CanRollRequest, string]
-	RunJob          *Endpoint[JobRequest, JobAnswer]
-	Halt            *Endpoint[HaltRequest, None]
-	Stop            *Endpoint[StopRequest, StopAnswer]
-	StopStale       *Endpoint[StopStaleRequest, StopAnswer]
-	Unfence         *Endpoint[UnfenceRequest, None]
-	Remediate       *Endpoint[TreatRequest, StopAnswer]
-	Probe           *Endpoint[ProbeRequest, ProbeAnswer]
-	Standby         *Endpoint[StandbyRequest, StandbyAnswer]
-	LacksAddresses  *Endpoint[Addresses, Addresses]
-	Disks           *Endpoint[DiskRequest, DiskAnswer]
-	Examine         *Endpoint[ExamineRequest, ExamineAnswer]
-	Needs           *Endpoint[NeedsRequest, NeedsAnswer]
-	TestStorage     *Endpoint[StorageRequest, StorageAnswer]
-	GuestNetworks   *Endpoint[NetworksRequest, NetworksAnswer]
-	ReadFirmware    *Endpoint[FirmwareRequest, FirmwareUpdate]
-	LeavePill       *Endpoint[LeavePillRequest, LeavePillAnswer]
-	ReleaseNFS      *Endpoint[NFSRelease, NFSReleaseAnswer]
-	NFSMounts       *Endpoint[NFSMountsRequest, NFSMounts]
-	NFSInspect      *Endpoint[NFSInspectRequest, NFSInspection]
+	Inventory        *Endpoint[uint64, haven.Inventory]
+	Definition       *Endpoint[haven.VMID, DefinitionAnswer]
+	Revise           *Endpoint[ReviseRequest, ReviseAnswer]
+	Order            *Endpoint[OrderRequest, haven.OrderReport]
+	DisableAutostart *Endpoint[DisableAutostartRequest, DisableAutostartAnswer]
+	Migrate          *Endpoint[MigrateRequest, haven.MigrationReport]
+	FinishMigration  *Endpoint[FinishMigrationRequest, bool]
+	ShutDown         *Endpoint[ShutDownRequest, StopAnswer]
+	CanRoll          *Endpoint[CanRollRequest, string]
+	RunJob           *Endpoint[JobRequest, JobAnswer]
+	Halt             *Endpoint[HaltRequest, None]
+	Stop             *Endpoint[StopRequest, StopAnswer]
+	StopStale        *Endpoint[StopStaleRequest, StopAnswer]
+	Unfence          *Endpoint[UnfenceRequest, None]
+	Remediate        *Endpoint[RemediateRequest, StopAnswer]
+	Probe            *Endpoint[ProbeRequest, ProbeAnswer]
+	Standby          *Endpoint[StandbyRequest, StandbyAnswer]
+	LacksAddresses   *Endpoint[Addresses, Addresses]
+	Disks            *Endpoint[DiskRequest, DiskAnswer]
+	Examine          *Endpoint[ExamineRequest, ExamineAnswer]
+	Needs            *Endpoint[NeedsRequest, NeedsAnswer]
+	TestStorage      *Endpoint[StorageRequest, StorageAnswer]
+	GuestNetworks    *Endpoint[NetworksRequest, NetworksAnswer]
+	ReadFirmware     *Endpoint[FirmwareRequest, FirmwareUpdate]
+	LeavePill        *Endpoint[LeavePillRequest, LeavePillAnswer]
+	ReleaseNFS       *Endpoint[NFSRelease, NFSReleaseAnswer]
+	NFSMounts        *Endpoint[NFSMountsRequest, NFSMounts]
+	NFSInspect       *Endpoint[NFSInspectRequest, NFSInspection]
 
 	self   haven.HostID
 	client *client.Client
@@ -135,7 +135,7 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 
 	c.FetchHistory = add[HistoryRequest, HistoryAnswer](c, "POST "+PathHistoryFetch, small, MaxOrderBytes, lenient)
 	c.SaveHistory = add[HistoryUpdate, None](c, "POST "+PathHistorySave, MaxOrderBytes, small, strict)
-	c.RestoreHistory = add[LandRequest, None](c, "POST "+PathHistoryRestore, small, small, strict)
+	c.RestoreHistory = add[FinishMigrationRequest, None](c, "POST "+PathHistoryRestore, small, small, strict)
 
 	c.MigrationNeeds = add[MigrationNeedsRequest, MigrationNeeds](c, "POST "+PathMigrationNeeds, small, large, lenient)
 	c.PrepareMigration = add[PrepareRequest, haven.NeedCheck](c, "POST "+PathPrepareMigration, MaxOrderBytes, small, strict)
@@ -144,8 +144,8 @@ func New(self haven.HostID, remote *client.Client) *Calls {
 	c.RenewCertificate = add[RenewRequest, Chain](c, "POST "+PathRenewCertificate, small, large, strict)
 	c.Report = add[Report, Ack](c, "POST "+PathReport, MaxReportBytes, MaxReportBytes, lenient)
 	c.ConfirmOrder = add[ConfirmRequest, ConfirmAnswer](c, "POST "+PathConfirm, small, small, strict)
-	c.ConfirmMigration = add[StandsRequest, ConfirmAnswer](c, "POST "+PathStands, small, large, strict)
-	c.ConfirmRemediation = add[TreatRequest, TreatStands](c, "POST "+PathTreatStands, small, small, strict)
+	c.ConfirmMigration = add[ConfirmMigrationRequest, ConfirmAnswer](c, "POST "+PathConfirmMigration, small, large, strict)
+	c.ConfirmRemediation = add[RemediateRequest, ConfirmRemediationAnswer](c, "POST "+PathConfirmRemediation, small, small, strict)
 	c.ConfirmPill = add[PillRequest, PillAnswer](c, "POST "+PathPill, small, large, strict)
 	c.Permit = add[PermitRequest, PermitAnswer](c, "POST "+PathPermit, small, large, strict)
 	c.RestoreFirmware = add[FirmwareRestoreReport, PendingFirmware](c, "POST "+PathRestoredFirmware, small, large, strict)
@@ -173,9 +173,9 @@ func (c *Calls) addMastersCalls() {
 	c.Definition = add[haven.VMID, DefinitionAnswer](c, "GET "+PathDefinition, 0, MaxOrderBytes, decodeVM)
 	c.Revise = add[ReviseRequest, ReviseAnswer](c, "POST "+PathRevise, MaxOrderBytes, MaxOrderBytes, strict)
 	c.Order = add[OrderRequest, haven.OrderReport](c, "POST "+PathOrders, MaxOrderBytes, small, strict)
-	c.TakeOver = add[TakeOverRequest, TakeOverAnswer](c, "POST "+PathTakeOver, small, large, strict)
+	c.DisableAutostart = add[DisableAutostartRequest, DisableAutostartAnswer](c, "POST "+PathDisableAutostart, small, large, strict)
 	c.Migrate = add[MigrateRequest, haven.MigrationReport](c, "POST "+PathMigrate, small, large, strict)
-	c.FinishMigration = add[LandRequest, bool](c, "POST "+PathLand, small, large, strict)
+	c.FinishMigration = add[FinishMigrationRequest, bool](c, "POST "+PathFinishMigration, small, large, strict)
 	c.ShutDown = add[ShutDownRequest, StopAnswer](c, "POST "+PathShutDown, small, large, strict)
 	c.StartDefined = add[StoppedRequest, None](c, "POST "+PathStartDefined, small, small, strict)
 	c.StoppedHistory = add[StoppedRequest, vmrestart.History](c, "POST "+PathStoppedHistory, small, large, strict)
@@ -186,7 +186,7 @@ func (c *Calls) addMastersCalls() {
 	c.Stop = add[StopRequest, StopAnswer](c, "POST "+PathStop, small, large, strict)
 	c.StopStale = add[StopStaleRequest, StopAnswer](c, "POST "+PathStopStale, MaxOrderBytes, small, strict)
 	c.Unfence = add[UnfenceRequest, None](c, "POST "+PathUnfence, small, small, strict)
-	c.Remediate = add[TreatRequest, StopAnswer](c, "POST "+PathTreat, small, small, strict)
+	c.Remediate = add[RemediateRequest, StopAnswer](c, "POST "+PathRemediate, small, small, strict)
 	c.Probe = add[ProbeRequest, ProbeAnswer](c, "POST "+PathProbe, small, small, lenient)
 	c.LacksAddresses = add[Addresses, Addresses](c, "POST "+PathAddresses, small, small, lenient)
 	c.Standby = add[StandbyRequest, StandbyAnswer](c, "POST "+PathStandby, small, large, lenient)

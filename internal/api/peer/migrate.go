@@ -17,9 +17,9 @@ type MigrateRequest struct {
 	Cancel string `json:"cancel,omitempty"`
 }
 
-// LandRequest asks the target of a migration to resume the VM that arrived, or to discard a stale
+// FinishMigrationRequest asks the target of a migration to resume the VM that arrived, or to discard a stale
 // copy.
-type LandRequest struct {
+type FinishMigrationRequest struct {
 	VM      haven.VMID   `json:"vm"`
 	N       int          `json:"n"`
 	Boot    haven.BootID `json:"boot"` // of the target
@@ -29,9 +29,9 @@ type LandRequest struct {
 	Term haven.Term `json:"term,omitzero"`
 }
 
-// StandsRequest asks the master whether a migration is under way, from or to the host
+// ConfirmMigrationRequest asks the master whether a migration is under way, from or to the host
 // that asks. The answer is a ConfirmAnswer.
-type StandsRequest struct {
+type ConfirmMigrationRequest struct {
 	VM   haven.VMID   `json:"vm"`
 	N    int          `json:"n"`
 	Boot haven.BootID `json:"boot"`

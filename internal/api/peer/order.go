@@ -22,9 +22,9 @@ type ConfirmRequest struct {
 
 // ConfirmAnswer is given after the master verified that it leads.
 type ConfirmAnswer struct {
-	Stands bool       `json:"stands"`
-	Why    string     `json:"why,omitempty"`
-	Term   haven.Term `json:"term"`
+	Valid bool       `json:"stands"`
+	Why   string     `json:"why,omitempty"`
+	Term  haven.Term `json:"term"`
 }
 
 // DefinitionAnswer is a VM's definition with its present description.
@@ -36,16 +36,16 @@ type DefinitionAnswer struct {
 	Facts haven.VMFacts `json:"facts,omitzero"`
 }
 
-// TakeOverRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about
+// DisableAutostartRequest asks an agent to take over a VM's autostart from libvirt, because the VM is about
 // to be protected.
-type TakeOverRequest struct {
+type DisableAutostartRequest struct {
 	VM   haven.VMID `json:"vm"`
 	Term haven.Term `json:"term"`
 }
 
-// TakeOverAnswer confirms that libvirt will no longer start the VM by itself on that host, even after a
+// DisableAutostartAnswer confirms that libvirt will no longer start the VM by itself on that host, even after a
 // crash of the host.
-type TakeOverAnswer struct {
+type DisableAutostartAnswer struct {
 	// Autostart reports whether libvirt was set to start the VM at boot.
 	Autostart bool `json:"autostart,omitempty"`
 }

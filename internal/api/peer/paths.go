@@ -16,42 +16,42 @@ const (
 
 // Paths of calls from a host to the master.
 const (
-	PathReport           = "/v1/agent/report"
-	PathConfirm          = "/v1/agent/confirm"          // is this order still valid?
-	PathPermit           = "/v1/agent/power/permit"     // may this power command or pill still be sent?
-	PathPill             = "/v1/agent/pill"             // is this pill still valid?
-	PathStands           = "/v1/agent/migrate/stands"   // is this migration still in progress?
-	PathTreatStands      = "/v1/master/treat"           // is this remediation still valid?
-	PathRestoredFirmware = "/v1/agent/firmware/restore" // fetch a restored firmware state, or report on it
-	PathFirmware         = "/v1/agent/firmware"         // store a VM's firmware state
-	PathTokenLookup      = "/v1/master/token"           // look up a token by its hash
-	PathLockTests        = "/v1/agent/locks/tests"      // record how this host's locks can be released
-	PathRecord           = "/v1/master/record"          // write an audit entry
+	PathReport             = "/v1/agent/report"
+	PathConfirm            = "/v1/agent/confirm"          // is this order still valid?
+	PathPermit             = "/v1/agent/power/permit"     // may this power command or pill still be sent?
+	PathPill               = "/v1/agent/pill"             // is this pill still valid?
+	PathConfirmMigration   = "/v1/agent/migrate/stands"   // is this migration still in progress?
+	PathConfirmRemediation = "/v1/master/treat"           // is this remediation still valid?
+	PathRestoredFirmware   = "/v1/agent/firmware/restore" // fetch a restored firmware state, or report on it
+	PathFirmware           = "/v1/agent/firmware"         // store a VM's firmware state
+	PathTokenLookup        = "/v1/master/token"           // look up a token by its hash
+	PathLockTests          = "/v1/agent/locks/tests"      // record how this host's locks can be released
+	PathRecord             = "/v1/master/record"          // write an audit entry
 )
 
 // Paths of calls from the master to a host.
 const (
-	PathInventory    = "/v1/agent/inventory"
-	PathDefinition   = "/v1/agent/vms/{vm}/definition"
-	PathOrders       = "/v1/agent/orders"
-	PathProbe        = "/v1/agent/probe"
-	PathTakeOver     = "/v1/agent/take-over"
-	PathDisks        = "/v1/agent/disks"          // are a suspect's VMs writing?
-	PathExamine      = "/v1/agent/examine"        // can this host read these disks?
-	PathRevise       = "/v1/agent/revise"         // is there a newer definition of this VM?
-	PathLockRelease  = "/v1/agent/locks/release"  // end a dead host's NFSv4 locks
-	PathNeeds        = "/v1/agent/needs"          // which needs does this host meet?
-	PathTestStorage  = "/v1/agent/storage/test"   // does the storage of these disks work?
-	PathNetworks     = "/v1/agent/guest-networks" // do the guests' networks work?
-	PathFirmwareRead = "/v1/agent/firmware/read"  // read a VM's firmware state
-	PathStop         = "/v1/agent/stop"           // stop a VM and prove that it is gone
-	PathStopStale    = "/v1/agent/stop-stale"     // destroy stale copies after a storage cut
-	PathUnfence      = "/v1/agent/unfence"        // run the on command of an on_at_boot device
-	PathTreat        = "/v1/agent/treat"          // remediate a VM
-	PathPillLeave    = "/v1/agent/pill/leave"     // write a pill to the stores
-	PathMigrate      = "/v1/agent/migrate"        // start or poll a migration at its source
-	PathLand         = "/v1/agent/migrate/land"   // finish it at its target; the source also calls this
-	PathShutDown     = "/v1/agent/shut-down"      // ask a guest to shut down
+	PathInventory        = "/v1/agent/inventory"
+	PathDefinition       = "/v1/agent/vms/{vm}/definition"
+	PathOrders           = "/v1/agent/orders"
+	PathProbe            = "/v1/agent/probe"
+	PathDisableAutostart = "/v1/agent/take-over"
+	PathDisks            = "/v1/agent/disks"          // are a suspect's VMs writing?
+	PathExamine          = "/v1/agent/examine"        // can this host read these disks?
+	PathRevise           = "/v1/agent/revise"         // is there a newer definition of this VM?
+	PathLockRelease      = "/v1/agent/locks/release"  // end a dead host's NFSv4 locks
+	PathNeeds            = "/v1/agent/needs"          // which needs does this host meet?
+	PathTestStorage      = "/v1/agent/storage/test"   // does the storage of these disks work?
+	PathNetworks         = "/v1/agent/guest-networks" // do the guests' networks work?
+	PathFirmwareRead     = "/v1/agent/firmware/read"  // read a VM's firmware state
+	PathStop             = "/v1/agent/stop"           // stop a VM and prove that it is gone
+	PathStopStale        = "/v1/agent/stop-stale"     // destroy stale copies after a storage cut
+	PathUnfence          = "/v1/agent/unfence"        // run the on command of an on_at_boot device
+	PathRemediate        = "/v1/agent/treat"          // remediate a VM
+	PathPillLeave        = "/v1/agent/pill/leave"     // write a pill to the stores
+	PathMigrate          = "/v1/agent/migrate"        // start or poll a migration at its source
+	PathFinishMigration  = "/v1/agent/migrate/land"   // finish it at its target; the source also calls this
+	PathShutDown         = "/v1/agent/shut-down"      // ask a guest to shut down
 )
 
 // Limits of the bodies of large requests and answers, in bytes.

@@ -12,9 +12,9 @@ type PillRequest struct {
 
 // PillAnswer is given after the master verified that it leads.
 type PillAnswer struct {
-	Stands bool       `json:"stands"`
-	Why    string     `json:"why,omitempty"`
-	Term   haven.Term `json:"term"`
+	Valid bool       `json:"stands"`
+	Why   string     `json:"why,omitempty"`
+	Term  haven.Term `json:"term"`
 }
 
 // LeavePillRequest asks an agent to write a pill to its stores, for a master that has or reaches

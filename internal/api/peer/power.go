@@ -42,6 +42,6 @@ type PermitRequest struct {
 // PermitAnswer is given after the master verified that it leads and that the
 // host is still to be fenced.
 type PermitAnswer struct {
-	Stands bool   `json:"stands"`
-	Why    string `json:"why,omitempty"`
+	Valid bool   `json:"stands"`
+	Why   string `json:"why,omitempty"`
 }

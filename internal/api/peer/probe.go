@@ -40,8 +40,8 @@ type ProbeRequest struct {
 // ProbeAnswer holds the results of the probes.
 type ProbeAnswer struct {
 	Results []ProbeResult `json:"results"`
-	// Beats are the suspected host's heartbeats, as the probing agent reads them.
-	Beats []BeatView `json:"beats,omitempty"`
+	// Heartbeats are the suspected host's heartbeats, as the probing agent reads them.
+	Heartbeats []HeartbeatView `json:"beats,omitempty"`
 }
 
 // ProbeResult is the answer to one kind of probe.

@@ -40,10 +40,10 @@ type Report struct {
 	Load         haven.HostLoad   `json:"load"`
 	// Usage is sent once for each measurement.
 	Usage *usage.Report `json:"usage,omitempty"`
-	// OffersSHA is the digest of the host's capabilities, or empty while they are unknown. Offers is
+	// CapabilitiesSHA is the digest of the host's capabilities, or empty while they are unknown. SentCapabilities is
 	// sent like Inventory.
-	OffersSHA string            `json:"offers_sha,omitempty"`
-	Offers    *haven.HostOffers `json:"offers,omitempty"`
+	CapabilitiesSHA  string            `json:"offers_sha,omitempty"`
+	SentCapabilities *haven.HostOffers `json:"offers,omitempty"`
 	// ProtectedSHA is the digest of the list of protected VMs from an earlier Ack.
 	ProtectedSHA string `json:"protected_sha,omitempty"`
 	// Ready holds the results of the readiness checks that the master requested.
@@ -77,10 +77,10 @@ type Report struct {
 	WatchdogRuns bool `json:"watchdog_runs,omitempty"`
 	// WatchdogStandby echoes Ack.WatchdogStandby, if the host has a watchdog.
 	WatchdogStandby string `json:"watchdog_standby,omitempty"`
-	// Observer is the health of the agent's own paths. Beats are all hosts' heartbeats as it reads
+	// Observer is the health of the agent's own paths. Heartbeats are all hosts' heartbeats as it reads
 	// them from the stores.
-	Observer ObserverView `json:"observer"`
-	Beats    []BeatView   `json:"beats,omitempty"`
+	Observer   ObserverView    `json:"observer"`
+	Heartbeats []HeartbeatView `json:"beats,omitempty"`
 	// CertificateEnds is when the agent's certificate expires.
 	CertificateEnds time.Time `json:"certificate_ends,omitzero"`
 	// RevokedSum is the checksum of the revocations that the agent enforces.
@@ -137,8 +137,8 @@ type VMReady struct {
 	For   client.Millis   `json:"for_ms"`
 }
 
-// ReadyWish asks an agent to check whether a VM on its host meets a condition.
-type ReadyWish struct {
+// ReadinessCheck asks an agent to check whether a VM on its host meets a condition.
+type ReadinessCheck struct {
 	VM    haven.VMID      `json:"vm"`
 	Ready haven.Readiness `json:"ready"`
 }
@@ -164,9 +164,9 @@ type StoreView struct {
 	WriteMicros int64 `json:"write_us,omitempty"`
 }
 
-// BeatView is one host's heartbeat on one store as one agent reads it. Ages are measured by that
+// HeartbeatView is one host's heartbeat on one store as one agent reads it. Ages are measured by that
 // agent's clock when it sends them.
-type BeatView struct {
+type HeartbeatView struct {
 	Store   string `json:"store"`
 	StoreID string `json:"store_id,omitempty"` // the identity of what was read
 	// Vouched means that the record was intact, and that the same read returned the reader's own
@@ -234,7 +234,7 @@ type Ack struct {
 	// when their heartbeats stop.
 	Watch []haven.HostID `json:"watch,omitempty"`
 	// Ready lists the readiness checks that the master requests.
-	Ready []ReadyWish `json:"ready,omitempty"`
+	Ready []ReadinessCheck `json:"ready,omitempty"`
 	// Settings names the ledger's settings. An agent that has others fetches them.
 	Settings SettingsID `json:"settings,omitzero"`
 	// Drained says that the host is about to be removed, and must disarm its watchdog.

@@ -82,7 +82,7 @@ func (s Server) checkMountsCovered(addrs []netip.Addr) error {
 		for _, e := range client.NFSExportsAt(dir, exports) {
 			if e.LeftOut {
 				return fmt.Errorf("the key does not cover the export %s, which the host uses; repeat 'haven nfs authorize' on the server, and add --export %s",
-					e.Path, plain.ShellWord(e.Path))
+					e.Path, plain.ShellQuote(e.Path))
 			}
 		}
 	}

@@ -68,15 +68,15 @@ func (f *findings) err() error {
 
 // examine looks at this machine as the agent would, with files that write puts into a
 // temporary directory.
-func (h *Host) examine(ctx context.Context, write func(layout) error) (doctor.Seen, error) {
+func (h *Host) examine(ctx context.Context, write func(layout) error) (doctor.Collected, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(h.Config), tempPrefix)
 	if err != nil {
-		return doctor.Seen{}, err
+		return doctor.Collected{}, err
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // The next run removes it otherwise.
 	l := layout{config: filepath.Join(dir, "haven.yaml"), dataDir: dir}
 	if err := write(l); err != nil {
-		return doctor.Seen{}, err
+		return doctor.Collected{}, err
 	}
 	seen, err := h.Examine(ctx, l.config)
 	switch {

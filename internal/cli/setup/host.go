@@ -42,7 +42,7 @@ type Host struct {
 	// WatchdogFile is where the agent records whether the watchdog is armed.
 	WatchdogFile string
 	// Examine looks at this machine with a configuration, as havend --examine does.
-	Examine func(ctx context.Context, configPath string) (doctor.Seen, error)
+	Examine func(ctx context.Context, configPath string) (doctor.Collected, error)
 	// DialBMC connects to a BMC's Redfish service.
 	DialBMC bmckey.Dial
 	// Get reads a document from the local agent's API.

@@ -130,10 +130,10 @@ func (h *Host) create(ctx context.Context, p Plan, was pending, r *Result) error
 }
 
 // tryPlan designs a cluster and examines this host with it. The cluster is nil if the plan is invalid.
-func (h *Host) tryPlan(ctx context.Context, p Plan) (*newCluster, doctor.Seen, error) {
+func (h *Host) tryPlan(ctx context.Context, p Plan) (*newCluster, doctor.Collected, error) {
 	c, err := h.design(p)
 	if err != nil {
-		return nil, doctor.Seen{}, err
+		return nil, doctor.Collected{}, err
 	}
 	h.Progress("Checking this host.")
 	seen, err := h.examine(ctx, func(staged layout) error { return h.writeCluster(staged, c) })
@@ -193,7 +193,7 @@ const (
 )
 
 // firstHost checks what havend found with the new cluster's files.
-func (f *findings) firstHost(seen doctor.Seen) {
+func (f *findings) firstHost(seen doctor.Collected) {
 	facts := &seen.Facts[0]
 	f.machine(facts)
 	for _, p := range facts.Config.Problems {

@@ -90,11 +90,11 @@ func TestInitRefusesOtherValues(t *testing.T) {
 
 func TestInitChangesNothingIfACheckFails(t *testing.T) {
 	t.Parallel()
-	finds := func(change func(*doctor.Seen)) func(*machine, *Plan) {
+	finds := func(change func(*doctor.Collected)) func(*machine, *Plan) {
 		return func(m *machine, _ *Plan) { m.found = change }
 	}
 	device := func(d client.DeviceWord) func(*machine, *Plan) {
-		return finds(func(s *doctor.Seen) { s.Devices = []doctor.Devices{{Devices: []client.DeviceWord{d}}} })
+		return finds(func(s *doctor.Collected) { s.Devices = []doctor.Devices{{Devices: []client.DeviceWord{d}}} })
 	}
 	for want, fault := range map[string]func(*machine, *Plan){
 		"called localhost":        func(m *machine, _ *Plan) { m.Hostname = "localhost.localdomain" },
@@ -109,12 +109,12 @@ func TestInitChangesNothingIfACheckFails(t *testing.T) {
 		"earlier installation":    func(m *machine, _ *Plan) { m.write("data/raft/log", "ledger") },
 		"ca.key":                  func(m *machine, _ *Plan) { m.write("etc/ca.key", "key") },
 		"is not overwritten":      func(m *machine, _ *Plan) { m.write("etc/haven.yaml", "nonsense: [") },
-		"libvirt: no socket":      finds(func(s *doctor.Seen) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }),
-		"network: no interface":   finds(func(s *doctor.Seen) { s.Facts[0].Config.Foreign = "10.0.0.11" }),
+		"libvirt: no socket":      finds(func(s *doctor.Collected) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }),
+		"network: no interface":   finds(func(s *doctor.Collected) { s.Facts[0].Config.Foreign = "10.0.0.11" }),
 		"bmc: wrong password":     device(client.DeviceWord{Failed: "auth", Detail: "wrong password"}),
 		"belongs to another host": device(client.DeviceWord{Power: haven.PowerOff}),
 		"watchdog: softdog": func(m *machine, p *Plan) {
-			p.Watchdog, m.found = true, func(s *doctor.Seen) { s.Facts[0].Watchdog.Unusable = "softdog" }
+			p.Watchdog, m.found = true, func(s *doctor.Collected) { s.Facts[0].Watchdog.Unusable = "softdog" }
 		},
 	} {
 		t.Run(want, func(t *testing.T) {
@@ -134,7 +134,7 @@ func TestInitChangesNothingIfACheckFails(t *testing.T) {
 func TestInitIgnoresACheck(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t, "kvm-01")
-	m.Ignore, m.found = []string{"libvirt"}, func(s *doctor.Seen) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }
+	m.Ignore, m.found = []string{"libvirt"}, func(s *doctor.Collected) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }
 	r, err := m.Init(t.Context(), newPlan(t))
 	if err != nil || !strings.Contains(strings.Join(r.Warnings, " "), "libvirt: no socket") {
 		t.Errorf("%+v, %v", r, err)
@@ -147,7 +147,7 @@ func TestInitResumes(t *testing.T) {
 	for _, step := range []string{"etc/ca.key", "data/signer.pem", "etc/host.key", "etc/gossip.key", "data/settings.json", "etc/haven.yaml", helperUnit, agentUnit} {
 		t.Run(step, func(t *testing.T) {
 			m, p := newMachine(t, "kvm-01"), newPlan(t)
-			m.found = func(*doctor.Seen) { m.write(step+"/in-the-way", "") }
+			m.found = func(*doctor.Collected) { m.write(step+"/in-the-way", "") }
 			m.onStart = func(unit string) error {
 				if unit != step {
 					return nil
@@ -204,7 +204,7 @@ func TestInitOffersTheWatchdog(t *testing.T) {
 	for _, c := range []struct{ usable, accept bool }{{true, true}, {true, false}, {false, true}} {
 		m, p := newMachine(t, "kvm-01"), newPlan(t)
 		if !c.usable {
-			m.found = func(s *doctor.Seen) { s.Facts[0].Watchdog.Users = []string{"sbd"} }
+			m.found = func(s *doctor.Collected) { s.Facts[0].Watchdog.Users = []string{"sbd"} }
 		}
 		p.OfferWatchdog = func(advised doctor.WatchdogTiming) (doctor.WatchdogTiming, error) {
 			if !c.accept {

@@ -181,10 +181,10 @@ func TestJoinChecksBeforeItUsesTheToken(t *testing.T) {
 			m.Now = func() time.Time { return time.Now().Add(time.Hour) }
 		},
 		"libvirt: no socket": func(_ *inviter, m *machine) {
-			m.found = func(s *doctor.Seen) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }
+			m.found = func(s *doctor.Collected) { s.Facts[0].VMs = &doctor.VMManager{Error: "no socket"} }
 		},
 		"port 7946": func(_ *inviter, m *machine) {
-			m.found = func(s *doctor.Seen) { s.Facts[0].Reach = []doctor.Reach{{GossipTCP: doctor.AnswerSilent}} }
+			m.found = func(s *doctor.Collected) { s.Facts[0].Reach = []doctor.Reach{{GossipTCP: doctor.AnswerSilent}} }
 		},
 		"device bmc: no answer": func(c *inviter, _ *machine) {
 			c.preview.Devices = []enroll.DeviceTest{{Device: "bmc", Error: "no answer"}}

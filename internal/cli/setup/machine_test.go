@@ -38,7 +38,7 @@ type machine struct {
 	// onStart can fail the start of a unit.
 	onStart func(unit string) error
 	// found changes what havend finds.
-	found     func(*doctor.Seen)
+	found     func(*doctor.Collected)
 	unhealthy bool
 }
 
@@ -77,15 +77,15 @@ func (m *machine) StopWatchdogHolder(ctx context.Context) error { return m.Stop(
 
 func (m *machine) units() []string { return slices.Sorted(maps.Keys(m.running)) }
 
-func (m *machine) havend(_ context.Context, path string) (doctor.Seen, error) {
+func (m *machine) havend(_ context.Context, path string) (doctor.Collected, error) {
 	cfg, err := config.Load(path)
 	if err != nil {
-		return doctor.Seen{}, err
+		return doctor.Collected{}, err
 	}
 	id, err := cfg.FindHost(m.Hostname)
 	f := doctor.Facts{Host: id, Config: doctor.Config{Managed: cfg.Managed(), Hosts: []doctor.Member{{Host: id}}}}
 	f.Watchdog = doctor.Watchdog{Configured: cfg.Hosts[id].Fencing.Watchdog.Device, Present: []string{"/dev/watchdog0"}}
-	seen := doctor.Seen{Facts: []doctor.Facts{f}}
+	seen := doctor.Collected{Facts: []doctor.Facts{f}}
 	if m.found != nil {
 		m.found(&seen)
 	}

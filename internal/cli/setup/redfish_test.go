@@ -34,7 +34,7 @@ func TestInitOffersRedfish(t *testing.T) {
 			}
 			m, p, accepted := newMachine(t, "kvm-01"), newPlan(t), false
 			m.DialBMC, p.Store, p.BMC, p.BMCPassword = netx.Real{}.DialContext, "", tt.scheme+bmc.Addr(), config.NewSecret("pw"+tt.password)
-			m.Examine = func(ctx context.Context, path string) (doctor.Seen, error) {
+			m.Examine = func(ctx context.Context, path string) (doctor.Collected, error) {
 				cfg, err := config.Load(path)
 				check(t, err)
 				seen, err := m.havend(ctx, path)

@@ -156,7 +156,7 @@ func TestResetOfAMemberWithoutAMaster(t *testing.T) {
 		c.joins(m, helperUnit, agentUnit)
 		delete(m.running, agentUnit)
 		p, reach := m.resetPlan(release), []doctor.Reach{{To: "kvm-01"}}
-		m.found = func(s *doctor.Seen) { s.Facts[0].Reach = reach }
+		m.found = func(s *doctor.Collected) { s.Facts[0].Reach = reach }
 		m.refusesReset(p, "no master", "--force")
 
 		p.Force = true
@@ -180,8 +180,8 @@ func TestResetWithoutAStoreTakesSilenceForUnknown(t *testing.T) {
 	t.Parallel()
 	for answer, want := range map[doctor.Answer]handover.Release{doctor.AnswerRefused: handover.ReleaseCurrent, doctor.AnswerSilent: handover.ReleaseNone} {
 		m := newMachine(t, "kvm-02")
-		m.Examine = func(context.Context, string) (doctor.Seen, error) {
-			return doctor.Seen{Facts: []doctor.Facts{{Reach: []doctor.Reach{{To: "kvm-01", GossipTCP: answer}}}}}, nil
+		m.Examine = func(context.Context, string) (doctor.Collected, error) {
+			return doctor.Collected{Facts: []doctor.Facts{{Reach: []doctor.Reach{{To: "kvm-01", GossipTCP: answer}}}}}, nil
 		}
 		r := resetting{Host: &m.Host, ResetPlan: m.resetPlan("")}
 		if got, err := r.abandon(t.Context(), membership{others: []haven.HostID{"kvm-01"}}); err != nil || got != want {

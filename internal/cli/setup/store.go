@@ -63,7 +63,7 @@ func (h *Host) readStore(ctx context.Context, s config.Store) (found storagebeat
 
 // NotMounted returns the error for a store whose mount point has nothing mounted on it.
 func NotMounted(point string) error {
-	return fmt.Errorf("%s is not mounted on this host; check that the storage server is up, then run: mount %s", point, plain.ShellWord(point))
+	return fmt.Errorf("%s is not mounted on this host; check that the storage server is up, then run: mount %s", point, plain.ShellQuote(point))
 }
 
 // checkMounted checks that the parent of a store's directory exists, and that no later mount would hide it.

@@ -123,7 +123,7 @@ func deleteAdvice(s config.Store, cluster string) string {
 	if s.Type == storagebeat.TypeRados {
 		return "delete the store with Ceph's tools"
 	}
-	return fmt.Sprintf("run: haven store delete %s --cluster %s", plain.ShellWord(s.Path), plain.ShellWord(cluster))
+	return fmt.Sprintf("run: haven store delete %s --cluster %s", plain.ShellQuote(s.Path), plain.ShellQuote(cluster))
 }
 
 // A writer is watched for this many of its intervals, and at most for maxWatch.

@@ -10,7 +10,7 @@ import (
 	"github.com/haven-ha/haven/internal/explain/doctor"
 )
 
-func virtualHost(s *doctor.Seen) { s.Facts[0].Watchdog.Virtual = true }
+func virtualHost(s *doctor.Collected) { s.Facts[0].Watchdog.Virtual = true }
 
 func TestInitArmsAVirtualHostOnlyOnRequest(t *testing.T) {
 	t.Parallel()
@@ -35,12 +35,12 @@ func TestJoinLeavesOutUnsuitableHosts(t *testing.T) {
 	proposed := [2]string{"fencing.watchdog", "{device: auto, check_on_join: true}"}
 	for name, tt := range map[string]struct {
 		settings [][2]string
-		found    func(*doctor.Seen)
+		found    func(*doctor.Collected)
 		leftOut  bool
 	}{
 		"physical":              {[][2]string{proposed}, nil, false},
 		"virtual":               {[][2]string{proposed}, virtualHost, true},
-		"no device":             {[][2]string{proposed}, func(s *doctor.Seen) { s.Facts[0].Watchdog.Unusable = "none" }, true},
+		"no device":             {[][2]string{proposed}, func(s *doctor.Collected) { s.Facts[0].Watchdog.Unusable = "none" }, true},
 		"invited with a device": {[][2]string{proposed, {"hosts.kvm-02.fencing.watchdog.device", "auto"}}, virtualHost, false},
 		"existing cluster":      {[][2]string{{"fencing.watchdog.device", "auto"}}, virtualHost, false},
 	} {

@@ -202,8 +202,8 @@ func TestHelperFollowsTheAgentsFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		seen := helper()
-		if agent.Alive(life, life); seen.Life() != life {
-			t.Errorf("the helper sees %s, want %s", seen.Life(), life)
+		if agent.Alive(life, life); seen.LastAlive() != life {
+			t.Errorf("the helper sees %s, want %s", seen.LastAlive(), life)
 		}
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)

@@ -61,8 +61,8 @@ func (s *State) Alive(now, began time.Duration) {
 	}
 }
 
-// Life returns the time of the last liveness event.
-func (s *State) Life() time.Duration { return time.Duration(s.life.Load()) }
+// LastAlive returns the time of the last liveness event.
+func (s *State) LastAlive() time.Duration { return time.Duration(s.life.Load()) }
 
 // Suspend stops or resumes the helper's feeding, for a host that obeys a poison pill.
 func (s *State) Suspend(on bool) { s.suspended.Store(on) }
@@ -70,7 +70,7 @@ func (s *State) Suspend(on bool) { s.suspended.Store(on) }
 // resetAt returns when the device is overdue, unless the cluster does not rely on it.
 func (s *State) resetAt() (at time.Duration, declared bool) {
 	overdue := time.Duration(s.overdue.Load()) // before the event, which Update stores first
-	return s.Life() + overdue, overdue > 0
+	return s.LastAlive() + overdue, overdue > 0
 }
 
 // Expired reports whether the device has been overdue at any time in this boot. The host's VMs may then

@@ -21,8 +21,8 @@ type Inventories interface {
 	Poll(ctx context.Context) (haven.Inventory, error)
 }
 
-// Beats writes the helper's own heartbeats, with one writer for each store.
-type Beats struct {
+// Heartbeats writes the helper's own heartbeats, with one writer for each store.
+type Heartbeats struct {
 	// Machine goes into each heartbeat. Set it before Run.
 	Machine storagebeat.Machine
 	// Departures, if set before Run, keeps outgoing migrations across a reboot.
@@ -57,8 +57,8 @@ type observation struct {
 // NewBeats prepares the heartbeat writers, which follow changes of the configuration. Each run of the
 // helper uses a random state ID. It therefore needs no persistent counter, and its heartbeats cannot
 // be confused with those of an earlier run.
-func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Beats, error) {
-	b := &Beats{config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
+func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inventories, uptime func() time.Duration, open storeset.Opener, log *slog.Logger) (*Heartbeats, error) {
+	b := &Heartbeats{config: live, vms: vms, uptime: uptime, log: log, polled: make(chan struct{}, 1)}
 	state := haven.StateID(rand.Text())
 	stores, err := open.All(live.Current())
 	if err != nil {
@@ -85,7 +85,7 @@ func NewBeats(live *config.Live, host haven.HostID, boot haven.BootID, vms Inven
 }
 
 // Run writes heartbeats until ctx ends, and returns when all writers have stopped.
-func (b *Beats) Run(ctx context.Context) {
+func (b *Heartbeats) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { b.stores.Run(ctx) })
@@ -93,15 +93,15 @@ func (b *Beats) Run(ctx context.Context) {
 	config.Follow(ctx, config.Select(b.config, func(c *config.Config) time.Duration { return c.Timing().WriteInterval }), b.watch)
 }
 
-func (b *Beats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
+func (b *Heartbeats) interval() time.Duration { return b.config.Current().Timing().WriteInterval }
 
 // AgentSettled passes on the [config.Config.SettledMark] that the agent has saved.
-func (b *Beats) AgentSettled(mark string) { b.settled.Store(mark) }
+func (b *Heartbeats) AgentSettled(mark string) { b.settled.Store(mark) }
 
 // settle ends the helper's [config.Transition] once the agent's has ended and a heartbeat was written
 // to every new store. Until then a removed store may be the only one on which the master sees this
 // host alive (P4).
-func (b *Beats) settle() {
+func (b *Heartbeats) settle() {
 	cfg := b.config.Current()
 	t := cfg.Transition()
 	if t == nil || b.settled.Load() != cfg.SettledMark() {
@@ -120,11 +120,11 @@ func (b *Beats) settle() {
 }
 
 // Farewell marks the remaining heartbeats as those of a helper that is stopping on purpose.
-func (b *Beats) Farewell() { b.leaving.Store(true) }
+func (b *Heartbeats) Farewell() { b.leaving.Store(true) }
 
 // watch polls the VM inventory at each interval. Heartbeat writers use the latest result, and never
 // wait for a poll.
-func (b *Beats) watch(ctx context.Context, interval time.Duration) {
+func (b *Heartbeats) watch(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -140,7 +140,7 @@ func (b *Beats) watch(ctx context.Context, interval time.Duration) {
 	}
 }
 
-func (b *Beats) poll(ctx context.Context) {
+func (b *Heartbeats) poll(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, max(b.interval(), time.Second))
 	defer cancel()
 	last, uptime := cmp.Or(b.last.Load(), &observation{}), b.uptime()
@@ -186,7 +186,7 @@ func present(inv haven.Inventory) (ids []haven.VMID, complete bool) {
 }
 
 // content returns the payload of the next heartbeat. It omits a VM list that is older than two intervals.
-func (b *Beats) content() storagebeat.Beat {
+func (b *Heartbeats) content() storagebeat.Beat {
 	beat := storagebeat.Beat{Machine: b.Machine}
 	if s := b.last.Load(); s != nil {
 		beat.Departed, beat.MayDepart = s.departed, s.departed.Misses(s.inv)

@@ -14,7 +14,7 @@ type DepartureStore interface {
 
 // saveDepartures applies each change of the inventory to the record, until ctx ends. A running agent
 // has done so already. Without one, a VM that left before a reboot would be restarted (P1).
-func (b *Beats) saveDepartures(ctx context.Context) {
+func (b *Heartbeats) saveDepartures(ctx context.Context) {
 	var recorded haven.Inventory
 	for warned := false; b.Departures != nil; {
 		select {

@@ -18,5 +18,5 @@
 // At most one list query to libvirtd runs at a time, even if libvirtd hangs. Requests share the query
 // in progress, or a result that is at most half a second old.
 //
-// [Beats] writes the host's VMs to every heartbeat store too, in case the network fails.
+// [Heartbeats] writes the host's VMs to every heartbeat store too, in case the network fails.
 package helper

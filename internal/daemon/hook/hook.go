@@ -125,7 +125,7 @@ func (h Hook) checkRemoved(s Start, mayBeProtected bool) answer {
 	if s.Override || s.MaybeIncoming || !mayBeProtected || !h.LeftBehind(s.VM) {
 		return answer{}
 	}
-	name := plain.ShellWord(s.Name)
+	name := plain.ShellQuote(s.Name)
 	return answer{Refusal: fmt.Sprintf("this host was removed from its cluster, which may be running the VM on another host. Check there with 'haven vms %s'. "+
 		"If the cluster has it, remove the definition here with 'virsh undefine --keep-nvram %[1]s'", name)}
 }

@@ -95,7 +95,7 @@ func BootID(path string) (haven.BootID, error) {
 	return haven.BootID(id), nil
 }
 
-// States for Tell; see sd_notify(3).
+// States for Notify; see sd_notify(3).
 const (
 	Ready    = daemon.SdNotifyReady
 	Stopping = daemon.SdNotifyStopping
@@ -111,8 +111,8 @@ func Reloading() string {
 	return fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, ts.Nano()/1000)
 }
 
-// Tell sends this service's state to systemd. Without systemd it does nothing.
-func Tell(log *slog.Logger, state string) {
+// Notify sends this service's state to systemd. Without systemd it does nothing.
+func Notify(log *slog.Logger, state string) {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		log.Warn("cannot notify systemd", "state", state, "error", err)
 	}

@@ -15,7 +15,7 @@ import (
 // check is a named function that derives findings from the facts.
 type check struct {
 	name string
-	run  func(b *reportBuilder, s *Seen)
+	run  func(b *reportBuilder, s *Collected)
 }
 
 // checks returns all checks, in the order in which findings of equal weight are reported.
@@ -54,7 +54,7 @@ func Checks() []string {
 }
 
 // Examine runs all checks and returns their merged, sorted findings.
-func Examine(s Seen) Report {
+func Examine(s Collected) Report {
 	r := Report{By: s.By, Alone: s.Alone, Hosts: []haven.HostID{}}
 	for i := range s.Facts {
 		r.Hosts = append(r.Hosts, s.Facts[i].Host)
@@ -71,8 +71,8 @@ func Examine(s Seen) Report {
 }
 
 // forEachHost returns a check that runs the given function for every host.
-func forEachHost(run func(*reportBuilder, *Facts)) func(*reportBuilder, *Seen) {
-	return func(b *reportBuilder, s *Seen) {
+func forEachHost(run func(*reportBuilder, *Facts)) func(*reportBuilder, *Collected) {
+	return func(b *reportBuilder, s *Collected) {
 		for i := range s.Facts {
 			run(b, &s.Facts[i])
 		}
@@ -80,8 +80,8 @@ func forEachHost(run func(*reportBuilder, *Facts)) func(*reportBuilder, *Seen) {
 }
 
 // combine returns a check that runs several checks in order.
-func combine(runs ...func(*reportBuilder, *Seen)) func(*reportBuilder, *Seen) {
-	return func(b *reportBuilder, s *Seen) {
+func combine(runs ...func(*reportBuilder, *Collected)) func(*reportBuilder, *Collected) {
+	return func(b *reportBuilder, s *Collected) {
 		for _, run := range runs {
 			run(b, s)
 		}
@@ -89,7 +89,7 @@ func combine(runs ...func(*reportBuilder, *Seen)) func(*reportBuilder, *Seen) {
 }
 
 // localFacts returns the facts of the host that runs the examination, or nil if they are missing.
-func (s *Seen) localFacts() *Facts {
+func (s *Collected) localFacts() *Facts {
 	for i := range s.Facts {
 		if s.Facts[i].Host == s.By {
 			return &s.Facts[i]
@@ -98,7 +98,7 @@ func (s *Seen) localFacts() *Facts {
 	return nil
 }
 
-func checkAgents(b *reportBuilder, s *Seen) {
+func checkAgents(b *reportBuilder, s *Collected) {
 	for _, h := range s.Silent {
 		b.fail(h.Host, "its agent did not respond: "+h.Why,
 			"The host could not be checked, and its VMs are not monitored while its agent is down.",
@@ -146,7 +146,7 @@ func checkConfig(b *reportBuilder, f *Facts) {
 }
 
 // checkAgreement compares the settings and the gossip key, which must be the same on all hosts.
-func checkAgreement(b *reportBuilder, s *Seen) {
+func checkAgreement(b *reportBuilder, s *Collected) {
 	parts := map[string]bool{}
 	for i := range s.Facts {
 		for part := range s.Facts[i].Config.Shared {
@@ -173,7 +173,7 @@ func checkAgreement(b *reportBuilder, s *Seen) {
 
 // reportMismatch adds a finding for the hosts whose value differs from the majority's. It returns
 // whether any values differ.
-func reportMismatch(b *reportBuilder, s *Seen, value func(*Facts) string, found, why, do string) bool {
+func reportMismatch(b *reportBuilder, s *Collected, value func(*Facts) string, found, why, do string) bool {
 	by := map[string][]haven.HostID{}
 	for i := range s.Facts {
 		if v := value(&s.Facts[i]); v != "" {
@@ -212,7 +212,7 @@ const (
 	clockFail = 5 * time.Minute // newly issued certificates would be rejected
 )
 
-func checkClocks(b *reportBuilder, s *Seen) {
+func checkClocks(b *reportBuilder, s *Collected) {
 	for i := range s.Facts {
 		switch f := &s.Facts[i]; f.Clock.Synchronised {
 		case haven.No:
@@ -265,7 +265,7 @@ const (
 	certFail = 7 * 24 * time.Hour
 )
 
-func checkCertificates(b *reportBuilder, s *Seen) {
+func checkCertificates(b *reportBuilder, s *Collected) {
 	for i := range s.Facts {
 		f := &s.Facts[i]
 		for _, c := range f.Certificates {
@@ -290,7 +290,7 @@ func checkCertificates(b *reportBuilder, s *Seen) {
 	}
 }
 
-func checkCapacity(b *reportBuilder, s *Seen) {
+func checkCapacity(b *reportBuilder, s *Collected) {
 	c := s.Cluster.Capacity
 	if c == nil || c.Failures == 0 {
 		return
@@ -305,7 +305,7 @@ func checkCapacity(b *reportBuilder, s *Seen) {
 	}
 }
 
-func checkVersions(b *reportBuilder, s *Seen) {
+func checkVersions(b *reportBuilder, s *Collected) {
 	same, differ := versions(s, func(f *Facts) string { return f.Version })
 	if same != "" {
 		b.ok("", "all hosts run version "+same)
@@ -351,7 +351,7 @@ func series(version string) string {
 
 // versions compares the version of a program across hosts. If two or more hosts report one and all
 // agree, it is returned as same. If they disagree, differ lists the hosts for each version.
-func versions(s *Seen, of func(*Facts) string) (same, differ string) {
+func versions(s *Collected, of func(*Facts) string) (same, differ string) {
 	by := map[string][]haven.HostID{}
 	reported := 0
 	for i := range s.Facts {

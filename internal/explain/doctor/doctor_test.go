@@ -16,8 +16,8 @@ var now = time.Date(2026, 12, 18, 12, 0, 0, 0, time.UTC)
 
 // healthy is a cluster of three hosts in two zones with a witness in a third, of which
 // nothing bad can be said.
-func healthy() *Seen {
-	s := &Seen{By: "kvm-01", Now: now, Cluster: Cluster{
+func healthy() *Collected {
+	s := &Collected{By: "kvm-01", Now: now, Cluster: Cluster{
 		Master: "kvm-01", Voters: []haven.HostID{"kvm-01", "kvm-02", "wit"},
 		Capacity: &client.Capacity{Failures: 1, Survives: haven.Yes, Sentence: "All VMs would find a host if any 1 host failed."},
 	}}
@@ -43,7 +43,7 @@ func healthy() *Seen {
 			nfs := Mount{Point: "/srv", Type: "nfs4", Options: []string{"rw", "hard", "local_lock=none"}}
 			f.Stores = []Store{{Name: "nfs1", Type: "dir", Place: "/srv/.haven", Read: 3, Write: 4, Limit: 2000, Mount: &nfs}}
 			f.Disks = []DiskDir{{Mount: nfs, VMs: []string{"web"}}}
-			f.Locks = []LockPlace{{Mount: nfs, Release: "filer", Step: ReleaseOutlook{Verified: true}}}
+			f.Locks = []LockPlace{{Mount: nfs, Release: "filer", Step: ReleasePrediction{Verified: true}}}
 			f.VMs = &VMManager{Took: 20, QEMU: "7.2." + h.Zone, Libvirt: "9.0.0", Writes: []WritePlace{{Kind: StorageNFS, Name: "/srv"}}}
 			f.Boot = Boot{Gate: haven.Yes, Guests: haven.Yes, OnShutdown: "shutdown"}
 			f.Watchdog = Watchdog{Configured: "/dev/watchdog", Present: []string{"/dev/watchdog"}, View: &client.WatchdogView{State: "armed"}}
@@ -79,34 +79,34 @@ func TestHealthy(t *testing.T) {
 
 // TestEachFactCounts changes one fact of a healthy cluster at a time.
 func TestEachFactCounts(t *testing.T) {
-	one := func(s *Seen) *Facts { return &s.Facts[1] } // kvm-02
-	device := func(change func(*client.DeviceWord)) func(*Seen) {
-		return func(s *Seen) { change(&s.Devices[1].Devices[0]) }
+	one := func(s *Collected) *Facts { return &s.Facts[1] } // kvm-02
+	device := func(change func(*client.DeviceWord)) func(*Collected) {
+		return func(s *Collected) { change(&s.Devices[1].Devices[0]) }
 	}
-	disk := func(option string) func(*Seen) {
-		return func(s *Seen) { one(s).Disks[0].Mount.Options = []string{"rw", option} }
+	disk := func(option string) func(*Collected) {
+		return func(s *Collected) { one(s).Disks[0].Mount.Options = []string{"rw", option} }
 	}
-	locks := func(option string) func(*Seen) {
-		return func(s *Seen) {
+	locks := func(option string) func(*Collected) {
+		return func(s *Collected) {
 			one(s).Locks = []LockPlace{{Mount: Mount{Point: "/srv", Type: "nfs", Options: []string{option}}}}
 		}
 	}
-	tested := func(o LockOutcome) func(*Seen) {
-		return func(s *Seen) {
+	tested := func(o LockOutcome) func(*Collected) {
+		return func(s *Collected) {
 			s.LockTests = []LockTest{{Mount: "/srv", Holder: "kvm-01", Peer: "kvm-02", Outcome: o, Detail: "the cause"}}
 		}
 	}
-	failover := func(p client.FailoverProblem) func(*Seen) {
+	failover := func(p client.FailoverProblem) func(*Collected) {
 		p.Name, p.Hosts, p.Problem = "web", []haven.HostID{"kvm-02"}, "no bridge br7"
-		return func(s *Seen) { s.Cluster.Capacity = &client.Capacity{Problems: []client.FailoverProblem{p}} } // host_failures is 0
+		return func(s *Collected) { s.Cluster.Capacity = &client.Capacity{Problems: []client.FailoverProblem{p}} } // host_failures is 0
 	}
 	tests := []struct {
 		name   string
-		change func(*Seen)
+		change func(*Collected)
 		want   string // weight, check, hosts and a part of what was found
 	}{
-		{"no proof without the BMC", func(s *Seen) { s.Cluster.Readiness.Hosts[1].PowerLoss.Recovers = haven.No }, "warn power-loss [kvm-02] would wait for an operator"},
-		{"host silent", func(s *Seen) {
+		{"no proof without the BMC", func(s *Collected) { s.Cluster.Readiness.Hosts[1].PowerLoss.Recovers = haven.No }, "warn power-loss [kvm-02] would wait for an operator"},
+		{"host silent", func(s *Collected) {
 			s.Facts = slices.Delete(s.Facts, 1, 2)
 			s.Silent = []Silent{{"kvm-02", "it did not answer in time"}}
 			for i := range s.Facts {
@@ -117,45 +117,45 @@ func TestEachFactCounts(t *testing.T) {
 				}
 			}
 		}, "fail agent [kvm-02] did not respond"},
-		{"no agent", func(s *Seen) { one(s).Agent, one(s).NoAgent = false, "nothing listens" }, "fail agent [kvm-02] nothing listens"},
-		{"bad configuration", func(s *Seen) { one(s).Config.Problems = []Problem{{At: "x:3: raft", What: "is wrong"}} }, "fail config [kvm-02] x:3: raft: is wrong"},
-		{"doubtful configuration", func(s *Seen) { one(s).Config.Warnings = []Problem{{What: "is odd"}} }, "warn config [kvm-02] is odd"},
-		{"missing other address", func(s *Seen) { one(s).Config.ForeignOthers = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
-		{"lost path", func(s *Seen) { one(s).Reach[0].LostAddresses = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
-		{"wrong address", func(s *Seen) { one(s).Config.Foreign = "10.0.0.9" }, "fail config [kvm-02] 10.0.0.9"},
-		{"file changed", func(s *Seen) { one(s).Config.Waiting = []string{"raft.x"} }, "warn config [kvm-02] raft.x"},
-		{"other configuration", func(s *Seen) { one(s).Config.Shared = map[string]string{"detection": "9", "hosts": "2"} }, "fail agreement [kvm-02] detection"},
-		{"other gossip key", func(s *Seen) { one(s).GossipKey = "k2" }, "fail agreement [kvm-02] gossip key differs"},
-		{"no master", func(s *Seen) { s.Cluster.Master, s.Cluster.Why = "", "sees 1 of 4" }, "fail quorum [] sees 1 of 4"},
-		{"disarmed", func(s *Seen) { s.Cluster.Disarmed = "by maria" }, "warn quorum [] by maria"},
-		{"two hosts", func(s *Seen) { s.Facts[0].Config.Hosts = s.Facts[0].Config.Hosts[:2] }, "warn quorum [] no witness"},
-		{"voting store unchecked", func(s *Seen) { pair(s).DurableStores = nil }, "warn quorum [] can lose acknowledged writes"},
-		{"voting store without barriers", func(s *Seen) {
+		{"no agent", func(s *Collected) { one(s).Agent, one(s).NoAgent = false, "nothing listens" }, "fail agent [kvm-02] nothing listens"},
+		{"bad configuration", func(s *Collected) { one(s).Config.Problems = []Problem{{At: "x:3: raft", What: "is wrong"}} }, "fail config [kvm-02] x:3: raft: is wrong"},
+		{"doubtful configuration", func(s *Collected) { one(s).Config.Warnings = []Problem{{What: "is odd"}} }, "warn config [kvm-02] is odd"},
+		{"missing other address", func(s *Collected) { one(s).Config.ForeignOthers = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
+		{"lost path", func(s *Collected) { one(s).Reach[0].LostAddresses = []string{"10.2.0.9"} }, "warn ports [kvm-02] 10.2.0.9"},
+		{"wrong address", func(s *Collected) { one(s).Config.Foreign = "10.0.0.9" }, "fail config [kvm-02] 10.0.0.9"},
+		{"file changed", func(s *Collected) { one(s).Config.Waiting = []string{"raft.x"} }, "warn config [kvm-02] raft.x"},
+		{"other configuration", func(s *Collected) { one(s).Config.Shared = map[string]string{"detection": "9", "hosts": "2"} }, "fail agreement [kvm-02] detection"},
+		{"other gossip key", func(s *Collected) { one(s).GossipKey = "k2" }, "fail agreement [kvm-02] gossip key differs"},
+		{"no master", func(s *Collected) { s.Cluster.Master, s.Cluster.Why = "", "sees 1 of 4" }, "fail quorum [] sees 1 of 4"},
+		{"disarmed", func(s *Collected) { s.Cluster.Disarmed = "by maria" }, "warn quorum [] by maria"},
+		{"two hosts", func(s *Collected) { s.Facts[0].Config.Hosts = s.Facts[0].Config.Hosts[:2] }, "warn quorum [] no witness"},
+		{"voting store unchecked", func(s *Collected) { pair(s).DurableStores = nil }, "warn quorum [] can lose acknowledged writes"},
+		{"voting store without barriers", func(s *Collected) {
 			pair(s)
 			one(s).Stores[0].Mount = &Mount{Point: "/srv", Type: "gfs2", Options: []string{"nobarrier"}}
 		}, "warn quorum [kvm-02] mounted nobarrier"},
-		{"voting store beside an unstarted host", func(s *Seen) { s.Cluster.StoreVote.Store = "nfs1" }, "warn quorum [] can lose acknowledged writes"},
-		{"voting store unusable", func(s *Seen) { pair(s).StoreVote.Error = "no answer" }, "fail quorum [kvm-01] no answer"},
-		{"one hypervisor", func(s *Seen) {
+		{"voting store beside an unstarted host", func(s *Collected) { s.Cluster.StoreVote.Store = "nfs1" }, "warn quorum [] can lose acknowledged writes"},
+		{"voting store unusable", func(s *Collected) { pair(s).StoreVote.Error = "no answer" }, "fail quorum [kvm-01] no answer"},
+		{"one hypervisor", func(s *Collected) {
 			s.Facts[0].Config.Hosts = []Member{{Host: "kvm-01"}, {Host: "wit", Role: haven.RoleWitness}}
 		}, "warn quorum [] one hypervisor"},
-		{"even number", func(s *Seen) { s.Cluster.Voters = []haven.HostID{"kvm-01", "kvm-02", "kvm-03", "wit"} }, "warn quorum [] 4 hosts vote"},
-		{"voters in one zone", func(s *Seen) { s.Cluster.Voters = []haven.HostID{"kvm-02", "kvm-03", "wit"} }, "warn quorum [] 2 of 3 voters are in zone b"},
-		{"UDP blocked", func(s *Seen) { one(s).Reach[0].GossipUDP = AnswerSilent }, "fail ports [kvm-02] kvm-01: its gossip by UDP"},
-		{"API blocked", func(s *Seen) { one(s).Reach[0].API = AnswerSilent }, "fail ports [kvm-02] kvm-01: its API"},
-		{"no helper", func(s *Seen) { one(s).Reach[0].Helper, one(s).Reach[0].HelperWhy = AnswerSilent, "refused" }, "warn ports [kvm-02] cannot reach the helper of kvm-01: refused"},
-		{"another one answers", func(s *Seen) { one(s).Reach[0].API, one(s).Reach[0].Why = AnswerWrong, "it is kvm-09" }, "fail ports [kvm-02] it is kvm-09"},
-		{"clock adrift", func(s *Seen) { one(s).Clock.Synchronised = haven.No }, "warn clock [kvm-02] not synchronised"},
-		{"clock ahead", func(s *Seen) { s.Clocks[0].Ahead = 3 * time.Second }, "warn clock [kvm-02] 3s ahead of"},
-		{"clock far behind", func(s *Seen) { s.Clocks[0].Ahead = -time.Hour }, "fail clock [kvm-02] 1h0m0s behind"},
-		{"certificate ended", func(s *Seen) { one(s).Certificates[0].Ends = now.Add(-time.Hour) }, "fail certificates [kvm-02] expired on"},
-		{"certificate ends at once", func(s *Seen) { one(s).Certificates[0].Ends = now.Add(49 * time.Hour) }, "fail certificates [kvm-02] 2 days"},
-		{"certificate ends soon", func(s *Seen) { one(s).Certificates[0].Ends = now.Add(20 * 24 * time.Hour) }, "warn certificates [kvm-02] 20 days"},
-		{"certificate unreadable", func(s *Seen) { one(s).Certificates[0].Error = "no PEM" }, "fail certificates [kvm-02] no PEM"},
-		{"store missing", func(s *Seen) { one(s).Stores[0].Error = "no identity" }, "fail stores [kvm-02] no identity"},
-		{"store hangs", func(s *Seen) { one(s).Stores[0].Hung = 5000 }, "fail stores [kvm-02] not answered for 5 s"},
-		{"store slow", func(s *Seen) { one(s).Stores[0].Write = 1100 }, "warn stores [kvm-02] 1.1s"},
-		{"store not shared", func(s *Seen) { one(s).Stores[0].Mount = &Mount{Point: "/", Type: "ext4"} }, "warn stores [kvm-02] ext4"},
+		{"even number", func(s *Collected) { s.Cluster.Voters = []haven.HostID{"kvm-01", "kvm-02", "kvm-03", "wit"} }, "warn quorum [] 4 hosts vote"},
+		{"voters in one zone", func(s *Collected) { s.Cluster.Voters = []haven.HostID{"kvm-02", "kvm-03", "wit"} }, "warn quorum [] 2 of 3 voters are in zone b"},
+		{"UDP blocked", func(s *Collected) { one(s).Reach[0].GossipUDP = AnswerSilent }, "fail ports [kvm-02] kvm-01: its gossip by UDP"},
+		{"API blocked", func(s *Collected) { one(s).Reach[0].API = AnswerSilent }, "fail ports [kvm-02] kvm-01: its API"},
+		{"no helper", func(s *Collected) { one(s).Reach[0].Helper, one(s).Reach[0].HelperWhy = AnswerSilent, "refused" }, "warn ports [kvm-02] cannot reach the helper of kvm-01: refused"},
+		{"another one answers", func(s *Collected) { one(s).Reach[0].API, one(s).Reach[0].Why = AnswerWrong, "it is kvm-09" }, "fail ports [kvm-02] it is kvm-09"},
+		{"clock adrift", func(s *Collected) { one(s).Clock.Synchronised = haven.No }, "warn clock [kvm-02] not synchronised"},
+		{"clock ahead", func(s *Collected) { s.Clocks[0].Ahead = 3 * time.Second }, "warn clock [kvm-02] 3s ahead of"},
+		{"clock far behind", func(s *Collected) { s.Clocks[0].Ahead = -time.Hour }, "fail clock [kvm-02] 1h0m0s behind"},
+		{"certificate ended", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(-time.Hour) }, "fail certificates [kvm-02] expired on"},
+		{"certificate ends at once", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(49 * time.Hour) }, "fail certificates [kvm-02] 2 days"},
+		{"certificate ends soon", func(s *Collected) { one(s).Certificates[0].Ends = now.Add(20 * 24 * time.Hour) }, "warn certificates [kvm-02] 20 days"},
+		{"certificate unreadable", func(s *Collected) { one(s).Certificates[0].Error = "no PEM" }, "fail certificates [kvm-02] no PEM"},
+		{"store missing", func(s *Collected) { one(s).Stores[0].Error = "no identity" }, "fail stores [kvm-02] no identity"},
+		{"store hangs", func(s *Collected) { one(s).Stores[0].Hung = 5000 }, "fail stores [kvm-02] not answered for 5 s"},
+		{"store slow", func(s *Collected) { one(s).Stores[0].Write = 1100 }, "warn stores [kvm-02] 1.1s"},
+		{"store not shared", func(s *Collected) { one(s).Stores[0].Mount = &Mount{Point: "/", Type: "ext4"} }, "warn stores [kvm-02] ext4"},
 		{"soft mount", disk("soft"), "warn disks [kvm-02] mounted soft"},
 		{"no locks on the mount", disk("nolock"), "warn disks [kvm-02] mounted nolock"},
 		{"locks that stay", locks("vers=3"), "fail locks [kvm-02] until it boots again"},
@@ -167,37 +167,37 @@ func TestEachFactCounts(t *testing.T) {
 		{"locks not tested", tested(LockUntested), "warn locks [kvm-02] not tested: the cause"},
 		{"own locks on the mount", disk("local_lock=all"), "warn disks [kvm-02] local_lock=all"},
 		{"sync mount", disk("sync"), "warn disks [kvm-02] mounted sync"},
-		{"libvirt away", func(s *Seen) { one(s).VMs.Error = "refused" }, "fail libvirt [kvm-02] refused"},
-		{"libvirt slow", func(s *Seen) { one(s).VMs.Took = 1500 }, "warn libvirt [kvm-02] 1.5s"},
-		{"autostart", func(s *Seen) { one(s).VMs.Autostart = []string{"web"} }, "fail libvirt [kvm-02] by itself: web"},
-		{"disks without locks", func(s *Seen) { one(s).VMs.Devices = []string{"db"} }, "warn libvirt [kvm-02] block devices: db"},
-		{"no gate", func(s *Seen) { one(s).Boot.Gate = haven.No }, "fail boot [kvm-02] not enabled"},
-		{"gate elsewhere", func(s *Seen) { one(s).Boot.Unguarded = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
-		{"guests are suspended", func(s *Seen) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
+		{"libvirt away", func(s *Collected) { one(s).VMs.Error = "refused" }, "fail libvirt [kvm-02] refused"},
+		{"libvirt slow", func(s *Collected) { one(s).VMs.Took = 1500 }, "warn libvirt [kvm-02] 1.5s"},
+		{"autostart", func(s *Collected) { one(s).VMs.Autostart = []string{"web"} }, "fail libvirt [kvm-02] by itself: web"},
+		{"disks without locks", func(s *Collected) { one(s).VMs.Devices = []string{"db"} }, "warn libvirt [kvm-02] block devices: db"},
+		{"no gate", func(s *Collected) { one(s).Boot.Gate = haven.No }, "fail boot [kvm-02] not enabled"},
+		{"gate elsewhere", func(s *Collected) { one(s).Boot.Unguarded = "/srv/haven" }, "fail boot [kvm-02] /srv/haven"},
+		{"guests are suspended", func(s *Collected) { one(s).Boot.OnShutdown = "suspend" }, "warn boot [kvm-02] suspends"},
 		{"device fails", device(func(d *client.DeviceWord) { d.Failed, d.Detail = "auth", "refused" }), "fail fencing [kvm-02] (auth): refused"},
 		{"device not tested", device(func(d *client.DeviceWord) { d.Tested = time.Time{} }), "warn fencing [kvm-02] not tested"},
 		{"device not trusted", device(func(d *client.DeviceWord) { d.Trusted, d.Why = false, "it lied" }), "warn fencing [kvm-02] it lied"},
 		{"stays off after a shutdown", device(func(d *client.DeviceWord) { d.Restore = "previous" }), "warn fencing [kvm-02] only if it was on before"},
 		{"stays off", device(func(d *client.DeviceWord) { d.Restore = "stay-off" }), "warn fencing [kvm-02] set to stay off"},
-		{"watchdog in trouble", func(s *Seen) { one(s).Watchdog.View = &client.WatchdogView{State: "off", Why: "no way out"} }, "fail watchdog [kvm-02] no way out"},
-		{"watchdog not armed", func(s *Seen) { one(s).Watchdog.View = &client.WatchdogView{State: "off"} }, "warn watchdog [kvm-02] is off"},
-		{"watchdog in use", func(s *Seen) { one(s).Watchdog.Users = []string{"sbd (process 7)"} }, "fail watchdog [kvm-02] sbd"},
-		{"watchdog missing", func(s *Seen) { one(s).Watchdog.Present = nil }, "fail watchdog [kvm-02] no watchdog /dev/watchdog"},
-		{"no room for VMs", func(s *Seen) {
+		{"watchdog in trouble", func(s *Collected) { one(s).Watchdog.View = &client.WatchdogView{State: "off", Why: "no way out"} }, "fail watchdog [kvm-02] no way out"},
+		{"watchdog not armed", func(s *Collected) { one(s).Watchdog.View = &client.WatchdogView{State: "off"} }, "warn watchdog [kvm-02] is off"},
+		{"watchdog in use", func(s *Collected) { one(s).Watchdog.Users = []string{"sbd (process 7)"} }, "fail watchdog [kvm-02] sbd"},
+		{"watchdog missing", func(s *Collected) { one(s).Watchdog.Present = nil }, "fail watchdog [kvm-02] no watchdog /dev/watchdog"},
+		{"no room for VMs", func(s *Collected) {
 			s.Cluster.Capacity.Survives, s.Cluster.Capacity.Sentence = haven.No, "4 VMs would find no host"
 		}, "warn capacity [] 4 VMs"},
 		{"VM cannot fail over", failover(client.FailoverProblem{Stuck: true}), "fail failover [kvm-02] web cannot fail over: no bridge br7"},
 		{"VM cannot start on one host", failover(client.FailoverProblem{}), "warn failover [kvm-02] web cannot start there: no bridge br7"},
 		{"VM starts without something", failover(client.FailoverProblem{Optional: true}), "warn failover [kvm-02] something missing"},
-		{"VMs not checked", func(s *Seen) { s.Cluster.Capacity.Unchecked = 2 }, "warn failover [] 2 VMs"},
-		{"old version", func(s *Seen) { one(s).Version = "v0" }, "warn versions [] v0 on kvm-02"},
-		{"old QEMU", func(s *Seen) { one(s).VMs.QEMU = "6.2.0" }, "warn versions [] QEMU: 6.2 on kvm-02; 7.2 on kvm-01"},
-		{"old libvirt", func(s *Seen) { one(s).VMs.Libvirt = "8.10.0" }, "warn versions [] libvirt: 8.10 on kvm-02"},
-		{"a fenced host stays off", func(s *Seen) { one(s).Config.FenceAction.Off = true }, "warn fencing [kvm-02] fencing.action is off"},
-		{"nobody is notified", func(s *Seen) { one(s).Config.Notifies = haven.No }, "warn notify [kvm-02] no notification target"},
-		{"disk nearly full", func(s *Seen) { one(s).Data.FreeMiB = 900 }, "warn space [kvm-02] 900 MiB"},
-		{"disk full", func(s *Seen) { one(s).Data.FreeMiB = 20 }, "fail space [kvm-02] 20 MiB"},
-		{"disk hangs", func(s *Seen) { one(s).Data.Error = "a disk hangs" }, "fail space [kvm-02] a disk hangs"},
+		{"VMs not checked", func(s *Collected) { s.Cluster.Capacity.Unchecked = 2 }, "warn failover [] 2 VMs"},
+		{"old version", func(s *Collected) { one(s).Version = "v0" }, "warn versions [] v0 on kvm-02"},
+		{"old QEMU", func(s *Collected) { one(s).VMs.QEMU = "6.2.0" }, "warn versions [] QEMU: 6.2 on kvm-02; 7.2 on kvm-01"},
+		{"old libvirt", func(s *Collected) { one(s).VMs.Libvirt = "8.10.0" }, "warn versions [] libvirt: 8.10 on kvm-02"},
+		{"a fenced host stays off", func(s *Collected) { one(s).Config.FenceAction.Off = true }, "warn fencing [kvm-02] fencing.action is off"},
+		{"nobody is notified", func(s *Collected) { one(s).Config.Notifies = haven.No }, "warn notify [kvm-02] no notification target"},
+		{"disk nearly full", func(s *Collected) { one(s).Data.FreeMiB = 900 }, "warn space [kvm-02] 900 MiB"},
+		{"disk full", func(s *Collected) { one(s).Data.FreeMiB = 20 }, "fail space [kvm-02] 20 MiB"},
+		{"disk hangs", func(s *Collected) { one(s).Data.Error = "a disk hangs" }, "fail space [kvm-02] a disk hangs"},
 	}
 	seen := map[string]bool{}
 	for _, tt := range tests {
@@ -312,7 +312,7 @@ broken line
 }
 
 // pair makes the cluster two hosts, whose store votes and is declared durable.
-func pair(s *Seen) *Cluster {
+func pair(s *Collected) *Cluster {
 	s.Facts[0].Config.Hosts = s.Facts[0].Config.Hosts[:2]
 	name := s.Facts[0].Stores[0].Name
 	s.Cluster.StoreVote.Store, s.Cluster.DurableStores = name, []string{name}

@@ -220,8 +220,8 @@ type Silent struct {
 	Why  string       `json:"why"`
 }
 
-// Seen is the input of [Examine]: everything that was collected from the hosts.
-type Seen struct {
+// Collected is the input of [Examine]: everything that was collected from the hosts.
+type Collected struct {
 	// By is the examining host, which queried the others. Now is the time on its clock.
 	By  haven.HostID `json:"by"`
 	Now time.Time    `json:"now"`

@@ -7,7 +7,7 @@ import (
 )
 
 // checkFailover reports what VMs need and other hosts lack, as the master found it.
-func checkFailover(b *reportBuilder, s *Seen) {
+func checkFailover(b *reportBuilder, s *Collected) {
 	checkReadiness(b, s)
 	c := s.Cluster.Capacity
 	if c == nil {

@@ -17,7 +17,7 @@ func checkStores(b *reportBuilder, f *Facts) {
 		name := "store " + s.Name
 		if point := f.System.UnmountedStores[s.Name]; point != "" && s.Error != "" {
 			b.fail(f.Host, name+": "+point+" is not mounted", "This host cannot write heartbeats there, or start VMs with disks there.",
-				"Check that the storage server is up, then run 'mount "+plain.ShellWord(point)+"'.")
+				"Check that the storage server is up, then run 'mount "+plain.ShellQuote(point)+"'.")
 			continue
 		}
 		slowest := max(s.Read, s.Write)
@@ -159,7 +159,7 @@ func checkBoot(b *reportBuilder, f *Facts) {
 }
 
 // checkFencing reports the test results of the fence devices. A host without any is reported by checkConfig.
-func checkFencing(b *reportBuilder, s *Seen) {
+func checkFencing(b *reportBuilder, s *Collected) {
 	for _, h := range s.Devices {
 		for _, d := range h.Devices {
 			checkDevice(b, s, h.Host, d)
@@ -167,7 +167,7 @@ func checkFencing(b *reportBuilder, s *Seen) {
 	}
 }
 
-func checkDevice(b *reportBuilder, s *Seen, host haven.HostID, d client.DeviceWord) {
+func checkDevice(b *reportBuilder, s *Collected, host haven.HostID, d client.DeviceWord) {
 	name := "fence device " + d.Device
 	again := " Then run 'haven fence test " + string(host) + "'."
 	switch {

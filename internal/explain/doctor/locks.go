@@ -32,7 +32,7 @@ type LockTest struct {
 }
 
 // checkLocks states the wait for a dead host's locks, and what the lock tests showed.
-func checkLocks(b *reportBuilder, s *Seen) {
+func checkLocks(b *reportBuilder, s *Collected) {
 	for i := range s.Facts {
 		for _, p := range s.Facts[i].Locks {
 			checkLockWait(b, s, s.Facts[i].Host, p)
@@ -43,7 +43,7 @@ func checkLocks(b *reportBuilder, s *Seen) {
 	}
 }
 
-func checkLockWait(b *reportBuilder, s *Seen, host haven.HostID, p LockPlace) {
+func checkLockWait(b *reportBuilder, s *Collected, host haven.HostID, p LockPlace) {
 	w := p.Wait(host)
 	switch w.End {
 	case client.LockEndNone, client.LockEndRelease:

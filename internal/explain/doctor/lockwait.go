@@ -35,17 +35,17 @@ type LockPlace struct {
 	VMs        []haven.VMID `json:"vms,omitempty"`
 	// Step and BuiltIn say whether that step and the built-in NFS release are expected to work. The
 	// reporting agent fills them in from its ledger.
-	Step, BuiltIn ReleaseOutlook `json:"-"`
+	Step, BuiltIn ReleasePrediction `json:"-"`
 }
 
-// ReleaseOutlook says whether a way of releasing locks is expected to work. The zero value means that
+// ReleasePrediction says whether a way of releasing locks is expected to work. The zero value means that
 // it was not tested.
-type ReleaseOutlook struct {
+type ReleasePrediction struct {
 	Verified, Failed, Shared, MayWork, DependsOnMaster, UnsafeServer bool
 	Why, Advice                                                      string
 }
 
-func (o ReleaseOutlook) why() string {
+func (o ReleasePrediction) why() string {
 	return cmp.Or(o.Why, "only a running agent tests it")
 }
 

@@ -11,9 +11,9 @@ func TestLockWait(t *testing.T) {
 	on := func(kind, options string) LockPlace {
 		return LockPlace{Mount: Mount{Point: "/srv", Type: kind, Options: strings.Split(options, ",")}}
 	}
-	step := func(p LockPlace, o ReleaseOutlook) LockPlace { p.Release, p.Step = "filer", o; return p }
-	builtIn := func(p LockPlace, o ReleaseOutlook) LockPlace { p.BuiltIn = o; return p }
-	verified, failed := ReleaseOutlook{Verified: true}, ReleaseOutlook{Failed: true, Why: "of this"}
+	step := func(p LockPlace, o ReleasePrediction) LockPlace { p.Release, p.Step = "filer", o; return p }
+	builtIn := func(p LockPlace, o ReleasePrediction) LockPlace { p.BuiltIn = o; return p }
+	verified, failed := ReleasePrediction{Verified: true}, ReleasePrediction{Failed: true, Why: "of this"}
 	released := func(p LockPlace) LockPlace { return step(p, verified) }
 	short, unresolved := on("nfs4", "vers=4.1"), on("ext4", "rw")
 	short.Mount.Lease, unresolved.Unresolved = 20000, true
@@ -31,13 +31,13 @@ func TestLockWait(t *testing.T) {
 		{"nolock", on("nfs", "vers=3,nolock"), client.LockEndNone, 0, "second start"},
 		{"local POSIX locks", released(on("nfs", "vers=3,local_lock=posix")), client.LockEndNone, 0, "local_lock=posix"},
 		{"release step", released(on("nfs", "vers=3")), client.LockEndRelease, 3, "if it fails, they stay until it boots again"},
-		{"untested step", step(on("nfs", "vers=3"), ReleaseOutlook{}), client.LockEndUnknown, 0, "does not count on"},
+		{"untested step", step(on("nfs", "vers=3"), ReleasePrediction{}), client.LockEndUnknown, 0, "does not count on"},
 		{"broken step", step(on("nfs", "vers=3"), failed), client.LockEndNever, 0, "because of this"},
 		{"built-in release", builtIn(short, verified), client.LockEndRelease, 0.5, "if that fails, they stay for up to 20 s"},
 		{"built-in release beside a broken step", step(builtIn(short, verified), failed), client.LockEndRelease, 0.5, "about 0.5 s"},
 		{"built-in release that cannot work", builtIn(short, failed), client.LockEndLease, 20, "because of this"},
-		{"unsafe server", builtIn(short, ReleaseOutlook{Failed: true, UnsafeServer: true}), client.LockEndLease, 35, "up to 35 s"},
-		{"a step hides no shared identity", released(builtIn(short, ReleaseOutlook{Shared: true, Why: "of this"})), client.LockEndLease, 20, "because of this"},
+		{"unsafe server", builtIn(short, ReleasePrediction{Failed: true, UnsafeServer: true}), client.LockEndLease, 35, "up to 35 s"},
+		{"a step hides no shared identity", released(builtIn(short, ReleasePrediction{Shared: true, Why: "of this"})), client.LockEndLease, 20, "because of this"},
 		{"CephFS", on("ceph", "rw"), client.LockEndLease, 300, "session_autoclose"},
 		{"GlusterFS", on("fuse.glusterfs", "rw"), client.LockEndUnknown, 0, "unknown time"},
 		{"another file system", on("gfs2", "rw"), client.LockEndUnknown, 0, "gfs2"},

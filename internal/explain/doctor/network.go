@@ -12,7 +12,7 @@ import (
 
 // checkQuorum checks that there is a master, that recovery is armed, and that the quorum would survive
 // a failure.
-func checkQuorum(b *reportBuilder, s *Seen) {
+func checkQuorum(b *reportBuilder, s *Collected) {
 	c := s.Cluster
 	switch {
 	case s.Alone:
@@ -41,7 +41,7 @@ func prefixed(prefix, text string) string {
 }
 
 // checkHostCount checks that enough hypervisors and witnesses are configured.
-func checkHostCount(b *reportBuilder, s *Seen, hosts []Member) {
+func checkHostCount(b *reportBuilder, s *Collected, hosts []Member) {
 	hypervisors := 0
 	for _, h := range hosts {
 		if h.Role != haven.RoleWitness {
@@ -96,7 +96,7 @@ func checkVoters(b *reportBuilder, voters []haven.HostID, hosts []Member) {
 
 // checkPorts checks that the hosts reach each other's ports. It skips a host that sent no facts and
 // that no host reaches, because checkAgents reports it.
-func checkPorts(b *reportBuilder, s *Seen) {
+func checkPorts(b *reportBuilder, s *Collected) {
 	hasAgent, away := map[haven.HostID]bool{}, map[haven.HostID]bool{}
 	for _, h := range s.Silent {
 		away[h.Host] = true

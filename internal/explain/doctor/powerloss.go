@@ -90,15 +90,15 @@ func (p proof) command() string {
 	if p.program != "" {
 		text = fmt.Sprintf("Add %q to allowed_programs in haven.yaml on every host, run 'systemctl reload havend' there, then run: ", p.program)
 	}
-	text += "haven config set " + plain.ShellWord("fencing={"+p.setting+"}")
+	text += "haven config set " + plain.ShellQuote("fencing={"+p.setting+"}")
 	if p.perHost != "" {
-		text += ", with one more argument for each host, with a different number N and the LUNs that hold these disks: " + plain.ShellWord("hosts.HOST.fencing={"+p.perHost+"}")
+		text += ", with one more argument for each host, with a different number N and the LUNs that hold these disks: " + plain.ShellQuote("hosts.HOST.fencing={"+p.perHost+"}")
 	}
 	return text
 }
 
 // managed reports whether the cluster's settings are in the ledger.
-func (s *Seen) managed() bool {
+func (s *Collected) managed() bool {
 	return slices.ContainsFunc(s.Facts, func(f Facts) bool { return f.Config.Managed })
 }
 
@@ -106,7 +106,7 @@ func (s *Seen) managed() bool {
 // power together with its BMC, best method first. It returns "" if there is nothing to add. No VM is
 // protected yet, so the advice is based on the mounts of the VMs' disks and of the stores.
 func ProposePowerLossProof(f Facts) string {
-	s := &Seen{Facts: []Facts{f}}
+	s := &Collected{Facts: []Facts{f}}
 	var nfs exposure
 	for _, d := range f.Disks {
 		if isNFS(d.Mount) {
@@ -184,7 +184,7 @@ func (e *exposure) add(host haven.HostID, name string) {
 // checkPowerLoss repeats the master's prediction for a host that loses power together with its BMC,
 // and names the strongest proof for each kind of storage. A storage cut comes first: it is faster
 // than the watchdog and resets no host.
-func checkPowerLoss(b *reportBuilder, s *Seen) {
+func checkPowerLoss(b *reportBuilder, s *Collected) {
 	predicted := map[haven.HostID]client.FailureOutcome{}
 	if r := s.Cluster.Readiness; r != nil {
 		for _, h := range r.Hosts {
@@ -232,7 +232,7 @@ func checkPowerLoss(b *reportBuilder, s *Seen) {
 }
 
 // adviseWaiting warns about VMs that would wait for an operator.
-func adviseWaiting(b *reportBuilder, s *Seen, kind StorageKind, e exposure) {
+func adviseWaiting(b *reportBuilder, s *Collected, kind StorageKind, e exposure) {
 	if len(e.hosts) == 0 {
 		return
 	}

@@ -166,7 +166,7 @@ func TestFastTimingIsAdvisedOnlyWithSeparateLinks(t *testing.T) {
 		"silence: 3s.*Cost:.*fast timing is advised.*silence: 450s.*Cost:":    {separate, separate, witness},
 		"silence: 450s.*Cost:.*patient timing is advised.*silence: 3s.*Cost:": {separate, shared},
 	} {
-		if got := watchdogAdvice(&Seen{Facts: hosts}, nil); !regexp.MustCompile(want).MatchString(got) {
+		if got := watchdogAdvice(&Collected{Facts: hosts}, nil); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%s does not match %s", got, want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 // checkReadiness repeats the master's answer, so that doctor never passes while
 // 'haven status --check' says that a failover would not work.
-func checkReadiness(b *reportBuilder, s *Seen) {
+func checkReadiness(b *reportBuilder, s *Collected) {
 	r := s.Cluster.Readiness
 	if r == nil {
 		return

@@ -19,7 +19,7 @@ type Settings struct {
 
 // checkSettings finds the hosts that lag behind the ledger's settings. Managed is false if all hosts
 // are configured by their files.
-func checkSettings(b *reportBuilder, s *Seen) (managed, differs bool) {
+func checkSettings(b *reportBuilder, s *Collected) (managed, differs bool) {
 	var latest uint64
 	settled := false // the latest version has had time to reach every host
 	for i := range s.Facts {

@@ -16,7 +16,7 @@ func TestHostThatLagsBehindTheSettings(t *testing.T) {
 		"on its file":     {Settings{}, Settings{Version: 2}, true},
 		"not saved":       {Settings{Version: 2}, Settings{Version: 2, Problem: "no space"}, true},
 	} {
-		s := &Seen{Facts: []Facts{{Host: "a", Agent: true, Config: Config{Settings: c.a}}, {Host: "b", Agent: true, Config: Config{Settings: c.b}}}}
+		s := &Collected{Facts: []Facts{{Host: "a", Agent: true, Config: Config{Settings: c.a}}, {Host: "b", Agent: true, Config: Config{Settings: c.b}}}}
 		if managed, differs := checkSettings(&reportBuilder{}, s); !managed || differs != c.differs {
 			t.Errorf("%s: managed %v, differs %v", name, managed, differs)
 		}

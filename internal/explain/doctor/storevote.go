@@ -7,7 +7,7 @@ import (
 )
 
 // checkStoreVote checks the store that casts the third vote in a cluster of two hosts.
-func checkStoreVote(b *reportBuilder, s *Seen) {
+func checkStoreVote(b *reportBuilder, s *Collected) {
 	const noMajority = "If one host fails, the other has no majority, and restarts nothing."
 	switch vote := s.Cluster.StoreVote; {
 	case s.Alone: // Only the agent knows who votes.
@@ -25,7 +25,7 @@ func checkStoreVote(b *reportBuilder, s *Seen) {
 
 // checkDurable warns if the voting store may lose acknowledged writes. A client cannot see how a
 // server caches writes, so the warning stays until the operator has checked that.
-func checkDurable(b *reportBuilder, s *Seen, name string) {
+func checkDurable(b *reportBuilder, s *Collected, name string) {
 	const why = "If it forgets a vote, both hosts may become the master, and a VM may run twice."
 	check := "Check that it has no write cache without a battery"
 	for _, f := range s.Facts {

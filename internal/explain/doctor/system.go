@@ -42,7 +42,7 @@ type Kdump struct {
 }
 
 // checkSELinux uses the disks of all hosts, because an affected host can run no VM that has one.
-func checkSELinux(b *reportBuilder, s *Seen) {
+func checkSELinux(b *reportBuilder, s *Collected) {
 	hasDisks := map[string]bool{}
 	for i := range s.Facts {
 		for _, d := range s.Facts[i].Disks {

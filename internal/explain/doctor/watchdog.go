@@ -77,7 +77,7 @@ func watchdogProof(t WatchdogTiming) proof {
 }
 
 // watchdogAdvice offers both timings, the advised one first, and says what these hosts lack for them.
-func watchdogAdvice(s *Seen, hosts []haven.HostID) string {
+func watchdogAdvice(s *Collected, hosts []haven.HostID) string {
 	var virtual, noDevice, inUse []haven.HostID
 	hasStore := false
 	for i := range s.Facts {

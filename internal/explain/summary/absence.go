@@ -10,14 +10,14 @@ import (
 // Absence says which hosts are away for a known reason.
 type Absence struct {
 	Hosts []haven.HostID
-	// Crowded is set if the absence also explains a lack of spare capacity: planned work such as a rolling
+	// LimitsCapacity is set if the absence also explains a lack of spare capacity: planned work such as a rolling
 	// update is in progress, or the cluster has at most two hosts.
-	Crowded bool
+	LimitsCapacity bool
 }
 
 // AbsenceIn returns the absence that the summaries of a status describe.
 func AbsenceIn(st client.Status) Absence {
-	a := Absence{Crowded: st.PlannedWork != "" || st.Readiness != nil && len(st.Readiness.Hosts) <= 2}
+	a := Absence{LimitsCapacity: st.PlannedWork != "" || st.Readiness != nil && len(st.Readiness.Hosts) <= 2}
 	for _, s := range st.Summaries {
 		if s.Of == OfPlanned || s.Of == "host" && st.HostsUp < st.Hosts {
 			a.Hosts = append(a.Hosts, s.Host)
@@ -32,7 +32,7 @@ func (a Absence) Explains(p client.ReadinessProblem) bool {
 	onlyThose := !slices.ContainsFunc(p.Hosts, func(id haven.HostID) bool { return !slices.Contains(a.Hosts, id) })
 	return is(client.CauseQuorum, client.CauseSafetyLimit) ||
 		onlyThose && is(client.CauseMaintenance, client.CauseHostSilent) ||
-		a.Crowded && is(client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested)
+		a.LimitsCapacity && is(client.CauseNoCapacity, client.CauseNoSuitableHost, client.CauseVMsUnchecked, client.CauseFenceUntested)
 }
 
 // Unexplained returns the first obstacle to a failover that the absence does not explain.

@@ -19,7 +19,7 @@ type advice struct {
 	next, command, step string
 }
 
-func (a advice) into(s client.Summary) client.Summary {
+func (a advice) applyTo(s client.Summary) client.Summary {
 	s.Severity, s.Next, s.Command, s.Step = a.severity, a.next, a.command, a.step
 	return s
 }
@@ -30,7 +30,7 @@ func advise(severity client.Severity, format string, args ...any) advice {
 	return advice{severity: severity, next: fmt.Sprintf(format, args...)}
 }
 
-func (a advice) run(format string, args ...any) advice {
+func (a advice) withCommand(format string, args ...any) advice {
 	a.command = fmt.Sprintf(format, args...)
 	if a.step = (holds.Advice{Command: a.command}).Step(); a.step == holds.StepInspect {
 		a.step = ""
@@ -50,7 +50,7 @@ func forHold(severity client.Severity, reason string, host haven.HostID, vm stri
 	case a.DeclaresOff():
 		a = plain.HoldAdvice(haven.HoldMaybeElsewhere, host, vm)
 	}
-	return advise(severity, "%s:", a.Text).run("%s", a.Command)
+	return advise(severity, "%s:", a.Text).withCommand("%s", a.Command)
 }
 
 func waitFor(format string, args ...any) advice {
@@ -60,7 +60,7 @@ func waitFor(format string, args ...any) advice {
 // restoreMaster is the advice for anything that needs a master while there is none.
 func restoreMaster() advice {
 	return advise(client.SeverityWarning, "This is the last known state, and nothing goes on without a master. To see why there is none, run:").
-		run("haven status")
+		withCommand("haven status")
 }
 
 // forAction returns the advice for something that waits for an operator.
@@ -73,10 +73,10 @@ func (f Facts) forAction(a client.ActionRequired) advice {
 	case a.Step != holds.StepConfirmOff && a.Step != holds.StepReleaseHost:
 	case showsLife(h) && a.Reason == haven.HoldHostShutDown:
 		return advise(client.SeverityWarning, "Do not treat %s as off: it is still shutting down, or is booting again. "+
-			"If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", a.Host).run(startAgent)
+			"If it has finished booting, read 'journalctl -u havend' there, correct the cause, and run there:", a.Host).withCommand(startAgent)
 	case showsLife(h):
 		return advise(client.SeverityCritical, "Do not treat %s as off: it shows signs of life. Check its console, and see the evidence with:", a.Host).
-			run("haven explain %s --verbose", a.Host)
+			withCommand("haven explain %s --verbose", a.Host)
 	default:
 		out.next = checkOff(h, a.Reason == haven.HoldHostShutDown || a.Step == holds.StepReleaseHost || h.Verdict == haven.VerdictShutdown)
 	}
@@ -157,7 +157,7 @@ func (f Facts) forDeadHost(h client.Host, proof haven.ProofKind) advice {
 	case h.WrongDevice != "":
 	case h.Power.State == string(haven.PowerOff):
 		return advise(client.SeverityWarning, "Find out why %s went down. To power it on and let it rejoin, run:", id).
-			run(`haven fence on %s`, id)
+			withCommand(`haven fence on %s`, id)
 	case OnAgain(h):
 		return advise(client.SeverityWarning, "%s has not rejoined yet. If it is not back after a boot, check its console and havend there.", id)
 	}

@@ -19,7 +19,7 @@ const Recent = time.Hour
 // simply healthy.
 func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []haven.HostID) []client.Summary {
 	if f.Stale { // Without a master, the known incidents may be long over, and this agent cannot act on them.
-		return append([]client.Summary{f.withoutMaster(st)}, f.ofUnmounted()...)
+		return append([]client.Summary{f.withoutMaster(st)}, f.unmountedSummaries()...)
 	}
 	all := f.withOutageMerged(f.ofHosts(incidents, hosts), incidents)
 	for _, h := range st.Held {
@@ -27,7 +27,7 @@ func (f Facts) OfCluster(st client.Status, incidents []client.Incident, hosts []
 			all = append(all, f.ofHeldVMs(h))
 		}
 	}
-	all = slices.Concat(f.ofUnmounted(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
+	all = slices.Concat(f.unmountedSummaries(), f.ofClusterHolds(st, all), all, ofLostNetworks(st.Readiness), f.ofPlannedWork(st, hosts))
 	st.Summaries = all
 	all = append(all, ofReadiness(st)...)
 	for _, v := range f.Troubled {
@@ -169,7 +169,7 @@ func clusterHold(reason string) clusterTrouble {
 // ofClusterHolds summarises what stops recovery in the whole cluster, unless other summaries do.
 func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []client.Summary) {
 	if !st.Armed && !slices.ContainsFunc(others, func(s client.Summary) bool { return s.Step == "arm" }) {
-		all = append(all, forHold(client.SeverityWarning, haven.HoldDisarmed, "", "").into(client.Summary{
+		all = append(all, forHold(client.SeverityWarning, haven.HoldDisarmed, "", "").applyTo(client.Summary{
 			Of: "cluster", Title: "Recovery is disarmed", Happened: fmt.Sprintf("%s disarmed recovery%s%s.", st.DisarmedBy, f.ago(st.DisarmedAt), inBrackets(st.DisarmReason)),
 			Affected: "Running VMs are not touched, but those of a host that fails now are not restarted.",
 		}))
@@ -183,7 +183,7 @@ func (f Facts) ofClusterHolds(st client.Status, others []client.Summary) (all []
 			continue // A repair of the server may not be enough, and the mount has its own summary.
 		}
 		if t := clusterHold(h.Reason); t.title != "" {
-			all = append(all, t.into(client.Summary{Of: "cluster", Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected}))
+			all = append(all, t.applyTo(client.Summary{Of: "cluster", Title: t.title, Happened: fmt.Sprintf(t.happened, f.ago(h.Since)), Affected: t.affected}))
 		}
 	}
 	return all

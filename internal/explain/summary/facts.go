@@ -89,9 +89,9 @@ func (f Facts) ago(t time.Time) string {
 // namedItems is how many VMs or hosts a sentence names.
 const namedItems = 5
 
-// some formats a shortened list, such as "a, b, c, d, e and 3 more". total is the full number of items,
+// shortList formats a shortened list, such as "a, b, c, d, e and 3 more". total is the full number of items,
 // which may exceed len(names).
-func some[S ~string](names []S, total int) string {
+func shortList[S ~string](names []S, total int) string {
 	shown := slices.Clone(names[:min(len(names), namedItems)])
 	if more := total - len(shown); more > 0 {
 		shown = append(shown, S(fmt.Sprintf("%d more", more)))
@@ -102,7 +102,7 @@ func some[S ~string](names []S, total int) string {
 // counted returns a clause such as "2 VMs (a and b) are down". It ends with one if total is 1, and otherwise
 // with many.
 func counted(names []string, total int, one, many string) string {
-	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), some(names, total), plain.Pick(total, one, many))
+	return fmt.Sprintf("%s (%s) %s", plain.Count(total, "VM"), shortList(names, total), plain.Pick(total, one, many))
 }
 
 // freshEvidence is how long an observation counts as a sign of life.

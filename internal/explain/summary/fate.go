@@ -161,7 +161,7 @@ func predicate(in client.Incident, k fate, vms []client.IncidentVM) (one, many s
 	}
 	slices.Sort(hosts)
 	hosts = slices.Compact(hosts)
-	on := some(hosts, len(hosts))
+	on := shortList(hosts, len(hosts))
 	switch k {
 	case fateWaiting:
 		why = cmp.Or(why, " and about to restart")

@@ -137,7 +137,7 @@ func Fix(reason string, host haven.HostID, vm string) string {
 		return fmt.Sprintf("An operator would have to check that %s is off and confirm it with 'haven fence confirm'. "+
 			"To see how to recover without an operator, run: haven doctor", host)
 	case row.Before.Fix != "" && reason != haven.HoldMaybeElsewhere: // That fix is about another host.
-		return holds.Advice{Text: row.Before.Fix}.For(host, plain.ShellWord(vm)).Text
+		return holds.Advice{Text: row.Before.Fix}.For(host, plain.ShellQuote(vm)).Text
 	}
 	return "To see what would prevent a failover, run: haven status"
 }

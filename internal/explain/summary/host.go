@@ -32,7 +32,7 @@ func (f Facts) currentVerdictText(id haven.HostID, v haven.Verdict) verdictText 
 		t.title, t.began = "%s and the master use different heartbeat stores", "The master stopped seeing the storage heartbeat of %[1]s%[2]s"
 		t.means = "that host writes it to a store with the same name and another ID"
 		t.next = "Leave %s on, and mount the same storage on all hosts. To compare the IDs, run on each host:"
-		t.command = "haven store check " + plain.ShellWord(f.otherStore(id))
+		t.command = "haven store check " + plain.ShellQuote(f.otherStore(id))
 	}
 	if f.Lone != "" && (v == haven.VerdictIsolated || v == haven.VerdictPartitioned) {
 		t.title, t.began = "%s and "+string(f.Lone)+" cannot reach each other", "%[1]s lost contact with "+string(f.Lone)+"%[2]s"
@@ -95,7 +95,7 @@ func gossips(e haven.Evidence) bool { return e.Kind == haven.EvidenceGossip && e
 // adviceFor returns the advice for a host that is not confirmed off.
 func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) advice {
 	if u, found := f.unmountedStore(h.Host); found && verdict == haven.VerdictStorageLost {
-		return f.forUnmounted(u)
+		return f.unmountedAdvice(u)
 	}
 	t := f.currentVerdictText(h.Host, verdict)
 	switch {
@@ -105,7 +105,7 @@ func (f Facts) adviceFor(h client.Host, verdict haven.Verdict, hold haven.Hold) 
 		return waitFor("the incident closes if %s stays healthy.", h.Host)
 	case verdict == haven.VerdictAgentDown && slices.ContainsFunc(h.Evidence, gossips):
 		return advise(client.SeverityWarning, "Leave %s on. Its agent is stuck: check its system disk and 'journalctl -u havend' there, then run there:", h.Host).
-			run("systemctl restart havend")
+			withCommand("systemctl restart havend")
 	case verdict == haven.VerdictStorageLost && f.holds(haven.HoldStorageOutage):
 		return clusterHold(haven.HoldStorageOutage).advice
 	case t.next == "" || slices.Contains([]string{haven.HoldContradiction, haven.HoldDump, haven.HoldStorageOutage}, hold.Reason):
@@ -150,7 +150,7 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	switch {
 	case !h.Registered:
 		s.Title, s.Happened = fmt.Sprintf("%s has not joined", h.Host), fmt.Sprintf("%s is configured, but its agent has never reported.", h.Host)
-		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).run(startAgent)
+		a = advise(client.SeverityWarning, "Start the agent on %s:", h.Host).withCommand(startAgent)
 	case MayStillRun(h):
 		s.Title, s.Happened = fmt.Sprintf("%s may still be running", h.Host), fmt.Sprintf("%s was fenced%s, and has not rebooted.", h.Host, f.ago(h.Proof.At))
 		a = f.forDeadHost(h, h.Proof.Kind)
@@ -169,13 +169,13 @@ func (f Facts) OfHost(h client.Host, latest *client.Incident) client.Summary {
 	if f.Stale {
 		a = restoreMaster()
 	}
-	return withLostNetwork(a.into(s), h)
+	return withLostNetwork(a.applyTo(s), h)
 }
 
 // unknownHost describes a host that the master cannot evaluate.
 func unknownHost(id haven.HostID) (title, happened string, a advice) {
 	return fmt.Sprintf("The state of %s is unknown", id), fmt.Sprintf("Haven lacks the evidence to say whether %s is healthy.", id),
-		advise(client.SeverityWarning, "To see what is missing, run:").run("haven explain %s --verbose", id)
+		advise(client.SeverityWarning, "To see what is missing, run:").withCommand("haven explain %s --verbose", id)
 }
 
 // healthyHost describes a host that responds, and what keeps new VMs from it.

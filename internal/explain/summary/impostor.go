@@ -18,10 +18,10 @@ func (f Facts) ofImpostor(s client.Summary, h client.Host) client.Summary {
 	}
 	const stop = "Stop havend and haven-helper on the refused machine."
 	if h.Connected {
-		return advise(client.SeverityWarning, stop).into(s)
+		return advise(client.SeverityWarning, stop).applyTo(s)
 	}
 	s.Happened += " The registered machine does not report."
 	a := advise(client.SeverityCritical, stop+" If it replaces %s, check instead that the old machine is off: confirming a running host corrupts its VMs' disks. Then run:", h.Host)
 	a.command = holds.ConfirmOff().For(h.Host, "").Command // Without a step, the dashboard offers no button.
-	return a.into(s)
+	return a.applyTo(s)
 }

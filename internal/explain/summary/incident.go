@@ -51,10 +51,10 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	}
 	if stillDown(in, h) && contradicted(h) { // This is more urgent than any VM that waits.
 		s.Title = fmt.Sprintf("%s was confirmed off, but is running", in.Host)
-		return f.forDeadHost(h, in.Proof.Kind).into(s)
+		return f.forDeadHost(h, in.Proof.Kind).applyTo(s)
 	}
 	if in.Step == haven.StepClosed {
-		return a.into(s)
+		return a.applyTo(s)
 	}
 	if i := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); i >= 0 {
 		a = f.forAction(f.Actions[i])
@@ -65,7 +65,7 @@ func (f Facts) OfIncident(in client.Incident) client.Summary {
 	if f.Stale {
 		a = restoreMaster()
 	}
-	return a.into(s)
+	return a.applyTo(s)
 }
 
 // recoveredByCut reports whether all of an incident's VMs have restarted after a storage cut.
@@ -195,13 +195,13 @@ func (f Facts) afterProof(in client.Incident, h client.Host) advice {
 	case open && len(groups[fateStarting]) > 0:
 		return f.forVMHold(cmp.Or(groups[fateStarting][0].Hold, in.Hold), in.Host, groups[fateStarting][0].Name)
 	case open && in.Hold.Reason != "":
-		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).run("haven explain %s --verbose", in.ID)
+		return advise(client.SeverityWarning, "Haven is waiting: %s. For details, run:", plain.HoldTitle(in.Hold.Reason)).withCommand("haven explain %s --verbose", in.ID)
 	case len(groups[fateLeft]) > 0:
-		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").run("haven explain %s --verbose", in.ID)
+		return advise(client.SeverityWarning, "To see why not every VM was restarted, run:").withCommand("haven explain %s --verbose", in.ID)
 	case returns:
 		return cycle
 	case stillDown(in, h) && in.PoweredOffBy != "" && f.readsOff(in.Host):
-		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").run("haven fence on %s", in.Host)
+		return advise(client.SeverityWarning, "To power it on and let it rejoin, run:").withCommand("haven fence on %s", in.Host)
 	case stillDown(in, h):
 		return f.forDeadHost(h, in.Proof.Kind)
 	case h.Fenced != nil && h.Fenced.Incident == in.ID:

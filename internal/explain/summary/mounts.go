@@ -18,11 +18,11 @@ type Unmounted struct {
 	Store, Disks bool
 }
 
-// ofUnmounted returns one summary for each missing mount, with advice on how to mount it.
-func (f Facts) ofUnmounted() (all []client.Summary) {
+// unmountedSummaries returns one summary for each missing mount, with advice on how to mount it.
+func (f Facts) unmountedSummaries() (all []client.Summary) {
 	for _, u := range f.Unmounted {
 		s := client.Summary{
-			Of: "cluster", Title: fmt.Sprintf("%s is not mounted on %s", u.Point, some(u.Hosts, len(u.Hosts))),
+			Of: "cluster", Title: fmt.Sprintf("%s is not mounted on %s", u.Point, shortList(u.Hosts, len(u.Hosts))),
 			Affected: "VMs with disks on that storage cannot start there.",
 		}
 		s.Happened = s.Title + ". The storage server may have been down when " + plain.Pick(len(u.Hosts), "that host", "those hosts") + " booted."
@@ -35,20 +35,20 @@ func (f Facts) ofUnmounted() (all []client.Summary) {
 		if len(u.Hosts) == 1 {
 			s.Host = u.Hosts[0]
 		}
-		all = append(all, f.forUnmounted(u).into(s))
+		all = append(all, f.unmountedAdvice(u).applyTo(s))
 	}
 	return all
 }
 
 func (f Facts) pausesFailover(u Unmounted) bool { return u.Store && f.holds(haven.HoldStorageOutage) }
 
-func (f Facts) forUnmounted(u Unmounted) advice {
+func (f Facts) unmountedAdvice(u Unmounted) advice {
 	severity := client.SeverityWarning
 	if u.Disks || f.pausesFailover(u) {
 		severity = client.SeverityCritical
 	}
 	return advice{
-		severity: severity, command: "mount " + plain.ShellWord(u.Point),
+		severity: severity, command: "mount " + plain.ShellQuote(u.Point),
 		next: fmt.Sprintf("Check that the storage server is up. If the mount does not follow within a minute, run on %s:",
 			plain.Pick(len(u.Hosts), string(u.Hosts[0]), "each of those hosts")),
 	}

@@ -31,7 +31,7 @@ func ofLostNetworks(r *client.Readiness) (all []client.Summary) {
 }
 
 func ofNetworkProblem(v client.VM) client.Summary {
-	return advise(client.SeverityCritical, checkUplink, v.Owner).into(client.Summary{
+	return advise(client.SeverityCritical, checkUplink, v.Owner).applyTo(client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " is cut off from its network", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.NetworkProblem),
 		Affected: fmt.Sprintf("%s keeps running, but cannot be reached on that network. %s.", v.Name, v.NetworkResponse),
 	})
@@ -43,7 +43,7 @@ func withLostNetwork(s client.Summary, h client.Host) client.Summary {
 	for _, n := range h.GuestNetworks {
 		if n.State == "down" && s.Severity == client.SeverityOK {
 			s.Title, s.Happened = fmt.Sprintf("A guest network is down on %s", h.Host), fmt.Sprintf("%s responds, but %s is down (%s).", h.Host, n.Name, n.Detail)
-			return advise(client.SeverityWarning, checkUplink, h.Host).into(s)
+			return advise(client.SeverityWarning, checkUplink, h.Host).applyTo(s)
 		}
 	}
 	return s

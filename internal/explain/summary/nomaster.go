@@ -38,7 +38,7 @@ func (f Facts) headlineWithoutMaster(st client.Status) string {
 	if p, _ := problemWith(st.Readiness, client.CauseNoQuorum); len(p.Hosts) == 1 && f.Own.OtherLeads {
 		text = fmt.Sprintf("%s cannot reach the master, %s", st.Self, p.Hosts[0])
 	} else if len(p.Hosts) > 0 {
-		text = fmt.Sprintf("%s has no quorum, and waits for %s", st.Self, some(p.Hosts, len(p.Hosts)))
+		text = fmt.Sprintf("%s has no quorum, and waits for %s", st.Self, shortList(p.Hosts, len(p.Hosts)))
 	}
 	switch n := len(f.Own.Running); {
 	case f.Own.Witness || !f.Own.Listed:
@@ -69,12 +69,12 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 	}
 	if p, found := problemWith(st.Readiness, client.CauseSecondMaster); found {
 		s.Title, s.Happened = "The cluster has two masters", p.Text()+"."
-		return advise(client.SeverityCritical, "%s", plain.Sentence(p.Fix)).into(s)
+		return advise(client.SeverityCritical, "%s", plain.Sentence(p.Fix)).applyTo(s)
 	}
 	if p, _ := problemWith(st.Readiness, client.CauseNoQuorum); len(p.Hosts) > 0 {
 		s = f.withoutQuorum(s, st, p)
 	} else {
-		s = advise(client.SeverityWarning, "An election takes a few seconds, so try again. If this lasts, look for the cause with:").run("haven doctor").into(s)
+		s = advise(client.SeverityWarning, "An election takes a few seconds, so try again. If this lasts, look for the cause with:").withCommand("haven doctor").applyTo(s)
 	}
 	if isolated && s.Step == "" {
 		s.Happened += fmt.Sprintf(" It counts itself as isolated: %s.", st.Local.Why)
@@ -84,7 +84,7 @@ func (f Facts) withoutMaster(st client.Status) client.Summary {
 
 func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.ReadinessProblem) client.Summary {
 	lost := p.Hosts
-	hosts := some(lost, len(lost))
+	hosts := shortList(lost, len(lost))
 	s.Title = "Quorum is lost"
 	s.Happened = fmt.Sprintf("%s cannot reach %s, which leaves too few voters here to elect a master.", st.Self, hosts)
 	pair := len(lost) == 1 && st.Local.Reached == 1
@@ -102,30 +102,30 @@ func (f Facts) withoutQuorum(s client.Summary, st client.Status, p client.Readin
 	var a advice
 	switch {
 	case len(up) > 0 && !pair:
-		s.Title = fmt.Sprintf("%s is cut off from %s", st.Self, some(up, len(up)))
-		s.Happened += fmt.Sprintf(" The storage heartbeats show that %s %s up.", some(up, len(up)), plain.Pick(len(up), "is", "are"))
+		s.Title = fmt.Sprintf("%s is cut off from %s", st.Self, shortList(up, len(up)))
+		s.Happened += fmt.Sprintf(" The storage heartbeats show that %s %s up.", shortList(up, len(up)), plain.Pick(len(up), "is", "are"))
 		a = advise(client.SeverityCritical, "Leave the hosts on, and repair the management network between them. There may be a master on the other side: run 'haven status' on %s.", up[0])
 	case len(off) > 0:
 		s.Host = off[0]
 		a = advise(client.SeverityCritical, "Bring %s back. The BMC of %s reports that it is off; unless that is on purpose, power it on:", hosts, off[0]).
-			run(`haven fence on %s`, off[0])
+			withCommand(`haven fence on %s`, off[0])
 	case pair:
 		s.Title = fmt.Sprintf("%s reaches no other host", st.Self)
 		a = f.forHostOfPair(lost[0])
 	case len(withoutAgent) > 0:
 		a = advise(client.SeverityCritical, "%s is up, but its agent is not. Read 'journalctl -u havend' there, then start the agent there:", withoutAgent[0]).
-			run(startAgent)
+			withCommand(startAgent)
 	case st.Local.Reached == 1:
 		s.Title = fmt.Sprintf("%s reaches no other host", st.Self)
 		s.Happened = fmt.Sprintf("%s cannot reach %s: either they are down, or the network is.", st.Self, hosts)
 		a = advise(client.SeverityCritical, "If %s are off, power them on. If they are on, run 'haven status' there, and check havend and the network.", hosts)
 	case len(withDevice) > 0:
 		a = advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there. To read a host's power state, run:", hosts).
-			run("haven fence status %s", withDevice[0])
+			withCommand("haven fence status %s", withDevice[0])
 	default:
 		a = advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there.", hosts)
 	}
-	return a.into(s)
+	return a.applyTo(s)
 }
 
 // forHostOfPair returns the advice for one of two hosts that reaches neither the other nor a master.
@@ -135,7 +135,7 @@ func (f Facts) forHostOfPair(other haven.HostID) advice {
 		return advise(client.SeverityCritical, "Repair the network between the two hosts. Do not recover the quorum here.")
 	case f.Own.FailedStore != "":
 		return advise(client.SeverityCritical, "Repair the store ('haven store check %s' tests it), or bring %s back. Both are unreachable, so check the switch first.",
-			plain.ShellWord(f.Own.FailedStore), other)
+			plain.ShellQuote(f.Own.FailedStore), other)
 	}
 	return advise(client.SeverityCritical, "Bring %s back: check the power, the network and havend there.", other)
 }

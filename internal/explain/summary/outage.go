@@ -40,7 +40,7 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	}
 	if len(stayed) > 0 {
 		s.Title = "Most of the cluster went down"
-		s.Happened = fmt.Sprintf("The cluster came back from an outage%s, in which %s kept running but could not be reached.", f.ago(in.OpenedAt), some(stayed, len(stayed)))
+		s.Happened = fmt.Sprintf("The cluster came back from an outage%s, in which %s kept running but could not be reached.", f.ago(in.OpenedAt), shortList(stayed, len(stayed)))
 	}
 	a := advise(client.SeverityOK, "Nothing: the hosts have rejoined. Their logs may show why they went down.")
 	switch action := slices.IndexFunc(f.Actions, func(r client.ActionRequired) bool { return concerns(r, in) }); {
@@ -49,11 +49,11 @@ func (f Facts) ofClusterOutage(in client.Incident) client.Summary {
 	case action >= 0 && in.Step != haven.StepClosed:
 		a = f.forAction(f.Actions[action])
 	case len(away) > 0:
-		a = advise(client.SeverityWarning, "Not back yet: %s. For details, run:", some(away, len(away))).run("haven explain %s", away[0])
+		a = advise(client.SeverityWarning, "Not back yet: %s. For details, run:", shortList(away, len(away))).withCommand("haven explain %s", away[0])
 	case in.Step != haven.StepClosed:
 		a = waitFor("Haven is restarting the VMs.")
 	}
-	return a.into(s)
+	return a.applyTo(s)
 }
 
 // withOutageMerged merges the summaries of hosts that have not returned from a cluster-wide outage into the
@@ -79,7 +79,7 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 				outage.Happened += " " + s.Happened
 			}
 			if critical := outage.Severity == client.SeverityCritical; !repairs(outage) && (repairs(s) || !critical && len(away) == 0) {
-				outage = adviceOf(s).into(outage)
+				outage = adviceOf(s).applyTo(outage)
 				outage.Host = s.Host
 				if critical {
 					outage.Severity = client.SeverityCritical
@@ -88,7 +88,7 @@ func (f Facts) withOutageMerged(all []client.Summary, incidents []client.Inciden
 			away = append(away, s.Host)
 		}
 		if len(away) > 0 {
-			outage.Title += fmt.Sprintf(", and %s %s not returned", some(away, len(away)), plain.Pick(len(away), "has", "have"))
+			outage.Title += fmt.Sprintf(", and %s %s not returned", shortList(away, len(away)), plain.Pick(len(away), "has", "have"))
 		}
 		all = slices.Insert(others, 0, outage)
 	}

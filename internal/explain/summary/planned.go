@@ -124,12 +124,12 @@ func (f Facts) ofMaintenance(h client.Host) client.Summary {
 	switch {
 	case h.Removing:
 		s.Title = fmt.Sprintf("%s is being removed", h.Host)
-		return advise(client.SeverityWorking, "To see what the removal waits for, run:").run("haven hosts %s", h.Host).into(s)
+		return advise(client.SeverityWorking, "To see what the removal waits for, run:").withCommand("haven hosts %s", h.Host).applyTo(s)
 	case !h.Connected:
 		s.Happened += " Its agent does not report."
-		return advise(client.SeverityWorking, "When the work is done and %s is back, run:", h.Host).run("haven maintenance off %s", h.Host).into(s)
+		return advise(client.SeverityWorking, "When the work is done and %s is back, run:", h.Host).withCommand("haven maintenance off %s", h.Host).applyTo(s)
 	}
-	return forHold(client.SeverityWorking, haven.HoldMaintenance, h.Host, "").into(s)
+	return forHold(client.SeverityWorking, haven.HoldMaintenance, h.Host, "").applyTo(s)
 }
 
 func (f Facts) ofRoll() client.Summary {
@@ -140,9 +140,9 @@ func (f Facts) ofRoll() client.Summary {
 	}
 	if r.State == "paused" {
 		s.Title, s.Happened = fmt.Sprintf("A roll is paused at %s", r.Host), fmt.Sprintf("%s Reason: %s.", s.Happened, r.Detail)
-		return advise(client.SeverityWarning, "To see how to resume or cancel it, run:").run("haven roll status").into(s)
+		return advise(client.SeverityWarning, "To see how to resume or cancel it, run:").withCommand("haven roll status").applyTo(s)
 	}
-	return advise(client.SeverityWorking, "Nothing: the roll goes on by itself. To see its progress, run:").run("haven roll status").into(s)
+	return advise(client.SeverityWorking, "Nothing: the roll goes on by itself. To see its progress, run:").withCommand("haven roll status").applyTo(s)
 }
 
 func (f Facts) ofShutdown() client.Summary {
@@ -153,21 +153,21 @@ func (f Facts) ofShutdown() client.Summary {
 	}
 	if d.StartsBy.IsZero() {
 		s.Happened += " " + d.Summary
-		return advise(client.SeverityWorking, "Nothing: the hosts power off by themselves, and the VMs start when they are on again.").into(s)
+		return advise(client.SeverityWorking, "Nothing: the hosts power off by themselves, and the VMs start when they are on again.").applyTo(s)
 	}
 	s.Title = "The cluster is starting after its shutdown"
 	first := ""
 	if away := slices.DeleteFunc(slices.Clone(d.Hosts), func(id haven.HostID) bool { return f.host(id).Connected }); len(away) > 0 {
-		s.Title += ", and waits for " + some(away, len(away))
-		first = fmt.Sprintf("Power %s on. ", some(away, len(away)))
+		s.Title += ", and waits for " + shortList(away, len(away))
+		first = fmt.Sprintf("Power %s on. ", shortList(away, len(away)))
 	}
 	if len(d.NotReady) > 0 {
-		s.Happened += " Back, but not ready: " + some(d.NotReady, len(d.NotReady)) + "."
+		s.Happened += " Back, but not ready: " + shortList(d.NotReady, len(d.NotReady)) + "."
 		first += "If a host does not become ready, run 'haven doctor'. "
 	}
 	left := max(time.Second, d.StartsBy.Sub(f.Now).Round(time.Second))
 	return advise(client.SeverityWorking, "%sThe VMs start when all hosts are ready, or in %s (%s UTC) at the latest. To start them now, run:",
-		first, plain.Duration(left), d.StartsBy.UTC().Format(time.TimeOnly)).run("haven cluster start").into(s)
+		first, plain.Duration(left), d.StartsBy.UTC().Format(time.TimeOnly)).withCommand("haven cluster start").applyTo(s)
 }
 
 // inBrackets returns " (text)", or nothing.

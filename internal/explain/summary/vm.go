@@ -21,7 +21,7 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		s.Happened = fmt.Sprintf("Haven has no current report from %s.", v.Owner)
 	}
 	if v.FirmwareWarning != "" && a.severity == client.SeverityOK {
-		a = advise(client.SeverityWarning, "Its UEFI and TPM state was replaced. For details, run:").run("haven vms %s", plain.ShellWord(v.Name))
+		a = advise(client.SeverityWarning, "Its UEFI and TPM state was replaced. For details, run:").withCommand("haven vms %s", plain.ShellQuote(v.Name))
 	}
 	if v.Hold.Reason != "" {
 		s.Happened = cause(v.Hold.Reason, plain.Hold(v.Hold, f.Names))
@@ -62,12 +62,12 @@ func (f Facts) OfVM(v client.VM, latest *client.Incident) client.Summary {
 		}
 	}
 	if a.severity == client.SeverityOK && v.Readiness != nil && v.Readiness.Hang == haven.No {
-		a = advise(client.SeverityWarning, "It would not be restarted if %s hung now. For the cause and its fix, run:", v.Owner).run("haven status --verbose")
+		a = advise(client.SeverityWarning, "It would not be restarted if %s hung now. For the cause and its fix, run:", v.Owner).withCommand("haven status --verbose")
 	}
 	if f.Stale {
 		a = restoreMaster()
 	}
-	return a.into(s)
+	return a.applyTo(s)
 }
 
 // vmState describes what a VM is doing now.
@@ -91,7 +91,7 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 		is = "is shut off on " + string(v.Owner)
 	}
 	if a.severity == client.SeverityOK && v.Owner != "" && (v.State == haven.VMUnknown || v.Reason == client.ReasonHeartbeat) {
-		a = advise(client.SeverityWarning, "Its host does not report. To see why, run:").run("haven explain %s", v.Owner)
+		a = advise(client.SeverityWarning, "Its host does not report. To see why, run:").withCommand("haven explain %s", v.Owner)
 	}
 	title = v.Name + " " + is
 	switch {
@@ -104,7 +104,7 @@ func (f Facts) vmState(v client.VM) (title, state string, a advice) {
 	case v.Phase == "freed" && v.Hold.Reason != "":
 		return title, fmt.Sprintf("%s: %s.", title, plain.HoldTitle(v.Hold.Reason)), a
 	case a.severity == client.SeverityOK && v.Failover == client.FailoverBlocked:
-		return title, title + ", but no other host could start it.", advise(client.SeverityWarning, "To see what the other hosts lack, run:").run("haven vms")
+		return title, title + ", but no other host could start it.", advise(client.SeverityWarning, "To see what the other hosts lack, run:").withCommand("haven vms")
 	}
 	return title, title + ", and is protected.", a
 }
@@ -132,12 +132,12 @@ func (f Facts) ofAction(a client.ActionRequired) client.Summary {
 			s.Happened = fmt.Sprintf("%s announced a shutdown. It is up, but its agent does not report.", a.Host)
 		}
 	}
-	return f.forAction(a).into(s)
+	return f.forAction(a).applyTo(s)
 }
 
 // ofHeldVMs summarises VMs that are held for one reason.
 func (f Facts) ofHeldVMs(h client.Held) client.Summary {
-	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).into(client.Summary{
+	return f.forVMHold(h.Hold, h.Host, h.VMs[0]).applyTo(client.Summary{
 		Of: "vm", Host: h.Host, Title: plain.Count(h.Count, "VM") + plain.Pick(h.Count, " is waiting", " are waiting"),
 		Happened: cause(h.Hold.Reason, plain.Hold(h.Hold, f.Names)), Affected: counted(h.VMs, h.Count, "is affected.", "are affected."),
 	})

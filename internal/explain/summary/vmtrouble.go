@@ -32,7 +32,7 @@ func (f Facts) ofCrashes(v client.VM) client.Summary {
 		Happened: v.Name + " " + f.Crashed(*v.Crashes) + ".", Affected: fmt.Sprintf("%s is running again on %s.", v.Name, v.Owner),
 	}
 	return advise(client.SeverityWarning, "Look for the cause in the kernel log of %s, and there in QEMU's log:", v.Crashes.Host).
-		run("tail -n 50 %s", plain.ShellWord("/var/log/libvirt/qemu/"+v.Name+".log")).into(s)
+		withCommand("tail -n 50 %s", plain.ShellQuote("/var/log/libvirt/qemu/"+v.Name+".log")).applyTo(s)
 }
 
 // OfLeftSaved summarises a VM whose LeftSaved is set.
@@ -43,15 +43,15 @@ func (f Facts) OfLeftSaved(v client.VM) client.Summary {
 		Affected: v.Name + " stays off: Haven does not start a saved VM, because a backup may still be reading its disks.",
 	}
 	a := advise(client.SeverityWarning, "Check that no backup is running. To boot it on another host, without its saved memory, run:").
-		run("haven vm start %s", plain.ShellWord(v.Name))
+		withCommand("haven vm start %s", plain.ShellQuote(v.Name))
 	if v.LeftSaved.HostBack {
-		a = advise(client.SeverityWarning, "Check that no backup is running. To start it, run on %s:", v.Owner).run("virsh start %s", plain.ShellWord(v.Name))
+		a = advise(client.SeverityWarning, "Check that no backup is running. To start it, run on %s:", v.Owner).withCommand("virsh start %s", plain.ShellQuote(v.Name))
 	}
-	return a.into(s)
+	return a.applyTo(s)
 }
 
 func ofStorageProblem(v client.VM) client.Summary {
-	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageRemedy).into(client.Summary{
+	return advise(client.SeverityCritical, "On %s, %s.", v.Owner, v.StorageRemedy).applyTo(client.Summary{
 		Of: "vm", Host: v.Owner, Title: v.Name + " cannot use its disks", Happened: fmt.Sprintf("On %s, %s.", v.Owner, v.StorageProblem),
 		Affected: v.Name + " may hang or see I/O errors. Haven does not stop it because of this.",
 	})

@@ -14,13 +14,13 @@ import (
 // refused by the API instead, which can give the reason.
 func (m *Mux) allow(state tls.ConnectionState, peer pki.Identity) error {
 	proto := state.NegotiatedProtocol
-	if peer.IsHost() && proto != ProtoStanding && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
+	if peer.IsHost() && proto != ProtoMembership && m.cfg.Known != nil && !m.cfg.Known(peer.Host) {
 		return fmt.Errorf("%w: %s is not in this host's configuration", pki.ErrWrongIdentity, peer)
 	}
-	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport || proto == ProtoStanding) && !peer.IsHost() {
+	if (proto == ProtoRaft || proto == ProtoMigration || proto == ProtoReport || proto == ProtoMembership) && !peer.IsHost() {
 		return fmt.Errorf("%w: only hosts may use %s, not %s", pki.ErrWrongIdentity, proto, peer)
 	}
-	if peer.IsHost() && proto != ProtoStanding {
+	if peer.IsHost() && proto != ProtoMembership {
 		return m.cfg.Credentials.CheckRevoked(pki.IDOf(state.PeerCertificates[0]))
 	}
 	return nil

@@ -39,12 +39,12 @@ import (
 
 // The protocols spoken on the port.
 const (
-	ProtoRaft      = "haven-raft/1"
-	ProtoMigration = "haven-migration/1"
-	ProtoReport    = "haven-report/1"
-	ProtoStanding  = "haven-standing/1"
-	protoH2        = "h2"
-	protoHTTP1     = "http/1.1"
+	ProtoRaft       = "haven-raft/1"
+	ProtoMigration  = "haven-migration/1"
+	ProtoReport     = "haven-report/1"
+	ProtoMembership = "haven-standing/1"
+	protoH2         = "h2"
+	protoHTTP1      = "http/1.1"
 )
 
 // lapseEvery is how often the certificates of open connections are checked again.
@@ -146,7 +146,7 @@ func Listen(cfg Config) (*Mux, error) {
 		http:  newQueue(ln.Addr()),
 		perIP: map[string]int{}, guestIP: map[string]int{}, proved: map[*countedConn][][]*x509.Certificate{},
 	}
-	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, ProtoReport, ProtoStanding, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
+	m.tls = cfg.Credentials.ServerConfig([]string{ProtoRaft, ProtoMigration, ProtoReport, ProtoMembership, protoH2, protoHTTP1}, m.allow, protoH2, protoHTTP1, "")
 	return m, nil
 }
 
@@ -167,8 +167,10 @@ func (m *Mux) Migrations() *Stream { return &Stream{mux: m, proto: ProtoMigratio
 // Reports is the stream on which hosts report to the master.
 func (m *Mux) Reports() *Stream { return &Stream{mux: m, proto: ProtoReport, queue: m.tell} }
 
-// Standings is the stream on which hosts ask whether they are members.
-func (m *Mux) Standings() *Stream { return &Stream{mux: m, proto: ProtoStanding, queue: m.asks} }
+// MembershipQueries is the stream on which hosts ask whether they are members.
+func (m *Mux) MembershipQueries() *Stream {
+	return &Stream{mux: m, proto: ProtoMembership, queue: m.asks}
+}
 
 // Run accepts connections until ctx ends or the listener fails permanently. It
 // returns when all its goroutines have ended; connections that were handed
@@ -342,7 +344,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) {
 		counted.ahead = bufio.NewReaderSize(raw, readAhead)
 	case ProtoReport:
 		target = m.tell
-	case ProtoStanding:
+	case ProtoMembership:
 		target = m.asks
 	}
 	if !target.put(ctx, conn) {
@@ -447,11 +449,11 @@ func (s *Stream) Accept() (net.Conn, haven.HostID, error) {
 	}
 }
 
-// ErrUnspoken is returned when a host does not know a stream's protocol: its agent is older.
-var ErrUnspoken = errors.New("the host does not know this protocol")
+// ErrUnsupportedProtocol is returned when a host does not know a stream's protocol: its agent is older.
+var ErrUnsupportedProtocol = errors.New("the host does not know this protocol")
 
 // Dial connects to a host's end of the stream at addr and makes sure that it is that host.
-// See ErrUnspoken.
+// See ErrUnsupportedProtocol.
 func (s *Stream) Dial(ctx context.Context, host haven.HostID, addr string) (net.Conn, error) {
 	// With nothing in common the handshake would fail, and the host would log a refusal.
 	conn, err := dial(ctx, s.mux.cfg.Stack, s.mux.cfg.Credentials, host, addr, []string{s.proto, protoH2})
@@ -460,7 +462,7 @@ func (s *Stream) Dial(ctx context.Context, host haven.HostID, addr string) (net.
 	}
 	if conn.ConnectionState().NegotiatedProtocol != s.proto {
 		_ = conn.Close()
-		return nil, notConnected{fmt.Errorf("speak %s with host %s: %w", s.proto, host, ErrUnspoken)}
+		return nil, notConnected{fmt.Errorf("speak %s with host %s: %w", s.proto, host, ErrUnsupportedProtocol)}
 	}
 	return conn, nil
 }

@@ -349,12 +349,12 @@ func TestHostThatIsRemoved(t *testing.T) {
 	if _, err := accepted.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("a write to the removed host: %v, want a closed connection", err)
 	}
-	asking, err := other.Standings().Dial(t.Context(), "kvm-01", m.Addr().String())
+	asking, err := other.MembershipQueries().Dial(t.Context(), "kvm-01", m.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer asking.Close()
-	asked, from, err := m.Standings().Accept()
+	asked, from, err := m.MembershipQueries().Accept()
 	if err != nil || from != "kvm-02" {
 		t.Fatalf("asked by %q: %v", from, err)
 	}
@@ -438,8 +438,8 @@ func TestUnspokenStream(t *testing.T) {
 	serve(t, older)
 	newer := start(t, Config{Credentials: credentials(t, ca, "kvm-02", "")})
 	stream := &Stream{mux: newer, proto: "haven-later/1"}
-	if _, err := stream.Dial(t.Context(), "kvm-01", older.Addr().String()); !errors.Is(err, ErrUnspoken) {
-		t.Errorf("%v, want %v", err, ErrUnspoken)
+	if _, err := stream.Dial(t.Context(), "kvm-01", older.Addr().String()); !errors.Is(err, ErrUnsupportedProtocol) {
+		t.Errorf("%v, want %v", err, ErrUnsupportedProtocol)
 	}
 }
 

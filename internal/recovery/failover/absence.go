@@ -61,7 +61,7 @@ func duringShutdown() client.Readiness {
 // CausedByRoll returns a predicate for the problems that are expected during a roll (a rolling update or
 // reboot, which puts one host at a time into maintenance). Such problems raise no alarm.
 func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.ReadinessProblem) bool {
-	away := summary.Absence{Hosts: maintenance, Crowded: true}
+	away := summary.Absence{Hosts: maintenance, LimitsCapacity: true}
 	return func(p client.ReadinessProblem) bool { return rolling && away.Explains(p) }
 }
 
@@ -69,7 +69,7 @@ func CausedByRoll(maintenance []haven.HostID, rolling bool) func(client.Readines
 // roll are not announced, because a roll sends its own notification if it pauses. Problems caused by manual
 // maintenance are announced, because an operator may forget to end it.
 func (a *Alarm) StepDuring(now time.Time, r client.Readiness, maintenance []haven.HostID, rolling bool) (recovery.Notice, bool) {
-	away := summary.Absence{Hosts: maintenance, Crowded: rolling || len(r.Hosts) <= 2}
+	away := summary.Absence{Hosts: maintenance, LimitsCapacity: rolling || len(r.Hosts) <= 2}
 	r.Problems = slices.DeleteFunc(slices.Clone(r.Problems), CausedByRoll(maintenance, rolling))
 	n, due := a.Step(now, r)
 	if _, other := away.Unexplained(&r); n.Alarm && !other {

@@ -27,7 +27,7 @@ func BenchmarkPrediction(b *testing.B) {
 		offers.MachineTypes = append(offers.MachineTypes, fmt.Sprint("q35-", i))
 	}
 	for id, v := range c.in.Hosts {
-		v.Offers = offers
+		v.Capabilities = offers
 		c.in.Hosts[id] = v
 	}
 	var survey hostcheck.Survey
@@ -35,9 +35,9 @@ func BenchmarkPrediction(b *testing.B) {
 	for _, q := range survey.Due(noon(), c.s, at, func(haven.HostID) bool { return true }, nil) {
 		survey.Record(noon(), q, slices.Repeat([]haven.NeedCheck{{Met: haven.Yes}}, len(q.Needs)))
 	}
-	outlook := func() recovery.Outlook {
+	outlook := func() recovery.PlanningInput {
 		at.Index++ // Nothing is reused after a change of the ledger.
-		o, assessed := recovery.Look(c.s, c.in, c.cfg), survey.Assess(c.s, at, c.in.Hosts)
+		o, assessed := recovery.NewPlanningInput(c.s, c.in, c.cfg), survey.Assess(c.s, at, c.in.Hosts)
 		hostcheck.Restrict(&o, c.s, assessed)
 		if o.VMs = hostcheck.WithoutUnchecked(o.VMs, assessed); len(o.VMs) != len(c.s.VMs) {
 			b.Fatalf("only %d VMs are checked", len(o.VMs))

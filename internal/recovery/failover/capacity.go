@@ -23,7 +23,7 @@ const (
 // Capacity computes whether all VMs would find a new host if the given number of hosts failed. checked has
 // the results of checking which hosts can start each VM. While some VMs are unchecked, a Yes becomes
 // Unknown.
-func Capacity(o recovery.Outlook, checked client.Capacity, failures int) client.Capacity {
+func Capacity(o recovery.PlanningInput, checked client.Capacity, failures int) client.Capacity {
 	s := o.Survives(failures)
 	v := client.Capacity{Failures: failures, Survives: s.Holds(), Cases: s.Cases, Tried: s.Tried, Lost: s.Lost, Waits: o.Waits, Tied: o.Tied()}
 	if v.Survived = failures; v.Survives != haven.Yes {

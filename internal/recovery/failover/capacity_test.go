@@ -20,29 +20,29 @@ func TestCapacitySays(t *testing.T) {
 	three := []vmrestart.PlanHost{host("a", 4096), host("b", 4096), host("c", 4096)}
 	tests := []struct {
 		name     string
-		outlook  recovery.Outlook
+		outlook  recovery.PlanningInput
 		failures int
 		survived int
 		want     string
 	}{
-		{"room", recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 1, 1, "All VMs would find a host if any 1 host failed."},
-		{"room for two", recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 2, 2, "All VMs would find a host if any 2 hosts at once failed."},
-		{"no room", recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 6144)}, Waits: 3}, 1, 0, "If a failed, 1 VM would find no host; 6.0 GiB are missing."},
+		{"room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 1, 1, "All VMs would find a host if any 1 host failed."},
+		{"room for two", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 4096)}}, 2, 2, "All VMs would find a host if any 2 hosts at once failed."},
+		{"no room", recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 6144)}, Waits: 3}, 1, 0, "If a failed, 1 VM would find no host; 6.0 GiB are missing."},
 		{
 			"one that cannot move",
-			recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{{ID: "1", Last: "a", MemoryMiB: 1, Allowed: []haven.HostID{"a"}}}},
+			recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{{ID: "1", Last: "a", MemoryMiB: 1, Allowed: []haven.HostID{"a"}}}},
 			1, 1,
 			"All VMs would find a host if any 1 host failed. Not counted: 1 VM that a policy allows on one host only.",
 		},
 		{
 			"one that a device ties to its host",
-			recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{{ID: "1", Last: "a", MemoryMiB: 1, Allowed: []haven.HostID{"a"}, AllowedWhy: "a device"}}},
+			recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{{ID: "1", Last: "a", MemoryMiB: 1, Allowed: []haven.HostID{"a"}, AllowedWhy: "a device"}}},
 			1, 0,
 			"If a failed, 1 VM would find no host.",
 		},
 		{
 			"room for one, not for two",
-			recovery.Outlook{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 3072), vm("2", "b", 3072)}},
+			recovery.PlanningInput{Hosts: three, VMs: []vmrestart.PlanVM{vm("1", "a", 3072), vm("2", "b", 3072)}},
 			2, 1,
 			"If a and b failed, 1 VM would find no host; 3.0 GiB are missing. Any 1 host may fail.",
 		},

@@ -60,19 +60,19 @@ func healthFindings(f Facts) (all []finding) {
 		for _, s := range h.Health.Stores {
 			// A host on which no store works at all is reported elsewhere, with the cause no-store.
 			if works, why := StoreWorks([]peer.StoreView{s}); works == haven.No && h.StoreWorks != haven.No {
-				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellWord(s.Store))
+				warn(client.CauseStoreUnusable, "cannot write heartbeats to a store: "+why, "On {host}: haven store check "+plain.ShellQuote(s.Store))
 			}
 		}
 		for _, name := range h.DifferentStores {
 			warn(client.CauseStoreUnusable, "store "+name+" has another ID than on other hosts, so they do not see its heartbeats there",
-				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellWord(name))
+				"Mount the same storage on all hosts. For the ID, on {host}: haven store check "+plain.ShellQuote(name))
 		}
 		if why := h.Health.Unguarded; why != "" {
 			warn(client.CauseStartGuard, "starts by hand are not checked: "+why, "For the fix, run: haven doctor")
 		}
 		for _, name := range h.LostAutostarts {
 			warn(client.CauseAutostartLost, name+" is not protected and no longer starts with its host, which went down before Haven had restored its autostart",
-				"If 'haven vms' shows it on no other host, run on {host}: virsh autostart "+plain.ShellWord(name))
+				"If 'haven vms' shows it on no other host, run on {host}: virsh autostart "+plain.ShellQuote(name))
 		}
 		if h.Health.HelperDown {
 			warn(client.CauseHelperDown, "haven-helper does not answer, so a crashed agent is harder to tell from a dead host",

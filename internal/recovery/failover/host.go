@@ -26,9 +26,9 @@ func hostFindings(h Host) (all []finding) {
 	}
 	for _, reason := range slices.Sorted(maps.Keys(byHold)) {
 		x := holdFinding(h.ID, haven.Hold{Reason: reason, Detail: recovery.SomeNames(byHold[reason])})
-		x.fix = strings.ReplaceAll(x.fix, "{vm}", plain.ShellWord(byHold[reason][0]))
-		if len(h.Hang.OpenTarget) > 0 && reason != haven.HoldLocked {
-			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
+		x.fix = strings.ReplaceAll(x.fix, "{vm}", plain.ShellQuote(byHold[reason][0]))
+		if len(h.Hang.UncertainTarget) > 0 && reason != haven.HoldLocked {
+			all, x = append(all, describe(h.Hang.UncertainTarget.First())), x.asRisk()
 		}
 		if !slices.ContainsFunc(h.Stranded, func(vm VM) bool { return vm.Hold == reason && !vm.MayBeReleased }) {
 			open := blocking(client.CauseLockRelease, h.ID, releaseUncertain, "Repair the step (docs/recipes/nfs.md)")
@@ -49,8 +49,8 @@ func hostFindings(h Host) (all []finding) {
 		}
 	}
 	for _, x := range overdueFindings(h) {
-		if len(h.Hang.OpenTarget) > 0 { // A host with an unreliable connection may still be able to start these VMs.
-			all, x = append(all, describe(h.Hang.OpenTarget.First())), x.asRisk()
+		if len(h.Hang.UncertainTarget) > 0 { // A host with an unreliable connection may still be able to start these VMs.
+			all, x = append(all, describe(h.Hang.UncertainTarget.First())), x.asRisk()
 		}
 		all = append(all, x)
 	}

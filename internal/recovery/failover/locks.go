@@ -48,7 +48,7 @@ func mayBeReleased(vm haven.VMID, waits []client.LockWait) bool {
 
 // Stranded returns, by host, the VMs that would not start elsewhere after a proof: those without a
 // target, and those that stay locked.
-func Stranded(o recovery.Outlook, unplaced map[haven.HostID][]vmrestart.Placement, locks func(haven.HostID) []client.LockWait) map[haven.HostID][]VM {
+func Stranded(o recovery.PlanningInput, unplaced map[haven.HostID][]vmrestart.Placement, locks func(haven.HostID) []client.LockWait) map[haven.HostID][]VM {
 	all := map[haven.HostID][]VM{}
 	for i := range o.VMs {
 		vm := &o.VMs[i]

@@ -61,7 +61,7 @@ func (n Networks) lostOn(host haven.HostID) (finding, bool) {
 	slices.SortFunc(vms, natural.Compare)
 	fix := fixUplink
 	if !slices.ContainsFunc(down, func(d haven.GuestNetwork) bool { return n.Networks[d].Widespread }) {
-		fix += ". To move a VM now: haven vm migrate " + plain.ShellWord(vms[0])
+		fix += ". To move a VM now: haven vm migrate " + plain.ShellQuote(vms[0])
 	}
 	return blocking(client.CauseVMNetwork, host, problem+", which cuts off "+recovery.SomeNames(slices.Compact(vms)), fix).asRisk(), true
 }

@@ -48,7 +48,7 @@ func describe(o recovery.Obstacle) finding {
 		x.tooFewHosts = true
 	case recovery.FaultWatchdogStore:
 		x = blocking(client.CauseNoStore, o.Host, "its watchdog would prove nothing, because no other host can use store "+o.Hold.Detail,
-			"On another host: haven store check "+plain.ShellWord(o.Hold.Detail))
+			"On another host: haven store check "+plain.ShellQuote(o.Hold.Detail))
 	}
 	if o.WatchdogStandby != "" && (x.cause == client.CausePowerLoss || x.cause == client.CauseNoFenceDevice) {
 		x.fix = "The watchdog is on standby because " + o.WatchdogStandby + ", and is armed again when that changes"

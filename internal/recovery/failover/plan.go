@@ -32,7 +32,7 @@ type Failure struct {
 }
 
 // Fail predicts the failure of these hosts by each cause.
-func Fail(s *ledger.State, p *recovery.Predictor, o recovery.Outlook, hosts []haven.HostID) *Failure {
+func Fail(s *ledger.State, p *recovery.Predictor, o recovery.PlanningInput, hosts []haven.HostID) *Failure {
 	f := &Failure{
 		Hosts: hosts, Predictions: map[recovery.Cause]map[haven.HostID]*recovery.Prediction{}, vms: map[haven.VMID]*vmrestart.PlanVM{},
 		Unchecked: func(haven.VMID) bool { return false }, offline: o.Offline,
@@ -89,7 +89,7 @@ func (f *Failure) Plan(cause recovery.Cause) client.FailurePlan {
 		if v.NoNetwork = f.offline[v.VM][v.To]; v.NoNetwork != "" {
 			v.Notes = append(slices.Clip(v.Notes), fmt.Sprintf("it would be cut off: on %s, %s", v.To, v.NoNetwork))
 		}
-		open := f.Predictions[cause][vm.Last].OpenTarget
+		open := f.Predictions[cause][vm.Last].UncertainTarget
 		switch o := route.Obstacles.First(); {
 		case route.Obstacles.Clear() == haven.No:
 			v.Recovers, v.HeldBy, v.HeldWhy = haven.No, o.Hold.Reason, why(o, vm.Last)

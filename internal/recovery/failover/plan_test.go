@@ -92,7 +92,7 @@ func TestPlanIncludesLockWaits(t *testing.T) {
 	if vm := p.VMs[2]; vm.To != "" || vm.Runs != nil || vm.Hold != haven.HoldLocked || p.Left != 1 || p.Locked != 1 {
 		t.Errorf("on NFSv3: %+v; %d left, %d locked", vm, p.Left, p.Locked)
 	}
-	got := failover.Stranded(recovery.Look(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return f.Locks })
+	got := failover.Stranded(recovery.NewPlanningInput(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return f.Locks })
 	if want := []failover.VM{{Name: "b-2", Hold: haven.HoldLocked}}; len(got) != 1 || !slices.Equal(got["b"], want) {
 		t.Errorf("readiness counts %v, want %v", got, want)
 	}
@@ -109,7 +109,7 @@ func largeSite(hosts, vms int) *site {
 // In a large cluster, Unplaced first tries a few hosts.
 func TestUnplacedAgreesWithTheFullPlan(t *testing.T) {
 	c := largeSite(60, 2)
-	o := recovery.Look(c.s, c.in, c.cfg)
+	o := recovery.NewPlanningInput(c.s, c.in, c.cfg)
 	o.VMs[0].MemoryMiB = 1 << 20
 	o.VMs[2].Checked = []haven.HostID{"h0059"}
 	o.VMs[4].Checked, o.VMs[5].Checked = []haven.HostID{"h0002"}, []haven.HostID{"h0058"}
@@ -197,7 +197,7 @@ func TestReleaseThatDependsOnTheNextMaster(t *testing.T) {
 		if vm := f.Plan(recovery.Hung).VMs[0]; vm.Recovers != tt.want {
 			t.Errorf("%s: the plan has %+v, want %s", name, vm, tt.want)
 		}
-		stranded := failover.Stranded(recovery.Look(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return tt.locks })
+		stranded := failover.Stranded(recovery.NewPlanningInput(c.s, c.in, c.cfg), nil, func(haven.HostID) []client.LockWait { return tt.locks })
 		reported(func(f *failover.Facts) { f.Hosts[0].Stranded, f.Hosts[0].Locks = stranded["a"], tt.locks })(c)
 		if r := c.assess(); r.Hosts[0].Hang.Recovers != tt.want || r.State != client.ReadinessNotReady {
 			t.Errorf("%s: the readiness is %+v, want %s and a failed check", name, r, tt.want)

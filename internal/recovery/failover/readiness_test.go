@@ -162,7 +162,7 @@ func TestWithoutMaster(t *testing.T) {
 
 // Stranded agrees with the capacity check, also about the VMs that it leaves out.
 func TestStranded(t *testing.T) {
-	o := recovery.Outlook{
+	o := recovery.PlanningInput{
 		Hosts: []vmrestart.PlanHost{{ID: "a", FreeMiB: 1024, CPUs: 8}, {ID: "b", FreeMiB: 1024, CPUs: 8}},
 		VMs: []vmrestart.PlanVM{
 			{ID: "1", Name: "small", Last: "a", MemoryMiB: 512},

@@ -87,7 +87,7 @@ func (c *site) assess() client.Readiness {
 func assess(changes ...change) client.Readiness { return threeHosts(changes...).assess() }
 
 func (c *site) fail(hosts ...haven.HostID) *failover.Failure {
-	return failover.Fail(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), recovery.Look(c.s, c.in, c.cfg), hosts)
+	return failover.Fail(c.s, recovery.NewPredictor(c.s, c.in, c.cfg, c.f), recovery.NewPlanningInput(c.s, c.in, c.cfg), hosts)
 }
 
 func both(changes ...change) change {
@@ -126,7 +126,7 @@ func onB(set func(*failover.Host)) change {
 }
 
 func held(reason string) change {
-	return func(c *site) { c.in.Brakes = []haven.Hold{{Reason: reason, Detail: "the detail"}} }
+	return func(c *site) { c.in.SafetyLimits = []haven.Hold{{Reason: reason, Detail: "the detail"}} }
 }
 
 func stranded(hold string) change {

@@ -60,7 +60,7 @@ type hostView struct {
 func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.HostID]recovery.HostView) map[haven.VMID]Assessment {
 	views := make(map[haven.HostID]hostView, len(hosts))
 	for id := range hosts {
-		views[id] = hostView{hosts[id].Connected, hosts[id].Offers}
+		views[id] = hostView{hosts[id].Connected, hosts[id].Capabilities}
 	}
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
@@ -71,7 +71,7 @@ func (sv *Survey) Assess(s *ledger.State, at ledger.Position, hosts map[haven.Ho
 	all := make(map[haven.VMID]Assessment, len(s.VMs))
 	sv.assessed = assessed{reusable: true, at: at, views: views, vms: all}
 	for _, vm := range s.VMs {
-		if vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+		if vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 			all[vm.ID] = sv.assess(s, vm, targets.of(vm), views)
 		}
 	}
@@ -203,7 +203,7 @@ func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 	if vm.Hold.Reason == haven.HoldOutdated {
 		all = append(all, haven.NeedCheck{
 			Problem: "it may have newer disks than its recorded definition",
-			Remedy:  "bring its last host back, or see the other ways with: haven vms " + plain.ShellWord(vm.Name),
+			Remedy:  "bring its last host back, or see the other ways with: haven vms " + plain.ShellQuote(vm.Name),
 		})
 	}
 	if vm.LacksFirmware() {
@@ -213,7 +213,7 @@ func ownProblems(vm *ledger.VM) (all []haven.NeedCheck) {
 }
 
 func obstacleRemedy(o haven.Obstacle, vm *ledger.VM) string {
-	accept := fmt.Sprintf(", or accept that it runs only on its host: haven vm set %s allowed_hosts=%s", plain.ShellWord(vm.Name), vm.Owner)
+	accept := fmt.Sprintf(", or accept that it runs only on its host: haven vm set %s allowed_hosts=%s", plain.ShellQuote(vm.Name), vm.Owner)
 	switch {
 	case o.Travels():
 		return "upgrade Haven on every host, so that TPM state is replicated"
@@ -246,7 +246,7 @@ func notOffered(needs haven.VMNeeds, offers haven.HostOffers) (all []haven.NeedC
 
 // Restrict limits each VM of an outlook to the hosts that are known to meet its needs, so that
 // a plan never names a host on which the start would fail.
-func Restrict(o *recovery.Outlook, s *ledger.State, all map[haven.VMID]Assessment) {
+func Restrict(o *recovery.PlanningInput, s *ledger.State, all map[haven.VMID]Assessment) {
 	for i := range o.VMs {
 		want := &o.VMs[i]
 		a, vm := all[want.ID], s.VMs[want.ID]

@@ -45,7 +45,7 @@ func answer(sv *Survey, now time.Time, s *ledger.State, says map[haven.HostID]ha
 
 // plan is what "haven plan --fail a" says of the VM. The planner prefers b to c.
 func plan(sv *Survey, s *ledger.State, views map[haven.HostID]recovery.HostView) (vmrestart.Placement, vmrestart.PlanVM) {
-	o := recovery.Look(s, recovery.Input{Hosts: views}, recovery.Config{})
+	o := recovery.NewPlanningInput(s, recovery.Input{Hosts: views}, recovery.Config{})
 	o.Hosts = []vmrestart.PlanHost{{ID: "a"}, {ID: "b", FreeMiB: 2}, {ID: "c", FreeMiB: 1}}
 	Restrict(&o, s, sv.Assess(s, position(s), views))
 	return vmrestart.PlanFailure(o.Hosts, o.VMs, o.Limits, []haven.HostID{"a"})[0], o.VMs[0]
@@ -98,7 +98,7 @@ func TestPlanNamesOnlyHostsThatMeetTheNeeds(t *testing.T) {
 }
 
 func TestProblemsThatNeedNoQuestion(t *testing.T) {
-	noBridge := map[haven.HostID]recovery.HostView{"b": {Offers: haven.HostOffers{Networks: []string{}}}, "c": {Offers: haven.HostOffers{Networks: []string{}}}}
+	noBridge := map[haven.HostID]recovery.HostView{"b": {Capabilities: haven.HostOffers{Networks: []string{}}}, "c": {Capabilities: haven.HostOffers{Networks: []string{}}}}
 	tests := []struct {
 		name   string
 		change func(*ledger.VM)

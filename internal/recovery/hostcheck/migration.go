@@ -36,7 +36,7 @@ func (d Departure) Check(results Results, hosts map[haven.HostID]recovery.HostVi
 			continue
 		}
 		worst := haven.NeedCheck{Met: haven.Yes}
-		if missing := notOffered(d.Needs, hosts[host].Offers); len(missing) > 0 {
+		if missing := notOffered(d.Needs, hosts[host].Capabilities); len(missing) > 0 {
 			worst = missing[0]
 		}
 		for _, need := range d.Needs.Host {

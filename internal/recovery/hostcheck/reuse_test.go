@@ -111,9 +111,9 @@ func randomHistory(seed uint64, at func(*ledger.State) ledger.Position) (results
 				sv.RecordStorage(q, found, found != nil)
 			}
 		case 11:
-			sv.DoubtStorage(host)
+			sv.DistrustUntestedStorage(host)
 		case 12:
-			views[host] = recovery.HostView{Connected: r.IntN(4) > 0, Offers: haven.HostOffers{Networks: pick(r, nil, []string{}, []string{"x"})}}
+			views[host] = recovery.HostView{Connected: r.IntN(4) > 0, Capabilities: haven.HostOffers{Networks: pick(r, nil, []string{}, []string{"x"})}}
 		case 13:
 			shared = pick(r, nil, []string{"/top"})
 		case 14:

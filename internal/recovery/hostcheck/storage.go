@@ -38,7 +38,7 @@ type storageAnswer struct {
 	faults recovery.StorageFaults // immutable
 	// unknownSince is since when the state of some storage has been unknown without a break.
 	unknownSince time.Time
-	// doubted is set by DoubtStorage, and makes an unknown state count against the host at once. Otherwise that takes
+	// doubted is set by DistrustUntestedStorage, and makes an unknown state count against the host at once. Otherwise that takes
 	// unknownFor, because a slow test is not a fault.
 	doubted bool
 	// present are the mounts and devices on which it has disks.
@@ -148,9 +148,9 @@ func (sv *Survey) RecordStorage(q StorageQuestion, results []storagewatch.Result
 	return true
 }
 
-// DoubtStorage makes storage without a test result count against a host at once, instead of after unknownFor. It
+// DistrustUntestedStorage makes storage without a test result count against a host at once, instead of after unknownFor. It
 // is called when an operator's request has waited for a fresh result in vain.
-func (sv *Survey) DoubtStorage(host haven.HostID) {
+func (sv *Survey) DistrustUntestedStorage(host haven.HostID) {
 	sv.mu.Lock()
 	defer sv.mu.Unlock()
 	if a := sv.hosts[host]; a != nil {

@@ -80,7 +80,7 @@ func TestPendingStorage(t *testing.T) {
 		}
 	}
 	step(0, storagewatch.Pending, client.FailoverReady, false)
-	sv.DoubtStorage("b")
+	sv.DistrustUntestedStorage("b")
 	step(0, storagewatch.Pending, client.FailoverUnchecked, false)
 	step(0, storagewatch.OK, client.FailoverReady, false)
 	step(0, storagewatch.Pending, client.FailoverReady, false)

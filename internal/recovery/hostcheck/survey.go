@@ -105,14 +105,14 @@ func (sv *Survey) Due(now time.Time, s *ledger.State, at ledger.Position, reacha
 	due := map[haven.HostID][]haven.Need{}
 	vms := watched(s)
 	// A need that several VMs share is handled only for the first of them, so the most urgent VMs must come first.
-	slices.SortStableFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(patience(a, urgent), patience(b, urgent)) })
+	slices.SortStableFunc(vms, func(a, b *ledger.VM) int { return cmp.Compare(urgencyOf(a, urgent), urgencyOf(b, urgent)) })
 	unlisted := sv.unlisted
 	sv.unlisted = map[haven.VMID]time.Time{}
 	for _, vm := range vms {
 		if vm.NeedsEpoch == 0 {
 			sv.unlisted[vm.ID] = cmp.Or(unlisted[vm.ID], now)
 		}
-		needs, patience := needsOf(vm), patience(vm, urgent)
+		needs, patience := needsOf(vm), urgencyOf(vm, urgent)
 		for _, host := range targets.of(vm) {
 			results := sv.hosts[host].results
 			for _, need := range needs {
@@ -154,7 +154,7 @@ const (
 	running
 )
 
-func patience(vm *ledger.VM, urgent []haven.HostID) int {
+func urgencyOf(vm *ledger.VM, urgent []haven.HostID) int {
 	switch {
 	case slices.Contains(urgent, vm.Owner):
 		return askedFor

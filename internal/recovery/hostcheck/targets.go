@@ -18,7 +18,7 @@ type targets struct {
 func newTargets(s *ledger.State) targets {
 	t := targets{s: s}
 	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; h.Role != haven.RoleWitness && h.Boot != "" && !h.Over() {
+		if h := s.Hosts[id]; h.Role != haven.RoleWitness && h.Boot != "" && !h.ConfirmedOff() {
 			t.all = append(t.all, id)
 		}
 	}

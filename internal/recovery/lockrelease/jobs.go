@@ -137,7 +137,7 @@ func sharedWith(s *ledger.State, host haven.HostID, owner string) (first haven.H
 func Senders(s *ledger.State, failed haven.HostID, server string) (ids []haven.HostID) {
 	reaches := func(m ledger.NFSMount) bool { return m.Server == server && m.Problem == "" }
 	for _, id := range s.HostIDs() {
-		if h := s.Hosts[id]; id != failed && !h.Over() && slices.ContainsFunc(h.CurrentLockTests().Mounts, reaches) {
+		if h := s.Hosts[id]; id != failed && !h.ConfirmedOff() && slices.ContainsFunc(h.CurrentLockTests().Mounts, reaches) {
 			ids = append(ids, id)
 		}
 	}

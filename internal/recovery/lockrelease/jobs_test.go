@@ -114,23 +114,23 @@ func TestWhichVMsAwaitARelease(t *testing.T) {
 func TestStepOutlook(t *testing.T) {
 	b := newNFSBench(t)
 	settings := lockrelease.Settings{Steps: []config.LockRelease{{Name: "nfs1", TestCommand: []string{"/bin/true"}}, {Name: "old"}}}
-	if o := settings.StepOutlook(b.s, "h2", "h1", "nfs1"); !o.Verified {
+	if o := settings.PredictStep(b.s, "h2", "h1", "nfs1"); !o.Verified {
 		t.Errorf("passed everywhere: %+v", o)
 	}
-	if o := settings.StepOutlook(b.s, "h2", "h1", "old"); o.Verified || o.Failed || !strings.Contains(o.Advice, "test_command") {
+	if o := settings.PredictStep(b.s, "h2", "h1", "old"); o.Verified || o.Failed || !strings.Contains(o.Advice, "test_command") {
 		t.Errorf("without a test: %+v", o)
 	}
 	b.s.Hosts["h1"].LockTests.Steps[0] = ledger.StepTest{Name: "nfs1", Problem: "no key"}
-	if o := settings.StepOutlook(b.s, "h2", "h1", "nfs1"); !o.Failed || !strings.Contains(o.Why, "on h1: no key") {
+	if o := settings.PredictStep(b.s, "h2", "h1", "nfs1"); !o.Failed || !strings.Contains(o.Why, "on h1: no key") {
 		t.Errorf("failed on another host: %+v", o)
 	}
 	b.s.Hosts["h3"] = new(*b.s.Hosts["h2"])
 	for master, want := range map[haven.HostID]bool{"": false, "h1": false, "h2": false, "h3": true} {
-		if o := settings.StepOutlook(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want || o.DependsOnMaster != (master == "h2") {
+		if o := settings.PredictStep(b.s, "h2", master, "nfs1"); !o.Failed || o.MayWork != want || o.DependsOnMaster != (master == "h2") {
 			t.Errorf("with the master %q: %+v", master, o)
 		}
 	}
-	if o := settings.StepOutlook(b.s, "h1", "h1", "nfs1"); !o.MayWork || o.DependsOnMaster {
+	if o := settings.PredictStep(b.s, "h1", "h1", "nfs1"); !o.MayWork || o.DependsOnMaster {
 		t.Errorf("failed only on the master, which is the host that fails: %+v", o)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Outlook predicts whether a dead host's storage locks would be released.
-type Outlook struct {
+// Prediction says whether a dead host's storage locks would be released.
+type Prediction struct {
 	// Verified is set if tests show that the release works, and Failed if a test has failed.
 	Verified, Failed bool
 	// Shared is set if the cause is a client identity that two hosts have.
@@ -25,20 +25,20 @@ type Outlook struct {
 	Why, Advice string
 }
 
-func untested(s *ledger.State) Outlook {
+func untested(s *ledger.State) Prediction {
 	if s.Level < ledger.LockTestsLevel {
-		return Outlook{Why: "some hosts run an older version", Advice: "Finish the upgrade."}
+		return Prediction{Why: "some hosts run an older version", Advice: "Finish the upgrade."}
 	}
-	return Outlook{Why: "it has not been tested yet", Advice: "Ask again in a few seconds."}
+	return Prediction{Why: "it has not been tested yet", Advice: "Ask again in a few seconds."}
 }
 
 // NFSOutlook says whether the built-in release would end a host's locks on one of its NFS mounts.
-func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Outlook {
+func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) Prediction {
 	if !c.NFS {
 		if len(s.UnsafeServers("")) > 0 { // Give no advice to enable the release, because it does not work with such a server.
-			return Outlook{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}
+			return Prediction{UnsafeServer: true, Why: "restart.release_nfs_locks is off"}
 		}
-		return Outlook{Why: "restart.release_nfs_locks is off", Advice: "Set restart.release_nfs_locks to true."}
+		return Prediction{Why: "restart.release_nfs_locks is off", Advice: "Set restart.release_nfs_locks to true."}
 	}
 	mounts := s.Hosts[host].CurrentLockTests().Mounts
 	i := slices.IndexFunc(mounts, func(m ledger.NFSMount) bool { return m.Point == point })
@@ -49,44 +49,44 @@ func (c Settings) NFSOutlook(s *ledger.State, host haven.HostID, point string) O
 	unsafe := ledger.WhyUnsafe(s.UnsafeServers(""), m.Server)
 	switch other := sharedWith(s, host, m.Owner); {
 	case other != "":
-		return Outlook{
+		return Prediction{
 			Failed: true, Shared: true, Why: fmt.Sprintf("%s and %s have the same NFS client identity, %q, and can break each other's locks", min(host, other), max(host, other), m.Owner),
 			Advice: "Give one of them another host name, and reboot it.",
 		}
 	case unsafe != "":
-		return Outlook{
+		return Prediction{
 			Failed: true, UnsafeServer: true, Why: unsafe,
 			Advice: "This is normal for FreeBSD and TrueNAS CORE. To accept the wait, run 'haven config set restart.release_nfs_locks=false'; docs/recipes/nfs.md has the alternatives.",
 		}
 	case m.Problem != "":
-		return Outlook{Failed: true, Why: m.Problem}
+		return Prediction{Failed: true, Why: m.Problem}
 	case len(Senders(s, host, m.Server)) == 0:
-		return Outlook{
+		return Prediction{
 			Failed: true, Why: "no other host has passed the test with the server at " + m.Server,
 			Advice: "If this lasts, mount the storage from the same server address on all hosts.",
 		}
 	}
-	return Outlook{Verified: true}
+	return Prediction{Verified: true}
 }
 
-// StepOutlook says whether a lock_release step would end a host's locks. A failed test on any host in service
+// PredictStep says whether a lock_release step would end a host's locks. A failed test on any host in service
 // counts, because that host may be the master by then.
-func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step string) Outlook {
+func (c Settings) PredictStep(s *ledger.State, host, master haven.HostID, step string) Prediction {
 	passedOn := func(id haven.HostID) bool {
 		return slices.ContainsFunc(s.Hosts[id].CurrentLockTests().Steps, func(t ledger.StepTest) bool { return t.Name == step && t.Passed })
 	}
 	// The step runs on the master or, if that is the failed host, on whichever survivor is elected.
 	runners := []haven.HostID{master}
 	if master == host {
-		runners = slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == host || s.Hosts[id].Over() })
+		runners = slices.DeleteFunc(slices.Clone(s.HostIDs()), func(id haven.HostID) bool { return id == host || s.Hosts[id].ConfirmedOff() })
 	}
 	some := slices.ContainsFunc(runners, passedOn)
 	all := some && !slices.ContainsFunc(runners, func(id haven.HostID) bool { return !passedOn(id) })
 	for _, id := range s.HostIDs() {
 		h := s.Hosts[id]
 		for _, t := range h.CurrentLockTests().Steps {
-			if t.Name == step && t.Problem != "" && !h.Over() && h.Maintenance == nil && h.Incident == "" {
-				return Outlook{
+			if t.Name == step && t.Problem != "" && !h.ConfirmedOff() && h.Maintenance == nil && h.Incident == "" {
+				return Prediction{
 					Failed: true, MayWork: all, DependsOnMaster: some && !all, Why: fmt.Sprintf("its test failed on %s: %s", id, t.Problem),
 					Advice: "Repair the step (docs/recipes/nfs.md). Haven repeats the test within a minute.",
 				}
@@ -97,9 +97,9 @@ func (c Settings) StepOutlook(s *ledger.State, host, master haven.HostID, step s
 	case s.Level < ledger.LockTestsLevel: // Older agents would refuse a test_command.
 		return untested(s)
 	case slices.ContainsFunc(c.Steps, func(r config.LockRelease) bool { return r.Name == step && len(r.TestCommand) == 0 }):
-		return Outlook{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/recipes/nfs.md)."}
+		return Prediction{Why: "it has no test_command", Advice: "Add a test_command to the step (docs/recipes/nfs.md)."}
 	case !passedOn(host):
 		return untested(s)
 	}
-	return Outlook{Verified: true}
+	return Prediction{Verified: true}
 }

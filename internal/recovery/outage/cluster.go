@@ -106,7 +106,7 @@ func affected(s *ledger.State, match func(ledger.Outage) bool) (all []Affected) 
 func VMs(s *ledger.State, c *ledger.ClusterOutage) (down []Affected, unproved []*ledger.VM) {
 	if c.ClosedAt.IsZero() {
 		for _, vm := range s.VMs {
-			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger &&
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected &&
 				includes(c, ledger.HostBoot{Host: vm.Owner, Boot: vm.OwnerBoot}, c.BackAt) {
 				unproved = append(unproved, vm)
 			}

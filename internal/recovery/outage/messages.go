@@ -25,8 +25,8 @@ type Message struct {
 	Sent []ledger.Command
 }
 
-// named is how many VMs or hosts a message names.
-const named = 10
+// maxNamed is how many VMs or hosts a message names.
+const maxNamed = 10
 
 // Messages returns the messages that are due. It reads only the ledger, so a message never names what
 // was not committed, and a new master goes on where the last one stopped.
@@ -79,7 +79,7 @@ func ofCluster(s *ledger.State, c *ledger.ClusterOutage) (all []Message) {
 	down, unproved := VMs(s, c)
 	missing := ""
 	if hosts := Missing(s, c); len(hosts) > 0 {
-		missing = " Not back yet: " + plain.Some(hosts, named) + "."
+		missing = " Not back yet: " + plain.Some(hosts, maxNamed) + "."
 	}
 	if c.Due > ledger.DueEnd {
 		e := notify.Event{Kind: notify.KindClusterOutage, ID: notify.NewID(notify.KindClusterOutage, string(c.ID)), Incident: c.ID}
@@ -166,7 +166,7 @@ func incidentBegan(s *ledger.State, in *ledger.Incident) notify.Event {
 	}
 	if e.Text += "."; len(names) > 0 {
 		slices.SortFunc(names, natural.Compare)
-		e.Text += " Its protected VMs: " + plain.Some(names, named) + "."
+		e.Text += " Its protected VMs: " + plain.Some(names, maxNamed) + "."
 	}
 	return e
 }
@@ -211,7 +211,7 @@ func ofOutages(s *ledger.State, key string, down []Affected) (all []Message) {
 			names = append(names, a.VM.Name)
 		}
 		began.Severity, began.Title = notify.Critical, fmt.Sprintf("%s rebooted", first.Host)
-		began.Text = fmt.Sprintf("%s rebooted, which stopped %s.", first.Host, plain.Some(names, named))
+		began.Text = fmt.Sprintf("%s rebooted, which stopped %s.", first.Host, plain.Some(names, maxNamed))
 	}
 	if first.Due > ledger.DueEnd {
 		all = append(all, Message{began, outagesSent(down, ledger.DueEnd)})
@@ -243,14 +243,14 @@ func running(down []Affected) string {
 // are only counted. Each sentence begins with a space.
 func results(down []Affected) string {
 	var b strings.Builder
-	for _, a := range down[:min(len(down), named)] {
+	for _, a := range down[:min(len(down), maxNamed)] {
 		if a.To == "" {
 			fmt.Fprintf(&b, " %s was not restarted.", a.VM.Name)
 		} else {
 			fmt.Fprintf(&b, " %s was down for %s, and restarted on %s.", a.VM.Name, summary.Downtime(a.Until.Sub(a.From), !a.Dated), a.To)
 		}
 	}
-	if more := len(down) - named; more > 0 {
+	if more := len(down) - maxNamed; more > 0 {
 		fmt.Fprintf(&b, " And %s.", plain.Count(more, "more VM"))
 	}
 	return b.String()

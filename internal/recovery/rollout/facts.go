@@ -73,7 +73,7 @@ func (f *Facts) waited(since time.Time) time.Duration {
 // notWorking returns why a host could not run VMs now, apart from its maintenance, or "".
 func (f *Facts) notWorking(h *ledger.Host) string {
 	switch v := f.Hosts[h.ID]; {
-	case !v.Connected || h.Over():
+	case !v.Connected || h.ConfirmedOff():
 		return "its agent does not report"
 	case v.Leave != haven.LeaveNone:
 		return "it is shutting down"

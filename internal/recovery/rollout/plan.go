@@ -90,7 +90,7 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		switch why := obstacle(m); {
 		case why != "":
 			if v.Note = "cannot migrate"; m.Stoppable {
-				why += "; to shut it down instead, add --stop " + plain.ShellWord(m.VM.Name)
+				why += "; to shut it down instead, add --stop " + plain.ShellQuote(m.VM.Name)
 			}
 			problems = append(problems, why)
 		case m.To != "":
@@ -107,7 +107,7 @@ func PlanHost(s *ledger.State, f *Facts, host haven.HostID, stop []haven.VMID) (
 		plan.Risks = append(plan.Risks, fmt.Sprintf("while it is down, the quorum needs %s", someNames(needed)))
 	}
 	var stranded []string
-	unplaced := recovery.Look(s, f.Input, f.Config).Drained(host, moves, f.Config.OverheadMiB).Unplaced()
+	unplaced := recovery.NewPlanningInput(s, f.Input, f.Config).Drained(host, moves, f.Config.OverheadMiB).Unplaced()
 	for _, vms := range unplaced {
 		for _, p := range vms {
 			stranded = append(stranded, s.VMName(p.VM))
@@ -157,7 +157,7 @@ func PlanShutdown(s *ledger.State, f *Facts) client.Shutdown {
 	}
 	for _, id := range v.Hosts {
 		for _, info := range f.Hosts[id].Inventory.VMs {
-			if vm := s.VMs[info.ID]; info.State.Present() && (vm == nil || vm.Passenger) {
+			if vm := s.VMs[info.ID]; info.State.Present() && (vm == nil || vm.Unprotected) {
 				others = append(others, info.Name)
 			}
 		}

@@ -153,7 +153,7 @@ func (r roll) onceEmpty(then func() Decision) Decision {
 	inv := r.f.Hosts[r.Host].Inventory
 	for _, info := range inv.VMs {
 		if info.State.Present() {
-			return r.wait(r.lastMove(), patience, plain.Detailed(info.Name+" is still on it", recovery.WhyNoPassenger(r.s, info)))
+			return r.wait(r.lastMove(), patience, plain.Detailed(info.Name+" is still on it", recovery.WhyNotTrackable(r.s, info)))
 		}
 	}
 	// Check the host's health only in the drain step. Later, the operator's program may restart the agent or libvirt.
@@ -176,7 +176,7 @@ func (r roll) awaitVMs(format string, pending func(*ledger.VM) bool) (d Decision
 		switch m := vm.Migration; {
 		case vm.Hold.Reason != "" && vm.Hold.Reason != haven.HoldMaintenance:
 			detail = vm.Name + ": " + plain.HoldClause(vm.Hold)
-		case m == nil || m.Errand.Since.Before(r.Since):
+		case m == nil || m.Request.Since.Before(r.Since):
 		case recovery.OutOfTries(vm):
 			return r.pause(fmt.Sprintf("%s could not migrate: %s", vm.Name, m.Detail)), true
 		case m.Result == ledger.MoveWaits || m.Result == ledger.MoveFailed:

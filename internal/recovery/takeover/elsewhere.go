@@ -17,11 +17,11 @@ const reportWait = 15 * time.Second
 func (m *Machine) has(id haven.HostID, vm haven.VMID) haven.Tri {
 	h, view := m.hosts[id], m.in.Hosts[id]
 	switch {
-	case h == nil || h.Over():
+	case h == nil || h.ConfirmedOff():
 		return haven.No
 	case view.Connected:
 		return view.Inventory.Has(vm)
-	case view.Beat.Boot == h.Boot && slices.Contains(view.Beat.VMs, vm), view.Inventory.Boot == h.Boot && view.Inventory.Has(vm) == haven.Yes:
+	case view.Heartbeat.Boot == h.Boot && slices.Contains(view.Heartbeat.VMs, vm), view.Inventory.Boot == h.Boot && view.Inventory.Has(vm) == haven.Yes:
 		return haven.Yes
 	}
 	return haven.Unknown
@@ -53,7 +53,7 @@ func (m *Machine) awaitsReports() bool {
 		return false
 	}
 	for id, h := range m.hosts {
-		if view := m.in.Hosts[id]; m.in.Config.PlatformName(id) != "" && !h.Over() && !view.Connected && view.Reported.IsZero() {
+		if view := m.in.Hosts[id]; m.in.Config.PlatformName(id) != "" && !h.ConfirmedOff() && !view.Connected && view.Reported.IsZero() {
 			return true
 		}
 	}

@@ -35,10 +35,10 @@ const (
 // valid for one step.
 type guest struct {
 	*ledger.ManagedGuest
-	host *ledger.Host
-	of   *ledger.Takeover
-	key  Key
-	tr   *track
+	host     *ledger.Host
+	takeover *ledger.Takeover
+	key      Key
+	tr       *track
 }
 
 // recoverGuests follows the guests that the manager is working on, and begins with others, by priority, while one
@@ -55,17 +55,17 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 		m.stepGuest(s, g)
 	}
 	for _, g := range m.pendingGuests(s) {
-		hold := Objection(s, g.of.Incident, m.in.Hosts[g.host.ID])
+		hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID])
 		switch {
 		case !g.tr.idle() || g.Call.InEffect() && m.serves(g.host):
 			run(g)
 		case !m.serves(g.host):
 			m.abandon(g, "the cloud manager was taken out of the configuration")
-		case !s.AllowsTakeover(g.of.Incident):
+		case !s.AllowsTakeover(g.takeover.Incident):
 			m.leave(g)
-		case !g.of.Down:
+		case !g.takeover.Down:
 		case hold.Reason != "":
-			m.wait(g.of.Incident, hold.Reason, "%s", hold.Detail)
+			m.noteHold(g.takeover.Incident, hold.Reason, "%s", hold.Detail)
 		case g.tr.admitted:
 			run(g)
 		case g.tr.yielded:
@@ -75,7 +75,7 @@ func (m *Machine) recoverGuests(s *ledger.State) {
 		case g.Failures == 0 || m.reached(g.tr.notBefore):
 			queue = append(queue, g)
 		default:
-			m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s failed: %s; Haven retries", g.Call.Step, g.Name, g.Call.Detail)
+			m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s of %s failed: %s; Haven retries", g.Call.Step, g.Name, g.Call.Detail)
 		}
 	}
 	slices.SortStableFunc(queue, func(a, b guest) int {
@@ -114,9 +114,9 @@ func (m *Machine) pendingGuests(s *ledger.State) (all []guest) {
 			if t.Guests[i].Result != ledger.GuestPending {
 				continue
 			}
-			g := guest{ManagedGuest: &t.Guests[i], host: h, of: t, key: Key{Host: id, Guest: t.Guests[i].ID}}
+			g := guest{ManagedGuest: &t.Guests[i], host: h, takeover: t, key: Key{Host: id, Guest: t.Guests[i].ID}}
 			g.tr = m.track(g.key)
-			m.see(g.tr, g.Call)
+			m.noteCall(g.tr, g.Call)
 			if g.tr.failures != g.Failures && !g.Call.InEffect() && g.Failures < maxFailures {
 				g.tr.failures, g.tr.admitted = g.Failures, false
 				m.pause(g.tr, failurePause<<max(g.Failures-1, 0))
@@ -131,7 +131,7 @@ func (m *Machine) pendingGuests(s *ledger.State) (all []guest) {
 func (m *Machine) stepGuest(s *ledger.State, g guest) {
 	switch {
 	case g.tr.answer == nil:
-		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest), Job: g.Call.Job})
+		m.read(g.tr, Read{Key: g.key, Name: g.takeover.Name, OfGuest: asListed(g.ManagedGuest), Job: g.Call.Job})
 	case g.Call.Open():
 		m.resolve(g, g.tr.answer.Progress)
 	default:
@@ -145,15 +145,15 @@ func (m *Machine) stepGuest(s *ledger.State, g guest) {
 func (m *Machine) explain(g guest) {
 	switch why := m.trouble(g.tr); {
 	case g.Call.Open() && g.tr.sending == nil && g.tr.outcome == nil && (why != "" || m.reached(g.tr.callSeen.Add(slowAfter))):
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
+		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s of %s got no reply, and is repeated only once it can no longer arrive%s", g.Call.Step, g.Name, suffix(why))
 	case why != "":
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s", why)
+		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s", why)
 	case g.tr.waitsFor != "":
-		m.wait(g.of.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
+		m.noteHold(g.takeover.Incident, haven.HoldMaybeElsewhere, "%s", g.tr.waitsFor)
 	case g.tr.busyWith != "" && (g.tr.stalled || !g.Call.InEffect()) && m.reached(g.tr.since.Add(slowAfter)):
-		m.wait(g.of.Incident, haven.HoldPlatform, "guest %s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
+		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "guest %s cannot be recovered yet: %s", g.Name, g.tr.busyWith)
 	case m.reached(g.tr.since.Add(stuckAfter)):
-		m.wait(g.of.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.of.Manager.Title(), g.Name, plain.Duration(stuckAfter), suffix(g.tr.busyWith))
+		m.noteHold(g.takeover.Incident, haven.HoldPlatform, "%s has worked on %s for more than %s%s", g.takeover.Manager.Title(), g.Name, plain.Duration(stuckAfter), suffix(g.tr.busyWith))
 	}
 }
 
@@ -194,9 +194,9 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 	case m.leftToManager(g, p):
 		m.follow(g)
 	case m.settleIfMoved(g, p):
-	case p.Reconnected && g.host.Boot != g.of.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // The manager has started it on its old host, which is back.
-		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
-	case p.Reconnected && g.host.Boot != g.of.Boot:
+	case p.Reconnected && g.host.Boot != g.takeover.Boot && m.has(g.host.ID, g.VM) == haven.Yes: // The manager has started it on its old host, which is back.
+		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
+	case p.Reconnected && g.host.Boot != g.takeover.Boot:
 		m.leave(g)
 	case p.Phase == vmrestart.PhaseWorking, !failed && p.Next == "", accepted && (failed || repeats) && !current:
 		g.tr.busyWith, g.tr.stalled = clip(p.Detail), p.Stalled
@@ -212,9 +212,9 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 			result = ledger.GuestAbandoned
 		}
 		m.settle(g, result, "", cmp.Or(clip(p.Detail), g.Call.Detail, g.tr.lostWhy, "the calls had no effect"))
-	case !s.AllowsTakeover(g.of.Incident) && p.Host != "" && p.Host != g.of.Name:
+	case !s.AllowsTakeover(g.takeover.Incident) && p.Host != "" && p.Host != g.takeover.Name:
 		m.abandon(g, fmt.Sprintf("it is on %s, and still needs the step %s", clip(p.Host), p.Next))
-	case !s.AllowsTakeover(g.of.Incident):
+	case !s.AllowsTakeover(g.takeover.Incident):
 		m.leave(g)
 	default:
 		m.recover(s, g, p)
@@ -222,22 +222,22 @@ func (m *Machine) advance(s *ledger.State, g guest, p vmrestart.Progress) {
 }
 
 func (m *Machine) recover(s *ledger.State, g guest, p vmrestart.Progress) {
-	if hold := Objection(s, g.of.Incident, m.in.Hosts[g.host.ID]); hold.Reason != "" {
-		m.wait(g.of.Incident, hold.Reason, "%s", hold.Detail)
+	if hold := Objection(s, g.takeover.Incident, m.in.Hosts[g.host.ID]); hold.Reason != "" {
+		m.noteHold(g.takeover.Incident, hold.Reason, "%s", hold.Detail)
 		m.pause(g.tr, 2*poll)
 		return
 	}
-	if (p.Host == "" || p.Host == g.of.Name) && m.stays(s, g, p) {
+	if (p.Host == "" || p.Host == g.takeover.Name) && m.stays(s, g, p) {
 		return
 	}
 	record := ledger.BeginPlatformCall{
 		Purpose: ledger.PurposeRecover, Guest: g.ID, After: g.Call.N, Call: ledger.PlatformCall{Before: clip(p.Attempt)},
 	}
 	if g.Call.State != ledger.CallDropped || g.Call.Detail == "" { // Calls that are rate-limited would flood the timeline.
-		record.Entry = m.entry("asking %s to recover %s: %s", g.of.Manager.Title(), g.Name, p.Next)
+		record.Entry = m.entry("asking %s to recover %s: %s", g.takeover.Manager.Title(), g.Name, p.Next)
 	}
 	g.tr.since, g.tr.yielded = m.in.Now, false
-	m.send(g.tr, g.host, Send{Key: g.key, Record: record, Call: vmrestart.Call{Step: p.Next, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}})
+	m.send(g.tr, g.host, Send{Key: g.key, Record: record, Call: vmrestart.Call{Step: p.Next, Host: g.takeover.Name, Guest: *asListed(g.ManagedGuest)}})
 }
 
 // ownerStopped is the reason for excluding a guest that was stopped after it was listed.
@@ -246,14 +246,14 @@ const ownerStopped = "its owner has stopped it since the failure"
 // stays reports whether a guest must not be moved off its host now. If so, it records the guest's final result, or
 // schedules another read.
 func (m *Machine) stays(s *ledger.State, g guest, p vmrestart.Progress) bool {
-	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.of.Incident].Proof.Kind), m.lastSeenOn(g)
+	now, other := replan(m.cfg(), g.ManagedGuest, s.Incidents[g.takeover.Incident].Proof.Kind), m.lastSeenOn(g)
 	switch {
 	case now.Result != ledger.GuestPending:
 		m.settle(g, now.Result, "", now.Detail)
 	case p.OwnerStopped:
 		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
 	case other != "":
-		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.of.Manager.Title(), g.of.Name)
+		g.tr.waitsFor = fmt.Sprintf("%s is present on host %s, although %s has it on %s", g.Name, other, g.takeover.Manager.Title(), g.takeover.Name)
 		m.follow(g)
 	case m.awaitsReports():
 		m.pause(g.tr, poll)
@@ -274,7 +274,7 @@ func (m *Machine) follow(g guest) {
 	}
 	switch {
 	case age >= abandonAfter:
-		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s%s", g.of.Manager.Title(), plain.Duration(abandonAfter), suffix(cmp.Or(g.tr.waitsFor, g.tr.busyWith))))
+		m.abandon(g, fmt.Sprintf("%s has not finished its recovery in %s%s", g.takeover.Manager.Title(), plain.Duration(abandonAfter), suffix(cmp.Or(g.tr.waitsFor, g.tr.busyWith))))
 	case age >= quickFor:
 		m.pause(g.tr, slowPoll)
 	default:
@@ -311,9 +311,9 @@ func (m *Machine) abandon(g guest, why string) {
 // settle records and announces the result of a guest.
 func (m *Machine) settle(g guest, result ledger.GuestResult, to, detail string) {
 	m.propose(ledger.SettleGuest{
-		Host: g.host.ID, ID: g.of.Incident, Guest: g.ID, Result: result, To: to, Detail: detail, Entry: m.entry("guest %s: %s%s", g.Name, result, suffix(detail)),
+		Host: g.host.ID, ID: g.takeover.Incident, Guest: g.ID, Result: result, To: to, Detail: detail, Entry: m.entry("guest %s: %s%s", g.Name, result, suffix(detail)),
 	})
-	m.announce(g.host.ID, g.of.Incident, g.ManagedGuest, result, detail)
+	m.announce(g.host.ID, g.takeover.Incident, g.ManagedGuest, result, detail)
 }
 
 func (m *Machine) announce(host haven.HostID, id haven.IncidentID, g *ledger.ManagedGuest, result ledger.GuestResult, detail string) {

@@ -162,7 +162,7 @@ func TestUnknownIsNotAbsent(t *testing.T) {
 }
 
 func TestNewMasterWaitsForReports(t *testing.T) {
-	for calls, beat := range []recovery.BeatList{{Boot: "1", VMs: []haven.VMID{"g"}}, {}} {
+	for calls, beat := range []recovery.HeartbeatList{{Boot: "1", VMs: []haven.VMID{"g"}}, {}} {
 		b := newBench(t)
 		b.progress, b.guests[0].Moving = stranded, true
 		b.reports("b", "1", "g")
@@ -170,7 +170,7 @@ func TestNewMasterWaitsForReports(t *testing.T) {
 		b.m, b.in.Results, b.in.Hosts["b"] = New(), nil, recovery.HostView{Boot: "1"}
 		b.run(reportWait - time.Second)
 		b.want(ledger.GuestPending, 0)
-		b.in.Hosts["b"] = recovery.HostView{Boot: "1", Beat: beat}
+		b.in.Hosts["b"] = recovery.HostView{Boot: "1", Heartbeat: beat}
 		b.run(10 * time.Second)
 		b.want(ledger.GuestPending, calls)
 	}

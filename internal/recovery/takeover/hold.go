@@ -26,7 +26,7 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 		return view.Hold
 	case view.MayOutlive:
 		return haven.Hold{Reason: holdBriefly}
-	case len(view.Disowned) > 0 || view.Beat.Complete && h.Unregistered(view.Beat.Boot):
+	case len(view.Disowned) > 0 || view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):
 		return haven.Hold{Reason: haven.HoldMaybeElsewhere, Detail: fmt.Sprintf(
 			"host %s is still active and may be running its guests; start havend there, or power it off", h.ID)}
 	}
@@ -37,8 +37,8 @@ func Objection(s *ledger.State, id haven.IncidentID, view recovery.HostView) hav
 // ledger.
 const holdBriefly = "evidence-pending"
 
-// wait notes why a takeover does not advance, for recordHold. Only the first reason in each step is kept.
-func (m *Machine) wait(id haven.IncidentID, reason, format string, args ...any) {
+// noteHold notes why a takeover does not advance, for recordHold. Only the first reason in each step is kept.
+func (m *Machine) noteHold(id haven.IncidentID, reason, format string, args ...any) {
 	if m.waits[id].Reason == "" {
 		m.waits[id] = haven.Hold{Reason: reason, Detail: fmt.Sprintf(format, args...)}
 	}

@@ -49,7 +49,7 @@ func (m *Machine) stepIncidents(s *ledger.State, h *ledger.Host, due []*ledger.I
 		m.end(due[0], "its guests are left to incident "+string(in.ID))
 		return
 	} else if t.Pending() {
-		m.wait(in.ID, haven.HoldPlatform, "guests of incident %s are still being recovered", t.Incident)
+		m.noteHold(in.ID, haven.HoldPlatform, "guests of incident %s are still being recovered", t.Incident)
 		return
 	}
 	switch {
@@ -103,7 +103,7 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 		m.waits[in.ID] = hold
 		return
 	}
-	defer m.waitForTrouble(in.ID, tr)
+	defer m.holdIfStuck(in.ID, tr)
 	if tr.answer == nil {
 		m.read(tr, Read{Key: key, Name: name, OfHost: true, OfGuests: true, Job: jobOf(last), Reported: m.toLookUp(s, h, in)})
 		return
@@ -148,19 +148,19 @@ func (m *Machine) markDown(s *ledger.State, h *ledger.Host, in *ledger.Incident)
 	}
 }
 
-// waitForTrouble gives an incident a hold if requests to the manager fail, or if it is slow to mark the host down.
-func (m *Machine) waitForTrouble(id haven.IncidentID, tr *track) {
+// holdIfStuck gives an incident a hold if requests to the manager fail, or if it is slow to mark the host down.
+func (m *Machine) holdIfStuck(id haven.IncidentID, tr *track) {
 	if why := m.trouble(tr); why != "" {
-		m.wait(id, haven.HoldPlatform, "%s", why)
+		m.noteHold(id, haven.HoldPlatform, "%s", why)
 	} else if tr.waitsFor != "" && m.reached(tr.since.Add(slowAfter)) && m.reached(tr.deferredAt.Add(migrationWait+slowAfter)) {
-		m.wait(id, haven.HoldPlatform, "%s has not marked the host down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
+		m.noteHold(id, haven.HoldPlatform, "%s has not marked the host down yet: %s", m.cfg().Type.Title(), tr.waitsFor)
 	}
 }
 
 // seeHostCall notes the latest call about a host. If that call got no reply, it also notes until when the call may
 // still reach the manager.
 func (m *Machine) seeHostCall(tr *track, call ledger.PlatformCall) {
-	if m.see(tr, call); call.Open() && tr.idle() {
+	if m.noteCall(tr, call); call.Open() && tr.idle() {
 		tr.quietAt = tr.arrivedBy(call)
 	}
 }

@@ -90,7 +90,7 @@ func (m *Machine) handOverMark(h *ledger.Host) {
 // KeepsMark returns why Haven does not try to clear its mark on a host, or "".
 func KeepsMark(s *ledger.State, h *ledger.Host, view recovery.HostView) string {
 	switch t := h.Takeover(); {
-	case h.Boot == t.Boot || h.Over() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
+	case h.Boot == t.Boot || h.ConfirmedOff() || !view.Connected || view.Boot != h.Boot || view.Verdict != haven.VerdictHealthy:
 		return "the host is not back and healthy"
 	case h.Fenced != nil || h.Excluded():
 		return "the host is not released yet"

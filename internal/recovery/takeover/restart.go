@@ -27,7 +27,7 @@ const (
 // make a second copy.
 func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 	view := m.in.Hosts[h.ID]
-	if m.in.Config.PlatformName(h.ID) == "" || h.Over() || !view.Connected || !view.Inventory.Complete || view.Inventory.Boot != h.Boot {
+	if m.in.Config.PlatformName(h.ID) == "" || h.ConfirmedOff() || !view.Connected || !view.Inventory.Complete || view.Inventory.Boot != h.Boot {
 		return
 	}
 	allowed := s.Disarm == nil && h.Maintenance == nil && h.Fenced == nil && !h.Excluded() && view.Verdict == haven.VerdictHealthy &&
@@ -38,7 +38,7 @@ func (m *Machine) restartGuests(s *ledger.State, h *ledger.Host) {
 		if g := &t.Guests[i]; g.Result.AwaitsHost() {
 			key := Key{Host: h.ID, VM: g.VM}
 			resuming[g.VM] = true
-			m.resume(guest{ManagedGuest: g, host: h, of: t, key: key, tr: m.track(key)}, view.Inventory, allowed && room > 0)
+			m.resume(guest{ManagedGuest: g, host: h, takeover: t, key: key, tr: m.track(key)}, view.Inventory, allowed && room > 0)
 			room--
 		}
 	}
@@ -117,12 +117,12 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	switch {
 	case !g.tr.idle():
 	case info.State == haven.VMRunning:
-		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.of.Name+" again")
+		m.settle(g, ledger.GuestResumed, "", "it runs on "+g.takeover.Name+" again")
 	case m.reached(g.tr.since.Add(resumeWithin)):
 		m.abandon(g, fmt.Sprintf("it was not started within %s of its host's return", plain.Duration(resumeWithin)))
 	case !allowed || !due || inv.Has(g.VM) != haven.No:
 	case g.tr.answer == nil:
-		m.read(g.tr, Read{Key: g.key, Name: g.of.Name, OfGuest: asListed(g.ManagedGuest)})
+		m.read(g.tr, Read{Key: g.key, Name: g.takeover.Name, OfGuest: asListed(g.ManagedGuest)})
 	case m.settleIfMoved(g, g.tr.answer.Progress):
 	case g.tr.answer.Progress.OwnerStopped:
 		m.settle(g, ledger.GuestExcluded, "", ownerStopped)
@@ -131,7 +131,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 	case g.tr.answer.Progress.BeforeRestart != "" && m.deferredFor(g.tr, reportWait): // The inventory may lag behind a start.
 		m.pause(g.tr, slowPoll)
 	case g.tr.answer.Progress.BeforeRestart != "":
-		call := vmrestart.Call{Step: g.tr.answer.Progress.BeforeRestart, Host: g.of.Name, Guest: *asListed(g.ManagedGuest)}
+		call := vmrestart.Call{Step: g.tr.answer.Progress.BeforeRestart, Host: g.takeover.Name, Guest: *asListed(g.ManagedGuest)}
 		m.send(g.tr, g.host, Send{Key: g.key, Record: ledger.BeginPlatformCall{Purpose: ledger.PurposeRestart, VM: g.VM}, Call: call})
 	case g.tr.answer.Progress.Phase == vmrestart.PhaseWorking, !m.reached(g.tr.since.Add(g.tr.answer.Progress.ResumeDelay)):
 		m.pause(g.tr, slowPoll)
@@ -141,7 +141,7 @@ func (m *Machine) resume(g guest, inv haven.Inventory, allowed bool) {
 		m.abandon(g, "it is still down after "+plain.Count(count, "restart"))
 	default:
 		m.reportUnsent(g)
-		m.restart(g.tr, g.host, g.key, g.of.Name, *asListed(g.ManagedGuest))
+		m.restart(g.tr, g.host, g.key, g.takeover.Name, *asListed(g.ManagedGuest))
 	}
 }
 
@@ -152,7 +152,7 @@ func (m *Machine) reportUnsent(g guest) {
 	}
 	g.tr.alarmed = true
 	m.notice(recovery.Notice{
-		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.of.Incident, About: "resume", Title: g.Name + " cannot be started yet",
+		Kind: "vm-failed", Alarm: true, Host: g.host.ID, VM: g.VM, Incident: g.takeover.Incident, About: "resume", Title: g.Name + " cannot be started yet",
 		Text: fmt.Sprintf("%s cannot be started on its host yet: %s", g.Name, g.tr.problem),
 		Do:   fmt.Sprintf("Fix the cause; Haven retries until %s after the host's return", plain.Duration(resumeWithin)),
 	})

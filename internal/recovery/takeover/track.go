@@ -85,9 +85,9 @@ func (m *Machine) track(k Key) *track {
 	return tr
 }
 
-// see notes the ledger's latest call for the key. The call's age counts from when this master first saw it,
+// noteCall notes the ledger's latest call for the key. The call's age counts from when this master first saw it,
 // because its timestamp in the ledger may come from another host's clock.
-func (m *Machine) see(tr *track, call ledger.PlatformCall) {
+func (m *Machine) noteCall(tr *track, call ledger.PlatformCall) {
 	if tr.call != call.N || tr.callSeen.IsZero() {
 		tr.call, tr.callSeen = call.N, m.in.Now
 	}

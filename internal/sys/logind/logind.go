@@ -22,11 +22,11 @@ const DefaultAddress = "unix:path=/run/dbus/system_bus_socket"
 // Watcher listens to logind. Its fields are set before Run.
 type Watcher struct {
 	Address string // of the bus; empty means DefaultAddress
-	// Told is called when a shutdown begins (true) or is cancelled (false), in order and never
+	// OnShutdown is called when a shutdown begins (true) or is cancelled (false), in order and never
 	// concurrently. Its context ends after Limit. The shutdown waits until it returns, but at most for
 	// logind's InhibitDelayMaxSec, which defaults to 5 s.
-	Told  func(ctx context.Context, coming bool)
-	Limit time.Duration // the zero value means 4 s
+	OnShutdown func(ctx context.Context, coming bool)
+	Limit      time.Duration // the zero value means 4 s
 	// Retry is how long to wait before the bus is tried again; the zero value
 	// means 5 s.
 	Retry time.Duration
@@ -236,13 +236,13 @@ func (s *session) take(ctx context.Context, sig *dbus.Signal) error {
 	return nil
 }
 
-// notify reports a change to Watcher.Told, and then lets a shutdown proceed.
+// notify reports a change to Watcher.OnShutdown, and then lets a shutdown proceed.
 func (s *session) notify(ctx context.Context, coming bool) {
 	if coming != *s.coming {
 		*s.coming = coming
 		s.w.Log.Info("logind reported a change of this host's shutdown state", "coming", coming)
 		limited, cancel := context.WithTimeout(ctx, cmp.Or(s.w.Limit, 4*time.Second))
-		s.w.Told(limited, coming)
+		s.w.OnShutdown(limited, coming)
 		cancel()
 	}
 	if coming {

@@ -207,7 +207,7 @@ func watch(t *testing.T, address string, gate chan struct{}) (told chan bool, lo
 	told, log = make(chan bool, 16), new(safeBuffer)
 	w := &Watcher{
 		Address: address, Retry: 20 * time.Millisecond, Limit: patience, Log: slog.New(slog.NewTextHandler(io.MultiWriter(log, t.Output()), nil)),
-		Told: func(ctx context.Context, coming bool) {
+		OnShutdown: func(ctx context.Context, coming bool) {
 			told <- coming
 			if gate != nil {
 				select {

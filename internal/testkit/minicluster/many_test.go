@@ -224,6 +224,6 @@ func since(do func()) (seconds func() float64) {
 }
 
 func leads(a *agent.Agent) bool {
-	_, ok := a.Reign()
+	_, ok := a.MasterTerm()
 	return ok
 }

@@ -41,9 +41,9 @@ func TestVMsInTrouble(t *testing.T) {
 	owner.Machine.Pause(vmID(5), "watchdog")
 	until(t, c, "/v1/vms", "two that go on, and one that is held", func(vms []client.VM) bool {
 		resumed, reset, held := of(vms, 4), of(vms, 5), of(vms, 2)
-		return resumed.State == haven.VMRunning && len(resumed.Treated) == 1 && resumed.Treated[0].Do == "resume" && resumed.Treated[0].Result == "done" &&
-			reset.State == haven.VMRunning && len(reset.Treated) == 1 && reset.Treated[0].Do == "reset" &&
-			held.State == haven.VMPaused && held.Hold.Reason == haven.HoldIOError && len(held.Treated) == 0
+		return resumed.State == haven.VMRunning && len(resumed.Remediations) == 1 && resumed.Remediations[0].Do == "resume" && resumed.Remediations[0].Result == "done" &&
+			reset.State == haven.VMRunning && len(reset.Remediations) == 1 && reset.Remediations[0].Do == "reset" &&
+			held.State == haven.VMPaused && held.Hold.Reason == haven.HoldIOError && len(held.Remediations) == 0
 	})
 	begun := time.Now()
 	owner.Machine.UserStop(vmID(1), true)
@@ -75,11 +75,11 @@ func TestGuestsThatHang(t *testing.T) {
 	c.World.Silence(vmID(3), vmID(4), vmID(5))
 	begun := time.Now()
 	vms := until(t, c, "/v1/vms", "one that was reset", func(vms []client.VM) bool {
-		return slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Treated) > 0 && v.Treated[0].Result == "done" })
+		return slices.ContainsFunc(vms, func(v client.VM) bool { return len(v.Remediations) > 0 && v.Remediations[0].Result == "done" })
 	})
 	t.Logf("reset after %s", time.Since(begun).Round(time.Millisecond))
 	for _, v := range vms {
-		if (len(v.Treated) > 0) != (v.VM == vmID(4)) || v.Epoch != 1 || v.State != haven.VMRunning {
+		if (len(v.Remediations) > 0) != (v.VM == vmID(4)) || v.Epoch != 1 || v.State != haven.VMRunning {
 			t.Errorf("%s: %+v", v.Name, v)
 		}
 	}

@@ -23,7 +23,7 @@ func hostAdvice() []adviceCase {
 		{name: "no device", shows: []any{haven.HoldNoDevice}, setUp: withYAML(replaced("levels: [[bmc]]", "levels: []")), fault: freezeHost, repair: unplugHost, run: confirmHost},
 		{name: "action none", shows: []any{haven.HoldActionNone}, setUp: withYAML(fencingOf("action: none")), fault: freezeHost, repair: unplugHost, run: confirmHost},
 		{
-			name: "no store, disks unseen", shows: []any{haven.HoldNeedsOperator}, setUp: func(s *sim.Scenario) { s.NoBeats = true },
+			name: "no store, disks unseen", shows: []any{haven.HoldNeedsOperator}, setUp: func(s *sim.Scenario) { s.NoHeartbeats = true },
 			fault: func(d *desk) { d.BlindDisks(true); freezeHost(d) }, repair: unplugHost, run: confirmHost,
 		},
 		{

@@ -16,7 +16,7 @@ import (
 // They tell the operator to power the voters on.
 func TestNonVotersCreateNoSecondLedger(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, Hosts: 11, VMs: 2, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 11, VMs: 2, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
 		voters := c.Voters()
 		others := slices.DeleteFunc(slices.Clone(c.Hosts()), func(h *sim.Host) bool { return slices.Contains(voters, h.ID) })
@@ -80,6 +80,6 @@ func TestWipedLogsCreateNoSecondLedger(t *testing.T) {
 		c.RecoverQuorum(c.At(1))
 	}
 	for _, noStore := range []bool{true, false} {
-		run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: noStore, PoolApart: true, Script: script})
+		run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: noStore, PoolApart: true, Script: script})
 	}
 }

@@ -60,15 +60,15 @@ func TestConfiguredSeeds(t *testing.T) {
 		{"pills", sim.Scenario{Config: fencingOf("action: off\n  poison_pill: true\n  watchdog: {device: /dev/watchdog}")}},
 		{"outlets", sim.Scenario{Supplies: 2}},
 		{"reboot", sim.Scenario{Config: fencingOf("action: reboot")}},
-		{"no store", sim.Scenario{NoBeats: true}},
-		{"no store, and fenced all the same", sim.Scenario{NoBeats: true, Config: fenceWithoutStore}},
+		{"no store", sim.Scenario{NoHeartbeats: true}},
+		{"no store, and fenced all the same", sim.Scenario{NoHeartbeats: true, Config: fenceWithoutStore}},
 		{"blink", sim.Scenario{Config: fencingOf("action: blink")}},
 		{"none", sim.Scenario{Config: fencingOf("action: none")}},
 		{"failback", sim.Scenario{Config: strings.NewReplacer(
 			"migration: {", "migration: {failback_after_failure: true, failback_delay: 10s, ", "{shutdown: {", "{shutdown: {restart_after: 20s, ").Replace}},
 		{"fence after a shutdown", sim.Scenario{Config: strings.NewReplacer("{shutdown: {", "{shutdown: {restart_after: 20s, fence: true, ").Replace}},
-		{"no store, with the guard", sim.Scenario{NoBeats: true, Guard: true}},
-		{"no store, and starts by hand", sim.Scenario{NoBeats: true, Guard: true, HandStarts: true}},
+		{"no store, with the guard", sim.Scenario{NoHeartbeats: true, Guard: true}},
+		{"no store, and starts by hand", sim.Scenario{NoHeartbeats: true, Guard: true, HandStarts: true}},
 	} {
 		for _, seed := range seedsAnd(1, failedBefore[tt.name]...) {
 			t.Run(fmt.Sprintf("%s/%d", tt.name, seed), func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestConfiguredSeeds(t *testing.T) {
 				}
 				t.Parallel()
 				s := chaos(seed, nil)
-				s.Supplies, s.NoBeats, s.Guard, s.HandStarts = tt.s.Supplies, tt.s.NoBeats, tt.s.Guard, tt.s.HandStarts
+				s.Supplies, s.NoHeartbeats, s.Guard, s.HandStarts = tt.s.Supplies, tt.s.NoHeartbeats, tt.s.Guard, tt.s.HandStarts
 				if drawn := s.Config; tt.s.Config != nil {
 					s.Config = func(yaml string) string { return tt.s.Config(drawn(yaml)) }
 				}

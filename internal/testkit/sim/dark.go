@@ -101,7 +101,7 @@ func (k *checker) mustAwait(c ledger.CommitOrder, h holder) string {
 	switch m := k.dark.moving[vm]; {
 	case k.c.config.Restart.WaitForDarkHosts:
 		return "the strict rule is configured"
-	case k.c.s.NoBeats && !k.c.s.Guard:
+	case k.c.s.NoHeartbeats && !k.c.s.Guard:
 		return "there is neither a store nor a start guard"
 	case k.dark.given[vm] == h:
 		return "the ledger gave it the VM"

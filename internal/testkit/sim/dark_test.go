@@ -60,7 +60,7 @@ func TestDarkHostBlocksOnlyItsOwnVMs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, NoBeats: tc.noStore, Guard: tc.noStore, PlainHelpers: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, NoHeartbeats: tc.noStore, Guard: tc.noStore, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
 				dark := c.Follower()
 				if tc.master {
@@ -175,7 +175,7 @@ func TestRoomOutageWithDarkHosts(t *testing.T) {
 		voters int
 	}{
 		"two of three":          {sim.Scenario{Hosts: 3}, 3},
-		"two without a store":   {sim.Scenario{Hosts: 3, NoBeats: true, Guard: true}, 3},
+		"two without a store":   {sim.Scenario{Hosts: 3, NoHeartbeats: true, Guard: true}, 3},
 		"one and a witness":     {sim.Scenario{Hosts: 2, Witnesses: 1}, 3},
 		"three voters of seven": {sim.Scenario{Hosts: 7}, 5},
 	} {

@@ -100,7 +100,7 @@ func TestUnheardDiskChanges(t *testing.T) {
 
 // Without a store, only the definition on the host itself shows a block copy.
 func TestLastHostsDefinitionWins(t *testing.T) {
-	transcript := runOnOverlay(t, sim.Scenario{NoBeats: true}, func(s diskSite) {
+	transcript := runOnOverlay(t, sim.Scenario{NoHeartbeats: true}, func(s diskSite) {
 		s.home.KillAgent()
 		s.change(world.Copy)
 		s.Crash(s.home.N())
@@ -162,7 +162,7 @@ func (u undescribed) Definition(ctx context.Context, id haven.VMID) ([]byte, err
 func TestReportedCopyHoldsTheVM(t *testing.T) {
 	var fails atomic.Bool
 	wrap := func(_ *sim.Host, d *agent.Deps) { d.Hypervisor.Libvirt = undescribed{d.Hypervisor.Libvirt, &fails} }
-	runOnOverlay(t, sim.Scenario{NoBeats: true, Wrap: wrap}, func(s diskSite) {
+	runOnOverlay(t, sim.Scenario{NoHeartbeats: true, Wrap: wrap}, func(s diskSite) {
 		fails.Store(true)
 		s.change(world.Copy)
 		s.Sleep(2 * time.Second)

@@ -23,7 +23,7 @@ func wantDiskFault(c *sim.Cluster, n int, problem string) {
 		c.Broken("healthy is %v: %s %+v", st.Healthy, st.Sentence, st.Summaries)
 	}
 	for _, vm := range get[[]client.VM](c, "/v1/vms") {
-		if strings.Contains(vm.StorageProblem, problem) != (vm.VM == sim.VMID(n)) || vm.State != haven.VMRunning || len(vm.Treated) > 0 {
+		if strings.Contains(vm.StorageProblem, problem) != (vm.VM == sim.VMID(n)) || vm.State != haven.VMRunning || len(vm.Remediations) > 0 {
 			c.Broken("%+v", vm)
 		}
 	}

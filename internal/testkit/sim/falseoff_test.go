@@ -13,7 +13,7 @@ func TestFalseOffProvesNothingLater(t *testing.T) {
 	for name, onlyHelper := range map[string]bool{"under a new master": false, "when only the helper answered": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: onlyHelper, PlainHelpers: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: onlyHelper, PlainHelpers: true, Script: func(c *sim.Cluster) {
 				h, master := c.Follower(), c.Master()
 				if onlyHelper {
 					h.KillAgent()

@@ -77,7 +77,7 @@ func TestStartByHandJustBeforeHavens(t *testing.T) {
 // P1: without a store, the master starts a VM by hand and hangs. The next master must wait for it.
 func TestStartByHandWithoutAStore(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("three voters", 2*time.Minute, func() bool { return len(c.Voters()) == 3 })
 		dark, n := c.Master(), c.Follower().N()
 		sim.Kill(dark.BMC)
@@ -91,7 +91,7 @@ func TestStartByHandWithoutAStore(t *testing.T) {
 // P1: a VM migrates between two hosts without agents, and the source dies.
 func TestStartByHandAfterAnUnseenMigration(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 5, VMs: 5, Guard: true, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Until("five voters", 2*time.Minute, func() bool { return len(c.Voters()) == 5 })
 		from := c.Follower()
 		to := otherThan(c, from)
@@ -111,7 +111,7 @@ func TestStartByHandAfterAnUnseenMigration(t *testing.T) {
 // P1: a refused start on the source does not make a VM that has left the cluster look crashed.
 func TestStartByHandKeepsTheMigrationKnown(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, Guard: true, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := c.Follower()
 		c.Isolate(h, true)
 		c.TakeOutside(h, h.N(), false)

@@ -46,7 +46,7 @@ func TestFenceWithoutStore(t *testing.T) {
 	for name, config := range map[string]func(string) string{"set": fenceWithoutStore, "not set": nil} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: true, PlainHelpers: true, Unsettled: true, Config: config, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: true, PlainHelpers: true, Unsettled: true, Config: config, Script: func(c *sim.Cluster) {
 				h := c.Follower()
 				c.BlindDisks(true)
 				h.Freeze(true)

@@ -476,7 +476,7 @@ func (h *Host) diskWaits(l *processRun, op election.Op) error {
 // leads returns the agent's term, and whether the agent is master and ready.
 func (h *Host) leads() (haven.Term, bool) {
 	if a := h.Agent(); a != nil {
-		return a.Reign()
+		return a.MasterTerm()
 	}
 	return haven.Term{}, false
 }

@@ -28,7 +28,7 @@ func impostorShown(c *sim.Cluster, h *sim.Host) bool {
 
 func bootRegistered(c *sim.Cluster, h *sim.Host) (is bool) {
 	boot := h.Boot()
-	c.Ledger(func(s *ledger.State) { is = s.Hosts[h.ID].Boot == boot && !s.Hosts[h.ID].Over() })
+	c.Ledger(func(s *ledger.State) { is = s.Hosts[h.ID].Boot == boot && !s.Hosts[h.ID].ConfirmedOff() })
 	return is
 }
 

@@ -258,8 +258,8 @@ func TestLadder(t *testing.T) {
 			c.Calm(time.Minute)
 			once(c, 2, h.N())
 			c.Ledger(func(s *ledger.State) {
-				if a := s.Acts; len(a) != 3 || a[0].Outcome != ledger.OutcomeRefused || a[1].Action != haven.ActionOff || a[1].By == "" || a[1].Outcome != ledger.OutcomeDone || a[2].Reason != "again" {
-					c.Broken("the record of acts is %+v", s.Acts)
+				if a := s.AuditLog; len(a) != 3 || a[0].Outcome != ledger.OutcomeRefused || a[1].Action != haven.ActionOff || a[1].By == "" || a[1].Outcome != ledger.OutcomeDone || a[2].Reason != "again" {
+					c.Broken("the record of acts is %+v", s.AuditLog)
 				}
 			})
 		}}},

@@ -71,7 +71,7 @@ func TestTakenOutsideBeforeReboot(t *testing.T) {
 // P1: a VM leaves the cluster unheard, and all hosts reboot. Only the source's disk shows the migration.
 func TestTakenOutsideBeforeOutage(t *testing.T) {
 	t.Parallel()
-	run(t, sim.Scenario{Seed: 1, VMs: 6, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, VMs: 6, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		h := c.Follower()
 		c.Isolate(h, true)
 		c.TakeOutside(h, h.N(), false)

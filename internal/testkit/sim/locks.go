@@ -56,7 +56,7 @@ func (l *processRun) attachMounts(d *agent.Deps) {
 		root["proc/self/mountinfo"], root["proc/self/mountstats"] = &fstest.MapFile{Data: info}, &fstest.MapFile{Data: stats}
 	}
 	d.Machine = diagnose.MountsOnly(root)
-	d.NFS = &lockcheck.NFS{Caller: nfs4.Caller{Dial: port.dial}, Root: root, Holding: d.Machine.Holding}
+	d.NFS = &lockcheck.NFS{Caller: nfs4.Caller{Dial: port.dial}, Root: root, Holding: d.Machine.LockedMounts}
 	d.LockRelease = l.releaseStep
 }
 

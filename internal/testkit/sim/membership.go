@@ -181,7 +181,7 @@ func (c *Cluster) removing() (h *Host) {
 func (c *Cluster) provedDead() (n int) {
 	c.Ledger(func(s *ledger.State) {
 		for _, h := range s.Hosts {
-			if h.Over() {
+			if h.ConfirmedOff() {
 				n++
 			}
 		}

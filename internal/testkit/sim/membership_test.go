@@ -36,7 +36,7 @@ func wantMembers(c *sim.Cluster) {
 // drain removes a host that is alive, and expects its agent to stop while its machine runs on.
 func drain(c *sim.Cluster, h *sim.Host, act client.Act) {
 	boot := h.Boot()
-	c.Until("the removal of "+string(h.ID)+" to begin", time.Minute, func() bool { return c.Tell(h, sim.PathRemove(h), act, nil) == nil })
+	c.Until("the removal of "+string(h.ID)+" to begin", time.Minute, func() bool { return c.SendRequest(h, sim.PathRemove(h), act, nil) == nil })
 	c.Until("the agent of "+string(h.ID)+" to stop", 3*time.Minute, func() bool { return !h.Up() })
 	if c.Listed(h) || h.Boot() != boot {
 		c.Broken("%s is still listed, or was reset", h.ID)
@@ -159,7 +159,7 @@ func TestWitnessJoinsAndLeaves(t *testing.T) {
 
 // Two of three hosts have no ledger and no store that tells of one, while the only voter is away.
 func TestJoinedHostsDoNotBootstrap(t *testing.T) {
-	run(t, sim.Scenario{Seed: 1, Hosts: 3, Founders: 1, NoBeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, Hosts: 3, Founders: 1, NoHeartbeats: true, PlainHelpers: true, Script: func(c *sim.Cluster) {
 		c.Join(c.At(2))
 		c.Until("the join", time.Minute, func() bool { return c.Enlist(c.At(3)) == nil })
 		c.UntilSettings(3)

@@ -121,7 +121,7 @@ func (c *Cluster) noteGuardedStart(h *Host, id haven.VMID) {
 	covered := h.guardState().Refuses(id)
 	c.Ledger(func(s *ledger.State) {
 		vm := s.VMs[id]
-		covered = covered && vm != nil && !vm.Passenger && (vm.LastHost == lastHost || how == world.ByOrder && s.Generation <= 1)
+		covered = covered && vm != nil && !vm.Unprotected && (vm.LastHost == lastHost || how == world.ByOrder && s.Generation <= 1)
 	})
 	c.check.mu.Lock()
 	defer c.check.mu.Unlock()

@@ -46,9 +46,9 @@ func (n *pathNotices) Notify(e notify.Event) {
 // staysWhole checks that some time passes without an election, a suspicion or an incident.
 func staysWhole(c *sim.Cluster, d time.Duration) {
 	master := c.Master().Agent()
-	term, _ := master.Reign()
+	term, _ := master.MasterTerm()
 	for end := c.Now() + d; c.Now() < end; c.Sleep(50 * time.Millisecond) {
-		if now, leads := master.Reign(); !leads || now != term {
+		if now, leads := master.MasterTerm(); !leads || now != term {
 			c.Broken("the master lost its term")
 			return
 		}
@@ -126,7 +126,7 @@ func TestHelperAnswersOnSparePath(t *testing.T) {
 	t.Parallel()
 	var probes [3]atomic.Pointer[detect.HelperProbe]
 	wrap := func(h *sim.Host, d *agent.Deps) { probes[h.N()-1].Store(&d.Helper) }
-	run(t, sim.Scenario{Seed: 1, VMs: 3, SparePaths: 1, Wrap: wrap, NoBeats: true, Config: fenceWithoutStore, Unsettled: true, Script: func(c *sim.Cluster) {
+	run(t, sim.Scenario{Seed: 1, VMs: 3, SparePaths: 1, Wrap: wrap, NoHeartbeats: true, Config: fenceWithoutStore, Unsettled: true, Script: func(c *sim.Cluster) {
 		h := c.Follower()
 		c.BlindDisks(true)
 		c.BreakPath(sim.PathFault{From: h})

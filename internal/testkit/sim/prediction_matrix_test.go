@@ -103,7 +103,7 @@ func matrixStates() []condition {
 		{name: "maintenance", fault: func(c *sim.Cluster, h *sim.Host) { mustOperate(c, "/v1/hosts/"+string(h.ID)+"/maintenance") }},
 		{name: "action none", setUp: func(s *sim.Scenario) { configure(s, fencingOf("action: none")) }},
 		{name: "limit reached", setUp: func(s *sim.Scenario) { configure(s, fencingOf("action: off\n  limit: {count: 1, window: 1h}")) }, fault: useUpLimit},
-		{name: "no store", setUp: func(s *sim.Scenario) { s.NoBeats = true }},
+		{name: "no store", setUp: func(s *sim.Scenario) { s.NoHeartbeats = true }},
 		{name: "stores down", fault: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreFails) }},
 		{name: "libvirt hangs elsewhere", fault: func(c *sim.Cluster, h *sim.Host) { otherThan(c, h).HangLibvirt(true) }},
 	}
@@ -154,7 +154,7 @@ func survivorSituations() (all []situation) {
 			}
 		}
 	}}, false, haven.Yes)
-	add(condition{name: "no store and block devices", setUp: func(s *sim.Scenario) { s.NoBeats, s.Datastores = true, []sim.Datastore{{Block: true}} }}, false, haven.No)
+	add(condition{name: "no store and block devices", setUp: func(s *sim.Scenario) { s.NoHeartbeats, s.Datastores = true, []sim.Datastore{{Block: true}} }}, false, haven.No)
 	add(condition{
 		name: "no survivor has the bridge", setUp: func(s *sim.Scenario) { s.VMs = 6 },
 		fault: onOthers(func(c *sim.Cluster, h *sim.Host) { c.RemoveBridge(h, true) }),

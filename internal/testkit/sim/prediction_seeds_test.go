@@ -48,7 +48,7 @@ func randomSite(seed uint64, r *rand.Rand, pair bool) (s sim.Scenario, traits []
 	s.Datastores = []sim.Datastore{{Store: min(1, r.IntN(4))}, {Store: 2 * r.IntN(s.Stores)}}
 	traits = append(traits, fmt.Sprintf("%d hosts, %d stores, datastores with stores %d and %d", s.Hosts, s.Stores, s.Datastores[0].Store, s.Datastores[1].Store))
 	s.Rules, s.StartAfter, s.Cuts = oneIn(3, "rules"), oneIn(6, "start order"), oneIn(4, "storage cut")
-	if s.NoBeats = oneIn(8, "no store"); s.NoBeats {
+	if s.NoHeartbeats = oneIn(8, "no store"); s.NoHeartbeats {
 		setting(3, "fence without store", fenceWithoutStore)
 	} else if s.Watchdogs = oneIn(3, "watchdog"); s.Watchdogs {
 		s.FastWatchdogs = oneIn(2, "fast")
@@ -79,7 +79,7 @@ func randomSite(seed uint64, r *rand.Rand, pair bool) (s sim.Scenario, traits []
 		"shutdown: {action: migrate}", "shutdown: {restart_after: 20s, fence: true}",
 		"isolation: {action: power-off, delay: 20s}", "storage_lost: {action: restart-elsewhere, delay: 30s}",
 	}[r.IntN(4)]
-	if !s.NoBeats {
+	if !s.NoHeartbeats {
 		setting(4, response, replaced("\nhosts:", "\nresponse: {"+response+"}\nhosts:"))
 	}
 	return s, traits

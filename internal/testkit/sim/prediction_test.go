@@ -59,7 +59,7 @@ func protectedOn(c *sim.Cluster, h *sim.Host) []haven.VMID {
 	c.Ledger(func(s *ledger.State) {
 		vms = slices.DeleteFunc(present, func(id haven.VMID) bool {
 			vm := s.VMs[id]
-			return vm == nil || vm.Owner != h.ID || vm.Passenger || vm.Desired != ledger.DesiredRunning
+			return vm == nil || vm.Owner != h.ID || vm.Unprotected || vm.Desired != ledger.DesiredRunning
 		})
 	})
 	return vms

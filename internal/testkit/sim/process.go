@@ -13,7 +13,7 @@ import (
 
 // process is a simulated agent or helper process.
 type process struct {
-	beats      *helper.Beats // nil for an agent
+	beats      *helper.Heartbeats // nil for an agent
 	processRun *processRun
 	net        *simnet.Process
 	config     *config.Live

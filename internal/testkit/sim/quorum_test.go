@@ -95,10 +95,10 @@ func TestPowerOnWithoutQuorum(t *testing.T) {
 		failsWith(c, left[0], client.CauseNoQuorum, lost, "Bring back 1 ")
 		fence := "/v1/hosts/" + string(lost[0].ID) + "/fence/"
 		var answer client.FenceAnswer
-		if err := c.Tell(left[0], fence+"status", client.Act{}, &answer); err != nil || len(answer.Devices) != 1 || answer.Devices[0].Power != haven.PowerOff {
+		if err := c.SendRequest(left[0], fence+"status", client.Act{}, &answer); err != nil || len(answer.Devices) != 1 || answer.Devices[0].Power != haven.PowerOff {
 			c.Broken("fence status: %+v, %v", answer, err)
 		}
-		err := c.Tell(left[0], "/v1/hosts/"+string(left[1].ID)+"/fence/off", client.Act{By: "ann", Force: true}, nil)
+		err := c.SendRequest(left[0], "/v1/hosts/"+string(left[1].ID)+"/fence/off", client.Act{By: "ann", Force: true}, nil)
 		if err == nil || !strings.Contains(err.Error(), "without a quorum") {
 			c.Broken("fence off: %v", err)
 		}
@@ -182,7 +182,7 @@ func TestRejoinAfterRecovery(t *testing.T) {
 		c.Until("the lost hosts to set their logs aside", time.Minute, func() bool {
 			return !slices.ContainsFunc(lost, func(h *sim.Host) bool {
 				if a := h.Agent(); a != nil {
-					if term, master := a.Reign(); master && term.Generation == 1 {
+					if term, master := a.MasterTerm(); master && term.Generation == 1 {
 						c.Broken("%s is a second master", h.ID)
 					}
 				}

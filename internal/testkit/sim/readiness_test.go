@@ -115,7 +115,7 @@ func TestReadinessIsKept(t *testing.T) {
 		{name: "hang while libvirt hangs elsewhere", want: client.CauseLibvirtDown, fault: func(c *sim.Cluster, _ *sim.Host) { c.Master().HangLibvirt(true) }},
 		{name: "hang without stores", want: client.CauseNoStore, fault: func(c *sim.Cluster, _ *sim.Host) { c.AllStores(sim.StoreFails) }},
 		{name: "hang of one of two hosts", scenario: sim.Scenario{Hosts: 2}},
-		{name: "hang of one of two hosts without a store", scenario: sim.Scenario{Hosts: 2, NoBeats: true}, want: client.CauseQuorum},
+		{name: "hang of one of two hosts without a store", scenario: sim.Scenario{Hosts: 2, NoHeartbeats: true}, want: client.CauseQuorum},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

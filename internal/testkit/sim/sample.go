@@ -108,7 +108,7 @@ func (k *checker) sample() {
 		since(k.failingSince, h.ID, !s.power || s.frozen || talking <= len(k.boots)/2, now)
 	}
 	switch {
-	case anyStore, k.c.s.NoBeats: // Without heartbeat stores there can be no store outage.
+	case anyStore, k.c.s.NoHeartbeats: // Without heartbeat stores there can be no store outage.
 		k.storesDownSince = -1
 	case k.storesDownSince < 0:
 		k.storesDownSince = now

@@ -27,8 +27,8 @@ type Scenario struct {
 	VMs int
 	// Stores is the number of stores, 1 by default.
 	Stores int
-	// NoBeats disables storage heartbeats, so that the stores hold only the VMs' disks.
-	NoBeats bool
+	// NoHeartbeats disables storage heartbeats, so that the stores hold only the VMs' disks.
+	NoHeartbeats bool
 	// Supplies is the number of PDU outlets of each host. If there are any, they are the first fencing level,
 	// and the BMC is the second.
 	Supplies int

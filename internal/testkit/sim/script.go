@@ -161,8 +161,8 @@ func (c *Cluster) Operate(path string, act any) error {
 	return err
 }
 
-// Tell sends an operator's request to one agent, whether or not there is a master.
-func (c *Cluster) Tell(h *Host, path string, act, into any) error {
+// SendRequest sends an operator's request to one agent, whether or not there is a master.
+func (c *Cluster) SendRequest(h *Host, path string, act, into any) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	return c.api.Post(ctx, h.ID, path, act, into)
@@ -172,7 +172,7 @@ func (c *Cluster) Tell(h *Host, path string, act, into any) error {
 func (c *Cluster) FenceOn(at, host *Host, act client.Act) (answer client.FenceAnswer, err error) {
 	c.check.operatorAsks(askedOn{at.ID, host.ID})
 	defer c.check.operatorAsks(askedOn{})
-	err = c.Tell(at, "/v1/hosts/"+string(host.ID)+"/fence/on", act, &answer)
+	err = c.SendRequest(at, "/v1/hosts/"+string(host.ID)+"/fence/on", act, &answer)
 	return answer, err
 }
 

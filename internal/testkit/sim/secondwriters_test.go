@@ -29,7 +29,7 @@ func TestTrustWaitsForTheHostAndAnOn(t *testing.T) {
 		}
 		trust := func(note string) {
 			var done client.Done
-			err := c.Tell(c.Master(), "/v1/hosts/"+string(h.ID)+"/trust-bmc", client.Act{Reason: "it is the right one"}, &done)
+			err := c.SendRequest(c.Master(), "/v1/hosts/"+string(h.ID)+"/trust-bmc", client.Act{Reason: "it is the right one"}, &done)
 			if got := strings.Join(done.Notes, " "); err != nil || !strings.Contains(got, note) || (got == "") != (note == "") {
 				c.Broken("trust-bmc: %q, %v; want %q", got, err, note)
 			}

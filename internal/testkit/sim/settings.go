@@ -118,7 +118,7 @@ func (c *Cluster) EditSettings(length time.Duration) (confirmed int) {
 		}
 		var result client.SettingsResult
 		at := c.anyHost(r)
-		err := c.Tell(at, path, act, &result)
+		err := c.SendRequest(at, path, act, &result)
 		c.trace.add(Event{At: c.Now(), What: User, Host: at.ID, Text: fmt.Sprintf("operator: %s: version %d, %v", path, result.Version, err)})
 		if result.Committed {
 			confirmed++

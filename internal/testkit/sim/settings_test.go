@@ -24,7 +24,7 @@ const capKey = "fencing.limit.count"
 
 // setCap changes the cap on power-offs through one agent, and expects a version.
 func setCap(c *sim.Cluster, at *sim.Host, count string, version uint64) (r client.SettingsResult) {
-	if err := c.Tell(at, client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: count}}, &r); err != nil || r.Version != version {
+	if err := c.SendRequest(at, client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: count}}, &r); err != nil || r.Version != version {
 		c.Broken("setting the cap to %s gave %+v, %v; want version %d", count, r, err, version)
 	}
 	return r
@@ -59,14 +59,14 @@ func TestSettingsReachEveryHost(t *testing.T) {
 	run(t, sim.Scenario{Seed: 1, Hosts: 6, VMs: 3, Script: func(c *sim.Cluster) {
 		untilHealthy(c)
 		far := oneWithoutVote(c)
-		wantRefusal(c, c.Tell(far, client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}}, nil), http.StatusConflict, "haven config adopt")
+		wantRefusal(c, c.SendRequest(far, client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}}, nil), http.StatusConflict, "haven config adopt")
 		c.Adopt()
 		if r := setCap(c, far, "7", 2); len(r.Pending) > 0 {
 			c.Broken("hosts are behind: %+v", r.Pending)
 		}
 		wantCap(c, "7", 2)
 		stale := client.SettingsAct{Base: 1, Set: map[string]string{capKey: "8"}}
-		wantRefusal(c, c.Tell(far, client.PathConfig, stale, nil), http.StatusConflict, "at version 2")
+		wantRefusal(c, c.SendRequest(far, client.PathConfig, stale, nil), http.StatusConflict, "at version 2")
 
 		far.KillAgent()
 		c.Sleep(3 * time.Second)
@@ -113,16 +113,16 @@ func TestSettingsRefuseBadChanges(t *testing.T) {
 			{client.SettingsAct{Set: map[string]string{"api.port": "8000"}}, http.StatusConflict, "cannot change"},
 			{client.SettingsAct{Set: program}, http.StatusConflict, "kvm-1, kvm-2, kvm-3: its haven.yaml does not allow /bin/strip"},
 		} {
-			wantRefusal(c, c.Tell(c.Follower(), client.PathConfig, bad.act, nil), bad.status, bad.text)
+			wantRefusal(c, c.SendRequest(c.Follower(), client.PathConfig, bad.act, nil), bad.status, bad.text)
 		}
-		wantRefusal(c, c.Tell(c.Follower(), client.PathConfigRollback, client.RollbackAct{To: 9}, nil), http.StatusNotFound, "from 1 to 1")
+		wantRefusal(c, c.SendRequest(c.Follower(), client.PathConfigRollback, client.RollbackAct{To: 9}, nil), http.StatusNotFound, "from 1 to 1")
 		for _, q := range []settings.Request{{Set: program}, {Secrets: map[string]config.Secret{"bmc": config.NewSecret("x")}}} {
 			q.By = "operator"
 			_, err := c.Master().Agent().Settings().Change(context.Background(), q)
 			wantRefusal(c, err, http.StatusForbidden, "admin role")
 		}
 		var r client.SettingsResult
-		err := c.Tell(c.Follower(), client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}, DryRun: true}, &r)
+		err := c.SendRequest(c.Follower(), client.PathConfig, client.SettingsAct{Set: map[string]string{capKey: "7"}, DryRun: true}, &r)
 		if err != nil || r.Committed || !slices.Equal(r.Changes, []client.SettingChange{{Key: capKey, New: "7"}}) {
 			c.Broken("a dry run gave %+v, %v", r, err)
 		}

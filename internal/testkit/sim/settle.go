@@ -68,8 +68,8 @@ func (c *Cluster) settle() {
 func (c *Cluster) isRemediating() (yes bool) {
 	c.Ledger(func(s *ledger.State) {
 		for _, vm := range s.VMs {
-			_, under := vm.Treated()
-			yes = yes || under || vm.Freed != nil && vm.Freed.By == ledger.FreedByRemedy && vm.Phase != ledger.PhaseOwned
+			_, under := vm.CurrentRemediation()
+			yes = yes || under || vm.Freed != nil && vm.Freed.By == ledger.FreedByRemediation && vm.Phase != ledger.PhaseOwned
 		}
 	})
 	return yes
@@ -145,7 +145,7 @@ func (c *Cluster) resumeStranded() {
 			if m := vm.Migration; m != nil && m.Detail == "the ledger was restored" && paused && vm.Owner == m.From {
 				left[id] = *m
 			}
-			if m := vm.Moving(); m != nil && !s.Boots(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (") {
+			if m := vm.Moving(); m != nil && !s.IsLiveBoot(m.To, m.ToBoot) && strings.Contains(vm.Hold.Detail, string(m.From)+": paused (") {
 				left[id] = *m
 			}
 		}

@@ -187,6 +187,6 @@ func (u *handStarter) covered(h *Host, n int) (protected bool) {
 	if always && !lost {
 		return true
 	}
-	c.Ledger(func(s *ledger.State) { protected = s.VMs[id] != nil && !s.VMs[id].Passenger })
+	c.Ledger(func(s *ledger.State) { protected = s.VMs[id] != nil && !s.VMs[id].Unprotected })
 	return protected && h.guardState().Refuses(id)
 }

@@ -246,7 +246,7 @@ func TestStatusWarns(t *testing.T) {
 				repair()
 				untilListed(c, 20*time.Second, tt.cause, "")
 			})
-			s.Stores, s.NoBeats, s.Datastores = 2, tt.noBeats, []sim.Datastore{{}, {}}
+			s.Stores, s.NoHeartbeats, s.Datastores = 2, tt.noBeats, []sim.Datastore{{}, {}}
 			run(t, s)
 		})
 	}

@@ -75,7 +75,7 @@ func newStore(c *Cluster, n int) *store {
 
 // beatStores returns the stores that are configured for heartbeats.
 func (c *Cluster) beatStores() []*store {
-	if c.s.NoBeats {
+	if c.s.NoHeartbeats {
 		return nil
 	}
 	if inUse := c.storesInUse.Load(); inUse != nil {

@@ -29,7 +29,7 @@ func TestSuspectThatLives(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			run(t, sim.Scenario{Seed: 1, VMs: 3, NoBeats: tt.noBeats, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
+			run(t, sim.Scenario{Seed: 1, VMs: 3, NoHeartbeats: tt.noBeats, PoolApart: true, PlainHelpers: true, Unsettled: true, Script: func(c *sim.Cluster) {
 				h := c.Follower()
 				tt.silence(c, h)
 				for range 10 {

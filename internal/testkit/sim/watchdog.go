@@ -240,7 +240,7 @@ func (o openWatchdog) Close() error {
 
 // declared reports whether the ledger records an armed watchdog for every host that should have one.
 func (c *Cluster) declared() bool {
-	if !c.s.Watchdogs || c.s.NoBeats || len(c.memberHypervisors()) < 2 { // Without a store or a second host, no watchdog is armed.
+	if !c.s.Watchdogs || c.s.NoHeartbeats || len(c.memberHypervisors()) < 2 { // Without a store or a second host, no watchdog is armed.
 		return true
 	}
 	n := 0

@@ -26,7 +26,7 @@ func takeoverMutants() []mutant {
 		},
 		{
 			name: "a cloud manager is called about a host that runs without its agent", promise: "P1", file: dir + "hold.go",
-			old: "view.Beat.Complete && h.Unregistered(view.Beat.Boot):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
+			old: "view.Heartbeat.Complete && h.Unregistered(view.Heartbeat.Boot):", new: "false:", tests: sim, only: "^TestCloud$/without_its_agent",
 		},
 		{
 			name: "a cloud manager evacuates a guest that is on another host", promise: "P1", file: dir + "elsewhere.go",

@@ -16,7 +16,7 @@ type fsm struct{ nd *Node }
 func (m fsm) Apply(index, term uint64, at time.Time, data []byte) any {
 	m.nd.stored.discard()
 	var emitted []ledger.Event
-	answer := m.nd.d.Ledger.ApplyTelling(index, term, data, func(e ledger.Event) { emitted = append(emitted, e) })
+	answer := m.nd.d.Ledger.ApplyWithEvents(index, term, data, func(e ledger.Event) { emitted = append(emitted, e) })
 	m.nd.Events.Add(m.nd.d.Ledger.Generation(), index, at, emitted)
 	if err, broken := answer.(error); broken {
 		m.nd.d.Fail(fmt.Errorf("apply log entry %d: %w; this agent is too old for the cluster", index, err))

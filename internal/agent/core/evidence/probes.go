@@ -43,28 +43,28 @@ func (e *Store) Answered(observer haven.HostID, since time.Duration) []haven.Hos
 	return ids
 }
 
-// NeighbourBeats is what a neighbour read of a suspect's heartbeats when it was asked.
-type NeighbourBeats struct {
-	Observer haven.HostID
-	Beats    []peer.BeatView
-	Asked    time.Time
-	At       time.Time
+// NeighbourHeartbeats is what a neighbour read of a suspect's heartbeats when it was asked.
+type NeighbourHeartbeats struct {
+	Observer   haven.HostID
+	Heartbeats []peer.HeartbeatView
+	Asked      time.Time
+	At         time.Time
 }
 
 // AddNeighbourBeats stores a neighbour's latest view of a suspect's heartbeats. Views of other hosts are
 // dropped.
-func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourBeats) {
-	t.Beats = slices.DeleteFunc(t.Beats, func(b peer.BeatView) bool { return b.Host != suspect })
+func (e *Store) AddNeighbourBeats(suspect haven.HostID, t NeighbourHeartbeats) {
+	t.Heartbeats = slices.DeleteFunc(t.Heartbeats, func(b peer.HeartbeatView) bool { return b.Host != suspect })
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.beats[suspect] == nil {
-		e.beats[suspect] = map[haven.HostID]NeighbourBeats{}
+		e.beats[suspect] = map[haven.HostID]NeighbourHeartbeats{}
 	}
 	e.beats[suspect][t.Observer] = t
 }
 
-// NeighbourBeats returns the views received since the given time, oldest first, and deletes older ones.
-func (e *Store) NeighbourBeats(since time.Time) (all []NeighbourBeats) {
+// NeighbourHeartbeats returns the views received since the given time, oldest first, and deletes older ones.
+func (e *Store) NeighbourHeartbeats(since time.Time) (all []NeighbourHeartbeats) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for suspect, by := range e.beats {
@@ -79,6 +79,6 @@ func (e *Store) NeighbourBeats(since time.Time) (all []NeighbourBeats) {
 			delete(e.beats, suspect)
 		}
 	}
-	slices.SortFunc(all, func(x, y NeighbourBeats) int { return x.At.Compare(y.At) })
+	slices.SortFunc(all, func(x, y NeighbourHeartbeats) int { return x.At.Compare(y.At) })
 	return all
 }

@@ -38,7 +38,7 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	if old != nil && old.Identity == r.Identity && r.Number < old.Number {
 		return old.inventorySHA == r.InventorySHA, false // see Outdated
 	}
-	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.Offers != nil || old.Leaving != r.Leaving ||
+	news = old == nil || old.Identity != r.Identity || r.Inventory != nil || r.SentCapabilities != nil || old.Leaving != r.Leaving ||
 		old.Refuses != r.Refuses || !slices.Equal(old.Orders, r.Orders) || !slices.Equal(old.Released, r.Released) ||
 		!slices.Equal(old.HungGuests, r.HungGuests) ||
 		!slices.EqualFunc(old.Ready, r.Ready, func(x, y peer.VMReady) bool { return CompareConditions(x, y) == 0 })
@@ -55,19 +55,19 @@ func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 		h.LastListed = old.LastListed
 	}
 	e.LastAlive.Observe(r.Host, lastalive.Report, lastalive.Stamp{Boot: r.Boot, At: at, VMs: h.running, Complete: h.LastInventory.Complete})
-	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.OffersSHA {
+	if old != nil && old.Boot == r.Boot && old.capabilitiesSHA == r.CapabilitiesSHA {
 		h.Capabilities, h.capabilitiesSHA = old.Capabilities, old.capabilitiesSHA
 	}
-	if r.Offers != nil {
-		h.Capabilities, h.capabilitiesSHA = *r.Offers, r.OffersSHA
+	if r.SentCapabilities != nil {
+		h.Capabilities, h.capabilitiesSHA = *r.SentCapabilities, r.CapabilitiesSHA
 	}
-	h.Inventory, h.Offers = nil, nil
+	h.Inventory, h.SentCapabilities = nil, nil
 	h.usageAt = at
 	if r.Usage == nil && old != nil && old.Boot == r.Boot && at.Sub(old.usageAt) < 3*usage.Interval {
 		h.Usage, h.usageAt = old.Usage, old.usageAt
 	}
 	e.reports[r.Host] = h
-	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.OffersSHA
+	known = h.inventorySHA == r.InventorySHA && h.capabilitiesSHA == r.CapabilitiesSHA
 	return known, news || !known
 }
 

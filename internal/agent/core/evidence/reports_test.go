@@ -20,16 +20,16 @@ func TestOffersAreSentOnce(t *testing.T) {
 		rep := e.ReportOf("kvm-02")
 		return known, rep.Capabilities.Networks
 	}
-	if known, _ := take(peer.Report{OffersSHA: "x"}); known {
+	if known, _ := take(peer.Report{CapabilitiesSHA: "x"}); known {
 		t.Error("nothing was told, and all is known")
 	}
-	if known, got := take(peer.Report{OffersSHA: "x", Offers: has}); !known || len(got) != 1 {
+	if known, got := take(peer.Report{CapabilitiesSHA: "x", SentCapabilities: has}); !known || len(got) != 1 {
 		t.Errorf("told: %t, %v", known, got)
 	}
-	if known, got := take(peer.Report{OffersSHA: "x"}); !known || len(got) != 1 {
+	if known, got := take(peer.Report{CapabilitiesSHA: "x"}); !known || len(got) != 1 {
 		t.Errorf("not repeated: %t, %v", known, got)
 	}
-	if known, got := take(peer.Report{OffersSHA: "y"}); known || got != nil {
+	if known, got := take(peer.Report{CapabilitiesSHA: "y"}); known || got != nil {
 		t.Errorf("after a change that was not told: %t, %v", known, got)
 	}
 }

@@ -20,7 +20,7 @@ type Store struct {
 	reports map[haven.HostID]*HostReport
 	probes  map[haven.HostID][]detector.Probe
 	// beats holds what neighbours read of a suspect's heartbeats, by suspect and observer.
-	beats map[haven.HostID]map[haven.HostID]NeighbourBeats
+	beats map[haven.HostID]map[haven.HostID]NeighbourHeartbeats
 	// rejections holds the last identity of each host that the ledger rejected.
 	rejections map[haven.HostID]rejection
 	// rejectedReports holds the latest reports of hosts that the ledger rejected.
@@ -36,7 +36,7 @@ func NewStore() *Store {
 	return &Store{
 		reports: map[haven.HostID]*HostReport{}, probes: map[haven.HostID][]detector.Probe{},
 		rejections:      map[haven.HostID]rejection{},
-		beats:           map[haven.HostID]map[haven.HostID]NeighbourBeats{},
+		beats:           map[haven.HostID]map[haven.HostID]NeighbourHeartbeats{},
 		rejectedReports: map[haven.HostID]*HostReport{}, protected: map[haven.HostID]ProtectedList{},
 	}
 }

@@ -16,8 +16,8 @@ const (
 	capabilitiesTimeout  = 30 * time.Second
 )
 
-// Offers caches this host's capabilities.
-type Offers struct {
+// CapabilityCache caches this host's capabilities.
+type CapabilityCache struct {
 	again chan struct{} // requests an early read
 
 	mu     sync.Mutex
@@ -25,11 +25,11 @@ type Offers struct {
 	sha    string // empty before the first read
 }
 
-// newOffers returns an empty cache.
-func newOffers() *Offers { return &Offers{again: make(chan struct{}, 1)} }
+// newCapabilityCache returns an empty cache.
+func newCapabilityCache() *CapabilityCache { return &CapabilityCache{again: make(chan struct{}, 1)} }
 
 // Refresh requests an immediate read, because a caller is about to rely on the result. It does not block.
-func (o *Offers) Refresh() {
+func (o *CapabilityCache) Refresh() {
 	select {
 	case o.again <- struct{}{}:
 	default:
@@ -37,7 +37,7 @@ func (o *Offers) Refresh() {
 }
 
 // set stores the capabilities and reports whether they changed.
-func (o *Offers) set(found haven.HostOffers) bool {
+func (o *CapabilityCache) set(found haven.HostOffers) bool {
 	sha := evidence.Fingerprint(found)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -47,7 +47,7 @@ func (o *Offers) set(found haven.HostOffers) bool {
 }
 
 // Get returns the capabilities and their fingerprint.
-func (o *Offers) Get() (haven.HostOffers, string) {
+func (o *CapabilityCache) Get() (haven.HostOffers, string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.latest, o.sha
@@ -68,14 +68,14 @@ func (cp *Capabilities) Run(ctx context.Context) {
 		if err != nil {
 			cp.d.Throttle.Warn(ctx, cp.d.Log, "offers", "cannot read all host capabilities", "error", err)
 		}
-		if cp.Offers.set(found) {
+		if cp.Cache.set(found) {
 			cp.d.ReportSoon()
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-cp.Offers.again:
+		case <-cp.Cache.again:
 		}
 	}
 }

@@ -45,12 +45,12 @@ func TestOffersOfHungManager(t *testing.T) {
 		defer stop()
 		go a.Run(ctx)
 		synctest.Wait()
-		if got, name := a.Offers.Get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || reports.Load() != 1 {
+		if got, name := a.Cache.Get(); !slices.Equal(got.Networks, []string{"network:lan"}) || name == "" || reports.Load() != 1 {
 			t.Errorf("told %+v", got)
 		}
 		close(h.hung)
 		time.Sleep(capabilitiesInterval + capabilitiesTimeout + time.Second)
-		if got, _ := a.Offers.Get(); got.Networks != nil {
+		if got, _ := a.Cache.Get(); got.Networks != nil {
 			t.Errorf("of a manager that hangs: %+v", got)
 		}
 	})

@@ -23,10 +23,10 @@ type Deps struct {
 type Capabilities struct {
 	d *Deps
 
-	Offers *Offers
+	Cache *CapabilityCache
 }
 
 // New returns the part without starting it. It does no I/O.
 func New(d Deps) *Capabilities {
-	return &Capabilities{d: &d, Offers: newOffers()}
+	return &Capabilities{d: &d, Cache: newCapabilityCache()}
 }

@@ -52,13 +52,13 @@ func CheckChange(from, to *config.Config, origin string) (Change, error) {
 	return Change{}, nil
 }
 
-// Standing is what the master knows of one listed host when the list is about to change.
-type Standing struct {
-	Host       haven.HostID
-	Registered bool // the ledger has it
-	Over       bool // the host is confirmed off
-	Connected  bool // the host reports to the master
-	Current    bool // the host uses the current host list
+// HostStatus is what the master knows of one listed host when the list is about to change.
+type HostStatus struct {
+	Host         haven.HostID
+	Registered   bool // the ledger has it
+	ConfirmedOff bool // the host is confirmed off
+	Connected    bool // the host reports to the master
+	Current      bool // the host uses the current host list
 	// Joined is the version of the settings that added the host, or 0 if that is too long ago. Runs is the
 	// version that the host last reported to be using, or 0.
 	Joined, Runs uint64
@@ -70,7 +70,7 @@ type Standing struct {
 // not so if they differ by two hosts, so the previous change must have spread before the next is made.
 // Every connected host must use the current list, and the connected hosts must be at least half of those
 // that are registered and not confirmed off. Exactly half is enough, because the master's half has the Raft quorum.
-func CheckSettled(hosts []Standing, c Change) error {
+func CheckSettled(hosts []HostStatus, c Change) error {
 	counted, current := 0, 0
 	for _, h := range hosts {
 		switch {
@@ -82,7 +82,7 @@ func CheckSettled(hosts []Standing, c Change) error {
 	}
 	for _, h := range hosts {
 		switch {
-		case !h.Registered || h.Over:
+		case !h.Registered || h.ConfirmedOff:
 			continue
 		case h.Connected && !h.Current:
 			return fmt.Errorf("host %s does not run the present host list yet; see 'haven config show'", h.Host)
@@ -100,18 +100,18 @@ func CheckSettled(hosts []Standing, c Change) error {
 // CheckStranded returns an error if the host to be removed is the last member that some disconnected host
 // knows of. On its return, the disconnected host would have no member to fetch the current list from.
 // The check does not apply if both hosts are confirmed off.
-func CheckStranded(hosts []Standing, c Change) error {
-	i := slices.IndexFunc(hosts, func(h Standing) bool { return h.Host == c.Removed })
+func CheckStranded(hosts []HostStatus, c Change) error {
+	i := slices.IndexFunc(hosts, func(h HostStatus) bool { return h.Host == c.Removed })
 	if i < 0 {
 		return nil
 	}
 	leaves := hosts[i]
 	for _, away := range hosts {
-		knows := func(h Standing) bool { return h.Host != away.Host && h.Joined <= max(away.Joined, away.Runs) }
-		if away.Connected || !away.Registered || away.Over && leaves.Over || !knows(leaves) {
+		knows := func(h HostStatus) bool { return h.Host != away.Host && h.Joined <= max(away.Joined, away.Runs) }
+		if away.Connected || !away.Registered || away.ConfirmedOff && leaves.ConfirmedOff || !knows(leaves) {
 			continue
 		}
-		if others := func(h Standing) bool { return h.Host != leaves.Host && knows(h) }; !slices.ContainsFunc(hosts, others) {
+		if others := func(h HostStatus) bool { return h.Host != leaves.Host && knows(h) }; !slices.ContainsFunc(hosts, others) {
 			return fmt.Errorf("host %s is away, and may know no other member than %s: bring it back or remove it first", away.Host, leaves.Host)
 		}
 	}

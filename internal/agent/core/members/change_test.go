@@ -59,24 +59,24 @@ func TestCheckChange(t *testing.T) {
 }
 
 func TestCheckSettled(t *testing.T) {
-	well := Standing{Host: "well", Registered: true, Connected: true, Current: true}
-	behind := Standing{Host: "behind", Registered: true, Connected: true}
-	away, dead, joined := Standing{Host: "away", Registered: true}, Standing{Host: "dead", Registered: true, Over: true}, Standing{Host: "joined"}
+	well := HostStatus{Host: "well", Registered: true, Connected: true, Current: true}
+	behind := HostStatus{Host: "behind", Registered: true, Connected: true}
+	away, dead, joined := HostStatus{Host: "away", Registered: true}, HostStatus{Host: "dead", Registered: true, ConfirmedOff: true}, HostStatus{Host: "joined"}
 	add := Change{Added: "new"}
 	for _, c := range []struct {
-		hosts   []Standing
+		hosts   []HostStatus
 		change  Change
 		refusal string
 	}{
-		{[]Standing{well}, add, ""},
-		{[]Standing{well, away}, add, ""},
-		{[]Standing{well, dead, dead}, add, ""},
-		{[]Standing{well, away, away}, add, "only 1 of 3"},
-		{[]Standing{well, well, behind}, add, "behind does not run"},
-		{[]Standing{well, well, behind}, Change{Removed: "well"}, "behind does not run"},
-		{[]Standing{well, joined}, add, "joined has joined"},
-		{[]Standing{behind, joined}, Change{Removed: "joined"}, ""},
-		{[]Standing{well, dead, joined}, Change{Removed: "dead"}, ""},
+		{[]HostStatus{well}, add, ""},
+		{[]HostStatus{well, away}, add, ""},
+		{[]HostStatus{well, dead, dead}, add, ""},
+		{[]HostStatus{well, away, away}, add, "only 1 of 3"},
+		{[]HostStatus{well, well, behind}, add, "behind does not run"},
+		{[]HostStatus{well, well, behind}, Change{Removed: "well"}, "behind does not run"},
+		{[]HostStatus{well, joined}, add, "joined has joined"},
+		{[]HostStatus{behind, joined}, Change{Removed: "joined"}, ""},
+		{[]HostStatus{well, dead, joined}, Change{Removed: "dead"}, ""},
 	} {
 		if err := CheckSettled(c.hosts, c.change); (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
 			t.Errorf("%+v for %+v: %v, want %q", c.hosts, c.change, err, c.refusal)
@@ -85,18 +85,18 @@ func TestCheckSettled(t *testing.T) {
 }
 
 func TestCheckStranded(t *testing.T) {
-	old := Standing{Host: "old", Registered: true, Connected: true}
-	young := Standing{Host: "young", Registered: true, Connected: true, Joined: 5}
-	dead := Standing{Host: "old", Registered: true, Over: true}
+	old := HostStatus{Host: "old", Registered: true, Connected: true}
+	young := HostStatus{Host: "young", Registered: true, Connected: true, Joined: 5}
+	dead := HostStatus{Host: "old", Registered: true, ConfirmedOff: true}
 	for name, c := range map[string]struct {
-		hosts   []Standing
+		hosts   []HostStatus
 		refused bool
 	}{
-		"it knows only the one that leaves": {[]Standing{old, young, {Host: "a", Registered: true, Runs: 4}}, true},
-		"it has seen the join":              {[]Standing{old, young, {Host: "a", Registered: true, Runs: 5}}, false},
-		"it joined later":                   {[]Standing{old, young, {Host: "a", Registered: true, Joined: 6}}, false},
-		"it reports":                        {[]Standing{old, young, {Host: "a", Registered: true, Connected: true}}, false},
-		"both are dead":                     {[]Standing{dead, young, {Host: "a", Registered: true, Over: true}}, false},
+		"it knows only the one that leaves": {[]HostStatus{old, young, {Host: "a", Registered: true, Runs: 4}}, true},
+		"it has seen the join":              {[]HostStatus{old, young, {Host: "a", Registered: true, Runs: 5}}, false},
+		"it joined later":                   {[]HostStatus{old, young, {Host: "a", Registered: true, Joined: 6}}, false},
+		"it reports":                        {[]HostStatus{old, young, {Host: "a", Registered: true, Connected: true}}, false},
+		"both are dead":                     {[]HostStatus{dead, young, {Host: "a", Registered: true, ConfirmedOff: true}}, false},
 	} {
 		if err := CheckStranded(c.hosts, Change{Removed: "old"}); (err != nil) != c.refused {
 			t.Errorf("%s: %v", name, err)
@@ -114,10 +114,10 @@ func TestListGrowsAndShrinks(t *testing.T) {
 		if err != nil {
 			t.Fatalf("to %d hosts: %v", n, err)
 		}
-		hosts := make([]Standing, len(l.All()))
+		hosts := make([]HostStatus, len(l.All()))
 		for i, id := range l.All() {
 			enough := i < (len(hosts)+1)/2
-			hosts[i] = Standing{Host: id, Registered: true, Connected: enough, Current: enough}
+			hosts[i] = HostStatus{Host: id, Registered: true, Connected: enough, Current: enough}
 		}
 		if err := CheckSettled(hosts, change); err != nil {
 			t.Fatalf("to %d hosts: %v", n, err)
@@ -126,7 +126,7 @@ func TestListGrowsAndShrinks(t *testing.T) {
 			t.Fatalf("fewer than half of %d hosts may change the list", len(hosts))
 		}
 		live.Set(next)
-		if len(l.All()) != n || !l.Has(name(n)) || l.Has(name(n+1)) || l.Large() != (n > ManyReaders) {
+		if len(l.All()) != n || !l.Has(name(n)) || l.Has(name(n+1)) || l.Large() != (n > MaxHeartbeatReaders) {
 			t.Fatalf("the list has %d hosts, want %d; large: %v", len(l.All()), n, l.Large())
 		}
 	}

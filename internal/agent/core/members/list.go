@@ -11,9 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// ManyReaders is how many hosts may all read the same heartbeats and report them to the master.
+// MaxHeartbeatReaders is how many hosts may all read the same heartbeats and report them to the master.
 // A cluster with more hypervisors is large.
-const ManyReaders = 16
+const MaxHeartbeatReaders = 16
 
 // roster caches what is derived from one configuration. Each detection pass reads it several times.
 type roster struct {
@@ -113,5 +113,5 @@ func (l *List) Roles() map[haven.HostID]haven.Role {
 	return all
 }
 
-// Large reports whether the cluster has more than ManyReaders hypervisors.
-func (l *List) Large() bool { return len(l.Hypervisors()) > ManyReaders }
+// Large reports whether the cluster has more than MaxHeartbeatReaders hypervisors.
+func (l *List) Large() bool { return len(l.Hypervisors()) > MaxHeartbeatReaders }

@@ -79,7 +79,7 @@ func (ns *Sender) deliver(p prepared) {
 	}
 	ns.d.Log.Log(context.Background(), level, "notice", "kind", e.Kind, "host", e.Host, "vm", e.VM, "incident", e.Incident, "text", e.Text, "do", e.Do)
 	ns.Notify(e)
-	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Standing {
+	if ns.d.Notifier != nil && e.Audience == notify.Everyone && !p.step && ns.kinds.Lookup(e.Kind).Ongoing {
 		ns.mu.Lock()
 		ns.alarms = append(ns.alarms[max(0, len(ns.alarms)-maxAlarms+1):], e.ID)
 		ns.mu.Unlock()

@@ -99,7 +99,7 @@ func (ns *Sender) noticeEvent(n recovery.Notice) notify.Event {
 	}
 	since, master := ns.d.Consensus.MasterFor()
 	cold := ns.d.Consensus.ColdStart()
-	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Standing && master && !cold && since < newMasterFor
+	e.Reminder = k.Class == notify.ClassHold && n.Kind != recovery.KindActionRequired && k.Ongoing && master && !cold && since < newMasterFor
 	return k.Complete(e)
 }
 

@@ -136,7 +136,7 @@ func (st *Store) commit(ctx context.Context, c ledger.ChangeSettings, with []led
 		return err
 	}
 	if d := st.committed(); d != nil {
-		_ = st.take(ctx, d, true) // The change is committed even if this fails. State reports the failure, and Run tries again.
+		_ = st.applyVersion(ctx, d, true) // The change is committed even if this fails. State reports the failure, and Run tries again.
 	}
 	return nil
 }

@@ -44,8 +44,8 @@ func (st *Store) Facts() doctor.Settings {
 	return doctor.Settings{Version: s.Runs.Version, Recent: recent, Problem: s.Problem, Restart: s.Restart}
 }
 
-// Named records which version the master announced in its answer to a report, and wakes Run if that has changed.
-func (st *Store) Named(master haven.HostID, id peer.SettingsID) {
+// NoteMasterVersion records which version the master announced in its answer to a report, and wakes Run if that has changed.
+func (st *Store) NoteMasterVersion(master haven.HostID, id peer.SettingsID) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.named != (named{master, id}) {
@@ -103,7 +103,7 @@ func (st *Store) follow(ctx context.Context) error {
 	leads := st.d.Consensus.Leading() != nil
 	if d := st.committed(); d != nil && !n.id.After(d.id.Stamp) {
 		if confirmed := leads || d.id == n.id; (confirmed || st.Managed()) && st.wants(d.id, confirmed) {
-			return st.take(ctx, d, confirmed)
+			return st.applyVersion(ctx, d, confirmed)
 		}
 	}
 	if leads || !st.wants(n.id, true) {
@@ -113,7 +113,7 @@ func (st *Store) follow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return st.take(ctx, d, d.id == n.id)
+	return st.applyVersion(ctx, d, d.id == n.id)
 }
 
 // Pull fetches another host's settings, and puts them in force if they are newer.
@@ -122,7 +122,7 @@ func (st *Store) Pull(ctx context.Context, from haven.HostID) error {
 	if err != nil {
 		return err
 	}
-	return st.take(ctx, d, false)
+	return st.applyVersion(ctx, d, false)
 }
 
 func (st *Store) fetch(ctx context.Context, from haven.HostID) (*document, error) {
@@ -175,10 +175,10 @@ func (st *Store) difference(base, d *document) peer.Settings {
 	return s.message
 }
 
-// take saves a version and applies it on this host. The version is applied even if the disk is full or hangs,
+// applyVersion saves a version and applies it on this host. The version is applied even if the disk is full or hangs,
 // or a secret is unreadable, because stale settings are the greater risk. State reports such a failure, and
 // repair tries again.
-func (st *Store) take(ctx context.Context, d *document, fromMaster bool) error {
+func (st *Store) applyVersion(ctx context.Context, d *document, fromMaster bool) error {
 	release, err := acquire(ctx, st.taking)
 	if err != nil {
 		return err

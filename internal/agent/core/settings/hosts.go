@@ -22,9 +22,9 @@ const awaitEvery = 20 * time.Millisecond
 // maxAsked bounds the hosts that the master asks at once.
 const maxAsked = 128
 
-// Heard records on the master which version of the settings a host has reported. It returns the ledger's
+// NoteHostVersion records on the master which version of the settings a host has reported. It returns the ledger's
 // version, which the master announces in its answer.
-func (st *Store) Heard(host haven.HostID, s peer.SettingsState) peer.SettingsID {
+func (st *Store) NoteHostVersion(host haven.HostID, s peer.SettingsState) peer.SettingsID {
 	latest := st.committed().identity()
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -46,7 +46,7 @@ func (kr *Ring) notWaitedFor(id haven.HostID) (why string) {
 		case s.Generation == 0:
 		case h == nil || h.Boot == "":
 			why = "it has never registered"
-		case h.Over():
+		case h.ConfirmedOff():
 			why = "it is confirmed off"
 		}
 	})
@@ -82,7 +82,7 @@ func (kr *Ring) Rotate(do string) func(context.Context, *api.Call, client.Act) e
 			change.Fingerprint = cluster.Key(change.Key).ID()
 		}
 		hosts := kr.All(ctx)
-		if why := mayStep(do, change.Fingerprint, hosts); why != "" {
+		if why := whyStepUnsafe(do, change.Fingerprint, hosts); why != "" {
 			return api.Refused("%s", why)
 		}
 		if do == client.KeyStepRemove {

@@ -32,7 +32,7 @@ const markPrefix = "# haven: "
 // credentialsDir is where systemd shows a service its credentials. They are read-only.
 const credentialsDir = "/run/credentials/"
 
-func (f keyFile) fixed() bool { return strings.HasPrefix(string(f), credentialsDir) }
+func (f keyFile) readOnly() bool { return strings.HasPrefix(string(f), credentialsDir) }
 
 // Load returns the keys with their marks.
 func (f keyFile) Load() ([]markedKey, error) {

@@ -36,7 +36,7 @@ func (kr *Ring) ServeKeys(ctx context.Context, _ haven.HostID, _ peer.None) (cli
 // hostKeys describes this host's gossip keys without revealing them. The caller holds keysLock.
 func (kr *Ring) hostKeys() client.HostKeys {
 	file := keyFile(kr.d.GossipKeyFile)
-	v := client.HostKeys{Host: kr.d.Host, File: string(file), Fixed: file.fixed()}
+	v := client.HostKeys{Host: kr.d.Host, File: string(file), Fixed: file.readOnly()}
 	marks := map[string]client.KeyMark{}
 	var saved []string
 	switch kept, err := file.Load(); {
@@ -90,7 +90,7 @@ func (kr *Ring) ServeChange(ctx context.Context, _ haven.HostID, q peer.KeyChang
 		return was, err
 	}
 	file := keyFile(kr.d.GossipKeyFile)
-	if file.fixed() {
+	if file.readOnly() {
 		// A new key must survive a restart, so it cannot be added here. The other steps take effect in
 		// memory, and the host is reported until an operator updates the file.
 		if q.Do == client.KeyStepAdd && len(next) > len(ring) {

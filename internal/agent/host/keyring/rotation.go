@@ -37,8 +37,8 @@ func lacking(hosts []client.HostKeys, fingerprint string) (names []haven.HostID,
 	return names, fixed
 }
 
-// mayStep returns why a step would cut hosts off from the others, or "" if it is safe.
-func mayStep(do, fingerprint string, hosts []client.HostKeys) string {
+// whyStepUnsafe returns why a step would cut hosts off from the others, or "" if it is safe.
+func whyStepUnsafe(do, fingerprint string, hosts []client.HostKeys) string {
 	hosts = counted(hosts)
 	for _, h := range hosts {
 		if h.Trouble != "" {
@@ -108,7 +108,7 @@ func (v ringView) marked(fingerprint string, m client.KeyMark) bool {
 // NextStep returns the next step of a rotation, or why there is none.
 func NextStep(all []client.HostKeys) client.KeyStep {
 	hosts := counted(all)
-	if why := mayStep(client.KeyStepAdd, "", all); why != "" {
+	if why := whyStepUnsafe(client.KeyStepAdd, "", all); why != "" {
 		return client.KeyStep{Why: why}
 	}
 	v := viewRings(hosts)
@@ -148,7 +148,7 @@ func NextStep(all []client.HostKeys) client.KeyStep {
 }
 
 func allowedStep(do, fingerprint string, hosts []client.HostKeys) client.KeyStep {
-	if why := mayStep(do, fingerprint, hosts); why != "" {
+	if why := whyStepUnsafe(do, fingerprint, hosts); why != "" {
 		return client.KeyStep{Why: why}
 	}
 	return client.KeyStep{Do: do, Fingerprint: fingerprint}

@@ -127,7 +127,7 @@ func TestKeySteps(t *testing.T) {
 		{"with a silent host", client.KeyStepAdd, two, []client.HostKeys{a, silent}, "does not answer"},
 		{"with a dead host", client.KeyStepUse, two, []client.HostKeys{a, dead}, ""},
 	} {
-		if got := mayStep(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
+		if got := whyStepUnsafe(tt.do, tt.key.ID(), tt.hosts); tt.want == "" && got != "" || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}

@@ -14,7 +14,7 @@ func (rp *Reporter) ApplyAck(ack peer.Ack) bool {
 		rp.d.Log.Warn("ignoring the master's response to a report", "master", ack.Master, "error", err)
 		return false
 	}
-	rp.d.Settings.Named(ack.Master, ack.Settings)
+	rp.d.Settings.NoteMasterVersion(ack.Master, ack.Settings)
 	rp.d.Revoked.Follow(ack.Master, ack.RevokedSum)
 	rp.d.Heartbeats.Pause(ack.Contested)
 	if ack.Rejected != "" && rp.setRejected(ack.Rejected) {

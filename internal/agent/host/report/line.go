@@ -61,7 +61,7 @@ func (l *masterLine) dialer(master haven.HostID) func(context.Context) (net.Conn
 			return nil, fmt.Errorf("address of host %s: %w", master, haven.ErrNotFound)
 		}
 		conn, err := l.rp.d.Mux.Reports().Dial(ctx, master, addr)
-		if errors.Is(err, tlsmux.ErrUnspoken) {
+		if errors.Is(err, tlsmux.ErrUnsupportedProtocol) {
 			l.older.Store(true)
 		}
 		return conn, err

@@ -78,11 +78,11 @@ type reporter struct {
 	rp   *Reporter
 	line masterLine
 	// sentTo is the master that has received the inventory and the capabilities with the fingerprints sentSHA
-	// and sentOffers. It is empty if they must be sent again.
-	sentTo              haven.HostID
-	sentSHA, sentOffers string
-	sentUsage           *usage.Report
-	protected           evidence.ProtectedList // of the last answer
+	// and sentCapabilities. It is empty if they must be sent again.
+	sentTo                    haven.HostID
+	sentSHA, sentCapabilities string
+	sentUsage                 *usage.Report
+	protected                 evidence.ProtectedList // of the last answer
 	// began is a time before the last report was built; asked is its watchdog declaration.
 	began time.Duration
 	asked haven.Watchdog
@@ -125,10 +125,10 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 	if r.sentTo != master || r.sentSHA != sha {
 		rep.Inventory = &inv
 	}
-	offers, name := r.rp.d.Capabilities.Offers.Get()
-	rep.OffersSHA = name
-	if r.sentTo != master || r.sentOffers != name {
-		rep.Offers = &offers
+	offers, name := r.rp.d.Capabilities.Cache.Get()
+	rep.CapabilitiesSHA = name
+	if r.sentTo != master || r.sentCapabilities != name {
+		rep.SentCapabilities = &offers
 	}
 	rep.ProtectedSHA = r.protected.SHA
 	used := r.rp.d.Inventory.Usage()
@@ -142,7 +142,7 @@ func (r *reporter) send(ctx context.Context, master haven.HostID) (peer.Ack, err
 		}
 		return peer.Ack{}, err
 	}
-	r.sentTo, r.sentSHA, r.sentOffers, r.sentUsage = master, sha, name, used
+	r.sentTo, r.sentSHA, r.sentCapabilities, r.sentUsage = master, sha, name, used
 	if ack.ProtectedSHA != "" && ack.ProtectedSHA == r.protected.SHA {
 		ack.Protected = r.protected.VMs
 	}
@@ -187,7 +187,7 @@ func (rp *Reporter) makeReport() *peer.Report {
 	defer done()
 	rep := &peer.Report{
 		Identity: rp.Identity(), Highest: rp.d.Executor.Highest(), Load: load, Orders: orders,
-		Observer: rp.d.Detector.ObserverView(snaps), Beats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
+		Observer: rp.d.Detector.ObserverView(snaps), Heartbeats: rp.d.Heartbeats.BeatViews(snaps, rp.d.Heartbeats.Watched()), CertificateEnds: rp.d.Credentials.NotAfter().UTC(),
 		DiskSums: append(rp.d.Heartbeats.WatchedDiskSums(snaps), rp.ownDiskSums()...),
 	}
 	rep.Removable = rp.Drained() && rp.d.SelfFence.Watchdog.Disarmed()

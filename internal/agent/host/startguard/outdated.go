@@ -29,7 +29,7 @@ func (g *Guard) checkCurrent(ctx context.Context, s hook.Start, last *peer.LastR
 	if last == nil || s.Override {
 		return nil
 	}
-	start := "virsh start " + plain.ShellWord(s.Name)
+	start := "virsh start " + plain.ShellQuote(s.Name)
 	oldMemory := last.MemoryOutdated && g.d.Hook.HasSavedMemory(s.Name)
 	if oldMemory {
 		start += " --force-boot" // libvirt then deletes the image before it calls the hook.

@@ -14,10 +14,10 @@ import (
 // Load reads which autostart flags earlier runs of this agent switched off.
 func (df *Definitions) Load() { df.takeovers = newTakeovers(df.d.Taken, df.d.Boot, df.d.Log) }
 
-// ServeTakeOver disables a VM's autostart in libvirt, after saving the previous setting on disk.
+// ServeDisableAutostart disables a VM's autostart in libvirt, after saving the previous setting on disk.
 // Only the master may ask.
-func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q peer.TakeOverRequest) (peer.TakeOverAnswer, error) {
-	var ans peer.TakeOverAnswer
+func (df *Definitions) ServeDisableAutostart(ctx context.Context, from haven.HostID, q peer.DisableAutostartRequest) (peer.DisableAutostartAnswer, error) {
+	var ans peer.DisableAutostartAnswer
 	if df.d.Hypervisor == nil {
 		return ans, haven.ErrNotFound
 	}
@@ -27,7 +27,7 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 	if err := df.d.Executor.See(q.Term); err != nil {
 		return ans, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)
 	defer cancel()
 	info, ok := df.d.Inventory.Refresh(ctx).Find(q.VM)
 	if !ok {
@@ -37,7 +37,7 @@ func (df *Definitions) ServeTakeOver(ctx context.Context, from haven.HostID, q p
 		return ans, err
 	}
 	was, err := df.takeAutostart(ctx, info, haven.VMStanding{VM: q.VM, Here: true})
-	return peer.TakeOverAnswer{Autostart: was.Autostart}, err
+	return peer.DisableAutostartAnswer{Autostart: was.Autostart}, err
 }
 
 // takeAutostart records that Haven starts a VM, and disables its autostart.
@@ -64,7 +64,7 @@ func (df *Definitions) disableAutostarts(ctx context.Context, w instructions) {
 		if !ok || time.Since(w.At) > instructionsTTL {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)
 		_, err := df.takeAutostart(ctx, info, vm)
 		if err != nil {
 			df.d.Throttle.Warn(ctx, df.d.Log, "take-over/"+string(vm.VM),
@@ -80,7 +80,7 @@ func (df *Definitions) disableAutostarts(ctx context.Context, w instructions) {
 // restoreAutostarts restores the autostart of VMs that are no longer protected.
 func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 	inv, _, _, _ := df.d.Inventory.Get()
-	asking, cancel := context.WithTimeout(ctx, KeepTimeout)
+	asking, cancel := context.WithTimeout(ctx, DefinitionTimeout)
 	free, err := df.takeovers.unprotected(asking, w, inv)
 	cancel()
 	if err != nil {
@@ -91,7 +91,7 @@ func (df *Definitions) restoreAutostarts(ctx context.Context, w instructions) {
 		if time.Since(w.At) > instructionsTTL {
 			return
 		}
-		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)
 		err := df.restoreAutostart(ctx, id, was, listed && was.Autostart && !info.Autostart)
 		cancel()
 		if err != nil {

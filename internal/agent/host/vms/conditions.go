@@ -41,7 +41,7 @@ const (
 // other VMs wait for them.
 type Conditions struct {
 	mu     sync.Mutex
-	all    map[peer.ReadyWish]*condition
+	all    map[peer.ReadinessCheck]*condition
 	probes int           // in flight
 	wanted chan struct{} // signals that a probe may be due
 }
@@ -54,14 +54,14 @@ type condition struct {
 
 // newConditions returns an empty set of conditions.
 func newConditions() *Conditions {
-	return &Conditions{all: map[peer.ReadyWish]*condition{}, wanted: make(chan struct{}, 1)}
+	return &Conditions{all: map[peer.ReadinessCheck]*condition{}, wanted: make(chan struct{}, 1)}
 }
 
 // Want replaces the set of conditions, and keeps the results of those that remain.
-func (c *Conditions) Want(list []peer.ReadyWish) {
+func (c *Conditions) Want(list []peer.ReadinessCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.all, func(w peer.ReadyWish, _ *condition) bool { return !slices.Contains(list, w) })
+	maps.DeleteFunc(c.all, func(w peer.ReadinessCheck, _ *condition) bool { return !slices.Contains(list, w) })
 	for _, w := range list[:min(len(list), maxConditions)] {
 		if c.all[w] == nil {
 			c.all[w] = &condition{}
@@ -83,7 +83,7 @@ func (c *Conditions) wake() {
 
 // due claims the conditions to probe now, least recently probed first. Each VM has at most one
 // probe in flight.
-func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadyWish) {
+func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due []peer.ReadinessCheck) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wake()
@@ -91,7 +91,7 @@ func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 	for w, is := range c.all {
 		busy[w.VM] = busy[w.VM] || is.busy
 	}
-	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadyWish) int { return c.all[a].tried.Compare(c.all[b].tried) })
+	order := slices.SortedFunc(maps.Keys(c.all), func(a, b peer.ReadinessCheck) int { return c.all[a].tried.Compare(c.all[b].tried) })
 	for _, w := range order {
 		is := c.all[w]
 		if c.probes >= maxProbes {
@@ -108,7 +108,7 @@ func (c *Conditions) due(now time.Time, running func(haven.VMID) time.Time) (due
 }
 
 // end records the result of a probe, and reports whether the condition changed.
-func (c *Conditions) end(w peer.ReadyWish, met bool, now time.Time) bool {
+func (c *Conditions) end(w peer.ReadinessCheck, met bool, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.probes--
@@ -173,7 +173,7 @@ func (hl *Health) RunConditions(ctx context.Context) {
 	}
 }
 
-func (hl *Health) probe(ctx context.Context, w peer.ReadyWish) error {
+func (hl *Health) probe(ctx context.Context, w peer.ReadinessCheck) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	kind, port, err := w.Ready.Parse()

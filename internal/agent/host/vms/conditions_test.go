@@ -100,9 +100,9 @@ func TestReadiness(t *testing.T) {
 		if asked != 0 || len(told()) != 0 {
 			t.Fatalf("%d guests were asked, told %v, and nobody wants to know", asked, told())
 		}
-		wishes := []peer.ReadyWish{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
+		wishes := []peer.ReadinessCheck{{VM: vm(0), Ready: "running"}, {VM: vm(0), Ready: "tcp:80"}}
 		for i := 1; i < 7; i++ {
-			wishes = append(wishes, peer.ReadyWish{VM: vm(i), Ready: "guest-agent"})
+			wishes = append(wishes, peer.ReadinessCheck{VM: vm(i), Ready: "guest-agent"})
 		}
 		g.set(true, vm(0))
 		p.Health.Conditions.Want(wishes)

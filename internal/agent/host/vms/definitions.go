@@ -34,8 +34,8 @@ type instructions struct {
 
 // Limits of changes to definitions.
 const (
-	// KeepTimeout bounds one change to a definition.
-	KeepTimeout = 5 * time.Second
+	// DefinitionTimeout bounds one change to a definition.
+	DefinitionTimeout = 5 * time.Second
 	// instructionsTTL is how long instructions stay valid. The next report brings new ones.
 	instructionsTTL = 2 * time.Second
 )
@@ -99,7 +99,7 @@ func (df *Definitions) setAside(ctx context.Context, w instructions) {
 		if !listed || info.Manager != "" || inv.Has(id) != haven.No || df.orderPending(id) || time.Since(w.At) > instructionsTTL {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, KeepTimeout)
+		ctx, cancel := context.WithTimeout(ctx, DefinitionTimeout)
 		err := df.d.Hypervisor.SetAside(ctx, id)
 		cancel()
 		if err != nil {

@@ -40,9 +40,9 @@ type checkResult struct {
 	Known    bool // Activity is valid
 }
 
-// Take records a check. Neither an unknown result nor a long gap between checks counts as silence
+// Record records a check. Neither an unknown result nor a long gap between checks counts as silence
 // (P5).
-func (p *guestState) Take(l checkResult, at time.Time, silence time.Duration) {
+func (p *guestState) Record(l checkResult, at time.Time, silence time.Duration) {
 	if at.Sub(p.checkEnded) > max(silence, maxCheckGap) {
 		p.misses, p.idleSince = 0, time.Time{}
 	}
@@ -120,7 +120,7 @@ func (p *GuestChecks) record(id haven.VMID, l checkResult, begun, ended time.Tim
 	}
 	first = !is.answered && l.Answers == haven.Yes
 	is.checkBegan = begun
-	is.Take(l, ended, p.silence)
+	is.Record(l, ended, p.silence)
 	return first
 }
 

@@ -86,7 +86,7 @@ func TestPulse(t *testing.T) {
 			}
 			l.Activity = activity
 			at := begin.Add(time.Duration(n) * s / 6)
-			p.Take(l, at, s)
+			p.Record(l, at, s)
 			if p.isHung(at, s) {
 				after = n + 1
 				break
@@ -103,11 +103,11 @@ func TestPulseGap(t *testing.T) {
 	const s = time.Minute
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p := &guestState{Since: begin}
-	p.Take(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
-	p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
+	p.Record(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+	p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, begin.Add(10*time.Second), s)
 	for i := range 3 {
 		at := begin.Add(time.Hour + time.Duration(i)*10*time.Second)
-		p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
+		p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
 		if p.isHung(at, s) {
 			t.Fatalf("it hangs %d looks after an hour in which nobody looked", i+1)
 		}
@@ -120,11 +120,11 @@ func TestPulseOfMany(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, s := range []time.Duration{10 * time.Second, time.Minute} {
 		p := &guestState{Since: begin}
-		p.Take(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
+		p.Record(checkResult{Answers: haven.Yes, Activity: 1, Known: true}, begin, s)
 		at := begin
 		for range 20 {
 			at = at.Add(6 * 5 * time.Second)
-			p.Take(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
+			p.Record(checkResult{Answers: haven.No, Activity: 1, Known: true}, at, s)
 		}
 		if !p.isHung(at, s) {
 			t.Errorf("one of six guests that hang does not, with a silence of %s", s)

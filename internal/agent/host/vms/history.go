@@ -78,7 +78,7 @@ func (mg *Migrations) withHistory(ctx context.Context, q peer.MigrateRequest, lo
 	if restore {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), FinishTimeout)
 		defer cancel()
-		if _, err := mg.d.Peers.RestoreHistory.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N}); err != nil {
+		if _, err := mg.d.Peers.RestoreHistory.Call(ctx, q.To, peer.FinishMigrationRequest{VM: q.VM, N: q.N}); err != nil {
 			log.Warn("the VM's new host has not restored its snapshots and checkpoints yet, and keeps trying", "error", err)
 		}
 	}
@@ -86,7 +86,7 @@ func (mg *Migrations) withHistory(ctx context.Context, q peer.MigrateRequest, lo
 }
 
 // ServeRestoreHistory restores the snapshots and checkpoints of a VM that the caller migrated here.
-func (mg *Migrations) ServeRestoreHistory(ctx context.Context, from haven.HostID, q peer.LandRequest) (peer.None, error) {
+func (mg *Migrations) ServeRestoreHistory(ctx context.Context, from haven.HostID, q peer.FinishMigrationRequest) (peer.None, error) {
 	if !mg.arrivals.from(q.VM, q.N, from) {
 		return peer.None{}, api.Refused("VM %s did not come from %s by migration %d", q.VM, from, q.N)
 	}

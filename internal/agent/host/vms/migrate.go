@@ -298,14 +298,14 @@ func (mg *Migrations) transfer(ctx context.Context, l *migration, log *slog.Logg
 func (mg *Migrations) resumeOnTarget(ctx context.Context, q peer.MigrateRequest, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, FinishTimeout)
 	defer cancel()
-	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.LandRequest{VM: q.VM, N: q.N})
+	_, err := mg.d.Peers.FinishMigration.Call(ctx, q.To, peer.FinishMigrationRequest{VM: q.VM, N: q.N})
 	if err != nil {
 		log.Warn("the VM was migrated, but its new host has not confirmed that it is running", "error", err)
 	}
 }
 
 // ServeFinishMigration resumes a VM that migrated here, or destroys a leftover copy.
-func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.LandRequest) (bool, error) {
+func (mg *Migrations) ServeFinishMigration(ctx context.Context, from haven.HostID, q peer.FinishMigrationRequest) (bool, error) {
 	if mg.d.Hypervisor == nil {
 		return false, api.Refused("this host cannot migrate VMs")
 	}
@@ -341,7 +341,7 @@ func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other h
 	}
 	ctx, cancel := context.WithTimeout(ctx, peer.Timeout)
 	defer cancel()
-	q := peer.StandsRequest{VM: vm, N: n, Boot: mg.d.Boot, Peer: other}
+	q := peer.ConfirmMigrationRequest{VM: vm, N: n, Boot: mg.d.Boot, Peer: other}
 	ans, err := mg.d.Peers.ConfirmMigration.Call(ctx, master, q)
 	if err != nil {
 		return fmt.Errorf("confirm the migration with the master: %w", err)
@@ -349,21 +349,21 @@ func (mg *Migrations) confirm(ctx context.Context, vm haven.VMID, n int, other h
 	if err := mg.d.Executor.See(ans.Term); err != nil {
 		return err
 	}
-	if !ans.Stands {
+	if !ans.Valid {
 		return fmt.Errorf("%w: %s", ErrMigrationInvalid, ans.Why)
 	}
 	return nil
 }
 
 // MigrationRefusal returns why the ledger has no such migration for the asking host, or "" if it has.
-func MigrationRefusal(s *ledger.State, asks haven.HostID, q peer.StandsRequest) string {
+func MigrationRefusal(s *ledger.State, asks haven.HostID, q peer.ConfirmMigrationRequest) string {
 	vm := s.VMs[q.VM]
 	if vm == nil || vm.Moving() == nil || vm.Moving().N != q.N {
 		return "the ledger has no such migration under way"
 	}
 	mig := vm.Moving()
 	switch {
-	case !s.Boots(asks, q.Boot):
+	case !s.IsLiveBoot(asks, q.Boot):
 		return "this boot of the host has ended"
 	case q.Peer != "" && q.Peer != mig.From:
 		// A host may reach another host's libvirt only to migrate its own VMs.

@@ -24,18 +24,18 @@ func TestMigrationStands(t *testing.T) {
 	tests := []struct {
 		name   string
 		asks   haven.HostID
-		q      peer.StandsRequest
+		q      peer.ConfirmMigrationRequest
 		stands bool
 	}{
-		{"the source begins", "a", peer.StandsRequest{N: 2, Boot: "a1"}, true},
-		{"the target lets it in", "b", peer.StandsRequest{N: 2, Boot: "b1", Peer: "a"}, true},
-		{"the target lets it run", "b", peer.StandsRequest{N: 2, Boot: "b1"}, true},
-		{"a third host knocks at the target", "b", peer.StandsRequest{N: 2, Boot: "b1", Peer: "c"}, false},
-		{"the target knocks at the source", "a", peer.StandsRequest{N: 2, Boot: "a1", Peer: "b"}, false},
-		{"the source knocks at itself", "a", peer.StandsRequest{N: 2, Boot: "a1", Peer: "a"}, false},
-		{"a third host lets it in", "c", peer.StandsRequest{N: 2, Boot: "c1", Peer: "a"}, false},
-		{"an earlier migration", "b", peer.StandsRequest{N: 1, Boot: "b1", Peer: "a"}, false},
-		{"an earlier boot", "b", peer.StandsRequest{N: 2, Boot: "b0", Peer: "a"}, false},
+		{"the source begins", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1"}, true},
+		{"the target lets it in", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "a"}, true},
+		{"the target lets it run", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1"}, true},
+		{"a third host knocks at the target", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b1", Peer: "c"}, false},
+		{"the target knocks at the source", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "b"}, false},
+		{"the source knocks at itself", "a", peer.ConfirmMigrationRequest{N: 2, Boot: "a1", Peer: "a"}, false},
+		{"a third host lets it in", "c", peer.ConfirmMigrationRequest{N: 2, Boot: "c1", Peer: "a"}, false},
+		{"an earlier migration", "b", peer.ConfirmMigrationRequest{N: 1, Boot: "b1", Peer: "a"}, false},
+		{"an earlier boot", "b", peer.ConfirmMigrationRequest{N: 2, Boot: "b0", Peer: "a"}, false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

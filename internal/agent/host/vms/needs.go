@@ -67,7 +67,7 @@ func (od *Orders) examine(ctx context.Context, q peer.ExamineRequest) (peer.Exam
 		}
 	}
 	od.d.DiskProbe.Reads.Used()
-	od.d.Capabilities.Offers.Refresh()
+	od.d.Capabilities.Cache.Refresh()
 	return answer, nil
 }
 

@@ -89,7 +89,7 @@ func (od *Orders) ConfirmOrder(ctx context.Context, o haven.Order, boot haven.Bo
 	if err := od.d.Executor.See(ans.Term); err != nil {
 		return err
 	}
-	if !ans.Stands {
+	if !ans.Valid {
 		return fmt.Errorf("%w: %s", vmrestart.ErrVoid, ans.Why)
 	}
 	return nil

@@ -26,15 +26,15 @@ const RemediateTimeout = StopTimeout + 2*time.Second
 // ServeRemediate resumes, resets or stops a VM for the master, as its policy says. This host must
 // see the problem too, and confirms with the master at the last moment: a VM that was restarted
 // elsewhere must not continue here (P1).
-func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.TreatRequest) (peer.StopAnswer, error) {
+func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.RemediateRequest) (peer.StopAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
-	do := ledger.Treatment(q.Do)
+	do := ledger.RemediationAction(q.Action)
 	gone, err := hl.checkRemediation(ctx, from, q)
 	if err != nil {
 		return peer.StopAnswer{}, err
 	}
-	if do == ledger.TreatStop {
+	if do == ledger.RemediationStop {
 		if err := hl.d.Executor.Release(q.VM); err != nil {
 			return peer.StopAnswer{}, err
 		}
@@ -49,12 +49,12 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 		}
 		hl.d.Log.Warn("remediating a VM according to its policy",
 			"vm", q.VM, "name", hl.d.Inventory.Name(q.VM), "treatment", do, "master", from)
-		if err = hl.remediate(ctx, q.VM, do); err != nil && do != ledger.TreatStop {
+		if err = hl.remediate(ctx, q.VM, do); err != nil && do != ledger.RemediationStop {
 			return peer.StopAnswer{}, api.Refused("%v", err)
 		}
 	}
 	inv := hl.d.Inventory.Refresh(ctx)
-	if do != ledger.TreatStop {
+	if do != ledger.RemediationStop {
 		info, _ := inv.Find(q.VM)
 		return peer.StopAnswer{Detail: "it is " + string(info.State)}, nil
 	}
@@ -65,14 +65,14 @@ func (hl *Health) ServeRemediate(ctx context.Context, from haven.HostID, q peer.
 	return ans, nil
 }
 
-func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatment) error {
+func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.RemediationAction) error {
 	switch do {
-	case ledger.TreatResume:
+	case ledger.RemediationResume:
 		return hl.d.Remediator.Resume(ctx, id)
-	case ledger.TreatReset:
+	case ledger.RemediationReset:
 		hl.Guests.forget(id) // The guest may take a while to boot.
 		return hl.d.Remediator.Reset(ctx, id)
-	case ledger.TreatStop:
+	case ledger.RemediationStop:
 		return hl.d.Stopper.Stop(ctx, id, false)
 	}
 	return fmt.Errorf("unknown remediation %q", do)
@@ -80,7 +80,7 @@ func (hl *Health) remediate(ctx context.Context, id haven.VMID, do ledger.Treatm
 
 // checkRemediation checks the master's request against this host's own view. A VM that is to be
 // stopped may be gone already, if an earlier response was lost.
-func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.TreatRequest) (gone bool, err error) {
+func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q peer.RemediateRequest) (gone bool, err error) {
 	switch master, known := hl.d.Consensus.Master(); {
 	case hl.d.Hypervisor == nil:
 		return false, api.Refused("this host cannot remediate VMs")
@@ -97,7 +97,7 @@ func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q pee
 	inv := hl.d.Inventory.Refresh(ctx)
 	info, _ := inv.Find(q.VM)
 	switch standing := info.Standing(); {
-	case inv.Has(q.VM) == haven.No && q.Do == string(ledger.TreatStop):
+	case inv.Has(q.VM) == haven.No && q.Action == string(ledger.RemediationStop):
 		return true, nil
 	case standing == haven.StandingIOError, standing == haven.StandingHung, info.State == haven.VMStopping, hl.guestHangs(q.VM):
 		return false, nil
@@ -109,9 +109,9 @@ func (hl *Health) checkRemediation(ctx context.Context, from haven.HostID, q pee
 
 // confirmRemediation asks the master, which verifies its leadership, whether the request is still
 // valid.
-func (hl *Health) confirmRemediation(ctx context.Context, master haven.HostID, q peer.TreatRequest) (err error) {
+func (hl *Health) confirmRemediation(ctx context.Context, master haven.HostID, q peer.RemediateRequest) (err error) {
 	ans, err := hl.d.Peers.ConfirmRemediation.Call(ctx, master, q)
-	if err == nil && !ans.Stands {
+	if err == nil && !ans.Valid {
 		err = api.Refused("%s", ans.Why)
 	}
 	return err

@@ -115,7 +115,7 @@ func (st *Stopped) checkNeeds(ctx context.Context, q peer.ReceiveRequest) error 
 		case check.Met != haven.No:
 		case needs[i].Optional():
 			return fmt.Errorf("%s; put it on shared storage, or eject it on the VM's host with 'virsh change-media %s %s --eject --config'",
-				check.Problem, plain.ShellWord(q.Name), plain.ShellWord(needs[i].Name))
+				check.Problem, plain.ShellQuote(q.Name), plain.ShellQuote(needs[i].Name))
 		default:
 			return errors.New(check.String())
 		}
@@ -135,7 +135,7 @@ func (st *Stopped) prepare(ctx context.Context, q peer.ReceiveRequest) error {
 		err = st.d.Revisions.CheckDisks(ctx, vm, q.XML, *q.Details.CheckDisks, st.d.foreignImages)
 	}
 	if errors.Is(err, vmrestart.ErrSuperseded) { // Replace the error, whose advice only suits a VM that waits for a restart.
-		return fmt.Errorf("the storage has newer images than the VM's recorded disks; bring its host back, or run 'haven vm start %s' and follow its advice", plain.ShellWord(q.Name))
+		return fmt.Errorf("the storage has newer images than the VM's recorded disks; bring its host back, or run 'haven vm start %s' and follow its advice", plain.ShellQuote(q.Name))
 	}
 	return err
 }

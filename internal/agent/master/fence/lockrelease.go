@@ -161,10 +161,10 @@ func (fc *Fencer) observeDead(now time.Time, host haven.HostID, boot haven.BootI
 	}
 	// Add the heartbeats that other hosts have read. This master may be a witness, which reads no store, or may
 	// have lost access to a store.
-	var reported []peer.BeatView
+	var reported []peer.HeartbeatView
 	for _, id := range fc.d.Evidence.Reporting(now.Add(-fc.d.Hosts.ConnectedFor())) {
 		if rep := fc.d.Evidence.ReportOf(id); rep != nil {
-			reported = append(reported, rep.Beats...)
+			reported = append(reported, rep.Heartbeats...)
 		}
 	}
 	for i := range reported {

@@ -15,7 +15,7 @@ func TestLockReleaseSeesReportedHeartbeats(t *testing.T) {
 	for _, leaving := range []haven.LeaveReason{haven.LeaveNone, haven.LeaveShutdown} {
 		m, now := newFenceScene(t).a, time.Now()
 		m.fence.d.Heartbeats = heartbeat.New(heartbeat.Deps{})
-		report := peer.Report{Leaving: leaving, Beats: []peer.BeatView{{Host: "a", Boot: "a2", Moving: haven.Yes}}}
+		report := peer.Report{Leaving: leaving, Heartbeats: []peer.HeartbeatView{{Host: "a", Boot: "a2", Moving: haven.Yes}}}
 		report.Host = "b"
 		m.ev.AddReport(&report, now)
 		if seen := m.fence.observeDead(now, "a", "a1"); !seen.Heartbeat || !slices.Contains(seen.Boots, "a2") {

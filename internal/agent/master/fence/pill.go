@@ -39,11 +39,11 @@ func (fc *Fencer) SendPill(ctx context.Context, m *consensus.Leadership, act rec
 		return func() string { return "" }
 	}
 	done := make(chan string, 1)
-	fc.d.Tasks.Go(func() { done <- fc.leavePill(ctx, m, act) })
+	fc.d.Tasks.Go(func() { done <- fc.writePill(ctx, m, act) })
 	return func() string { return <-done }
 }
 
-func (fc *Fencer) leavePill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) string {
+func (fc *Fencer) writePill(ctx context.Context, m *consensus.Leadership, act recovery.Fence) string {
 	permit := func(ctx context.Context) error { return fc.mayFence(ctx, m, act) }
 	if err := permit(ctx); err != nil {
 		return "no poison pill was written: " + err.Error()

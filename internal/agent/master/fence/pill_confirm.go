@@ -40,7 +40,7 @@ func (fc *Fencer) confirmPill(from haven.HostID, q peer.PillRequest, now time.Ti
 	} else if asking < selffence.PillAskedFor {
 		return ans, fmt.Errorf("%s can reach the master, which is waiting for its report: %w", from, haven.ErrUnavailable)
 	} else {
-		ans.Stands = true
+		ans.Valid = true
 	}
 	return ans, nil
 }

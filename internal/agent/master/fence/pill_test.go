@@ -177,18 +177,18 @@ func TestPillOfHostThatIsBack(t *testing.T) {
 		return a.fence.confirmPill("a", peer.PillRequest{Boot: "a1", Incident: "i", Attempt: 1}, now.Add(after))
 	}
 	for _, after := range []time.Duration{0, time.Second, 2 * time.Second, 20 * time.Second, 21 * time.Second} { // it paused in between
-		if ans, err := ask(after); ans.Stands || !errors.Is(err, haven.ErrUnavailable) {
+		if ans, err := ask(after); ans.Valid || !errors.Is(err, haven.ErrUnavailable) {
 			t.Errorf("after %s: %+v, %v", after, ans, err)
 		}
 	}
 	for after := 22 * time.Second; after < 23*time.Second; after += selffence.PillInterval {
 		_, _ = ask(after)
 	}
-	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || !ans.Stands {
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || !ans.Valid {
 		t.Errorf("of one that is not heard otherwise: %+v, %v", ans, err)
 	}
 	a.ev.AddReport(&peer.Report{Identity: peer.Identity{Host: "a", Boot: "a1"}}, now.Add(20*time.Second+selffence.PillAskedFor))
-	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || ans.Stands || ans.Why == "" {
+	if ans, err := ask(20*time.Second + selffence.PillAskedFor); err != nil || ans.Valid || ans.Why == "" {
 		t.Errorf("of one that reports: %+v, %v", ans, err)
 	}
 }

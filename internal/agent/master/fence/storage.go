@@ -46,8 +46,8 @@ func (r storageRun) read(ctx context.Context) (haven.PowerState, error) {
 	return reading.State, err
 }
 
-// reads returns nil if the device reports the state want.
-func (r storageRun) reads(ctx context.Context, want haven.PowerState) error {
+// expectState returns nil if the device reports the state want.
+func (r storageRun) expectState(ctx context.Context, want haven.PowerState) error {
 	state, err := r.read(ctx)
 	if err == nil && state != want {
 		return fmt.Errorf("it reports %q, not %q", state, want)
@@ -86,11 +86,11 @@ func (r storageRun) establishTrust(ctx context.Context) (err error) {
 // verifyOff checks that the device reports "off". An external fence program is asked twice, like a BMC. One reading
 // is enough for the built-in drivers, which verify their own commands.
 func (r storageRun) verifyOff(ctx context.Context) error {
-	if err := r.reads(ctx, haven.PowerOff); err != nil || r.dev.Verifies {
+	if err := r.expectState(ctx, haven.PowerOff); err != nil || r.dev.Verifies {
 		return err
 	}
 	sleep.For(ctx, fencing.DefaultPolicy().Gap)
-	return r.reads(ctx, haven.PowerOff)
+	return r.expectState(ctx, haven.PowerOff)
 }
 
 func (r storageRun) set(ctx context.Context, action haven.FenceAction, permit fencing.Permit) error {
@@ -173,7 +173,7 @@ func (fc *Fencer) permitted(ctx context.Context, m *consensus.Leadership, host h
 func (fc *Fencer) mayCut(ctx context.Context, m *consensus.Leadership, act recovery.Cut, dev power.Device) error {
 	keepUp := false
 	err := fc.permitted(ctx, m, act.Host, act.Boot, func(s *ledger.State, h *ledger.Host) bool {
-		if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N || h.Over() {
+		if !h.Cut.InForce(act.Boot) || h.Cut.N != act.N || h.ConfirmedOff() {
 			return false
 		}
 		record := h.Cut.Device(act.Device)
@@ -246,7 +246,7 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 		if r.dev.Refreshes && err == nil && !act.Dead {
 			err = r.unfenceOnHost(ctx, m, act, permit)
 		}
-	case act.Dead || r.reads(ctx, haven.PowerOn) == nil:
+	case act.Dead || r.expectState(ctx, haven.PowerOn) == nil:
 		return nil
 	default:
 		err = r.unfenceOnHost(ctx, m, act, permit)
@@ -256,7 +256,7 @@ func (r storageRun) restore(ctx context.Context, m *consensus.Leadership, act re
 	}
 	// A storage server may report no state for a host that is not connected. Accept that if the driver has
 	// verified its own command.
-	if err = r.reads(ctx, haven.PowerOn); errors.Is(err, fencing.ErrNoState) && r.dev.Verifies {
+	if err = r.expectState(ctx, haven.PowerOn); errors.Is(err, fencing.ErrNoState) && r.dev.Verifies {
 		return nil
 	}
 	return err

@@ -33,7 +33,7 @@ type CapacityCache struct {
 // CapacityResult is the result of one capacity check.
 type CapacityResult struct {
 	by      *master.Term
-	outlook recovery.Outlook
+	outlook recovery.PlanningInput
 	View    client.Capacity
 	at      time.Time
 }
@@ -89,13 +89,13 @@ func (pl *Planner) RunCapacity(ctx context.Context, m *master.Term) {
 // assessedOutlook returns the hosts and VMs as input for placement, with each VM restricted to the hosts
 // that meet its needs. It also returns the assessments from which those restrictions come. ok is false
 // before the term's first reconcile pass.
-func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.Outlook, all master.Assessments, ok bool) {
+func (pl *Planner) assessedOutlook(m *master.Term) (o recovery.PlanningInput, all master.Assessments, ok bool) {
 	in := m.LastInput()
 	if in == nil {
 		return o, nil, false
 	}
 	pl.d.Ledger.View(func(s *ledger.State, at ledger.Position) {
-		o, all = recovery.Look(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, at, in.Hosts)
+		o, all = recovery.NewPlanningInput(s, *in, pl.d.Master.RecoveryConfig()), m.Assess(s, at, in.Hosts)
 		recovery.OfferRollHosts(s, *in, o.Hosts)
 		hostcheck.Restrict(&o, s, all)
 	})

@@ -74,7 +74,7 @@ func (pl *Planner) drill(ctx context.Context, m *master.Term, host haven.HostID)
 	if err != nil {
 		return client.Drill{}, err
 	}
-	f, err := pl.Fail(ctx, []haven.HostID{host}, true)
+	f, err := pl.PredictFailure(ctx, []haven.HostID{host}, true)
 	if err != nil {
 		return client.Drill{}, err
 	}

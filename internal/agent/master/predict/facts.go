@@ -48,7 +48,7 @@ func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Pre
 		h.Reached, h.Troubled, h.DisksUnseen = reached.Has(id), result.Troubled(), unseen[id]
 		h.Stores, h.StoreIDs = pl.storesOf(id, now)
 		h.Levels, h.Storage = pl.devicesOf(m, id, now, others)
-		h.OnlyMasterMisses = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
+		h.MasterLinkDown = !h.Reached && onlyMasterMisses(id, m.LastInput().Hosts[id], others) ||
 			f.VotingStore != "" && pl.mayLeadThroughStore(id, f.VotingStore, h, m.LastInput().Hosts[id])
 		h.Flaps = result.Flapping && pl.d.Clock.At(now)-result.Since < dropoutWindow
 		h.StoreFlaps = pl.dropouts.apply(now, id, h.Stores)

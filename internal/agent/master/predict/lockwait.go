@@ -44,7 +44,7 @@ func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []
 	var vms []haven.VMID
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, vm := range s.VMs {
-			if vm.Owner == host && !vm.Passenger {
+			if vm.Owner == host && !vm.Unprotected {
 				vms = append(vms, id)
 			}
 		}
@@ -72,7 +72,7 @@ func (pl *Planner) lockWaitsOf(ctx context.Context, host haven.HostID) (waits []
 		}
 		return []client.LockWait{w}
 	}
-	pl.AddOutlooks(host, places)
+	pl.AddLockReleasePredictions(host, places)
 	for _, p := range places {
 		w := p.Wait(host)
 		w.Sentence += from
@@ -100,16 +100,16 @@ func drillLocks(waits []client.LockWait) (locks []drill.Lock) {
 	return locks
 }
 
-// AddOutlooks adds to each mount in places whether Haven expects to be able to release the host's locks
+// AddLockReleasePredictions adds to each mount in places whether Haven expects to be able to release the host's locks
 // there, by its built-in NFS release or by a configured lock_release step.
-func (pl *Planner) AddOutlooks(host haven.HostID, places []doctor.LockPlace) {
+func (pl *Planner) AddLockReleasePredictions(host haven.HostID, places []doctor.LockPlace) {
 	settings := lockrelease.SettingsOf(pl.d.Config.Current())
 	master, _ := pl.d.Consensus.Master()
 	pl.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for i, p := range places {
-			places[i].BuiltIn = doctor.ReleaseOutlook(settings.NFSOutlook(s, host, p.Mount.Point))
+			places[i].BuiltIn = doctor.ReleasePrediction(settings.NFSOutlook(s, host, p.Mount.Point))
 			if p.Release != "" {
-				places[i].Step = doctor.ReleaseOutlook(settings.StepOutlook(s, host, master, p.Release))
+				places[i].Step = doctor.ReleasePrediction(settings.PredictStep(s, host, master, p.Release))
 			}
 		}
 	})

@@ -48,19 +48,19 @@ func (pl *Planner) Plan(ctx context.Context, names, cause string) (any, error) {
 	if !slices.Contains(recovery.Causes(), how) {
 		return nil, api.BadRequest(fmt.Errorf("unknown cause %q; use hung, power-lost or mains-lost", cause))
 	}
-	f, err := pl.Fail(ctx, failed, true)
+	f, err := pl.PredictFailure(ctx, failed, true)
 	if err != nil {
 		return nil, err
 	}
 	return f.Plan(how), nil
 }
 
-// Fail predicts what would happen if these hosts failed now. It contacts no fence device. If recheck is
+// PredictFailure predicts what would happen if these hosts failed now. It contacts no fence device. If recheck is
 // set or some of their VMs are still unchecked, it first asks the other hosts whether they can run those
 // VMs. That is skipped if another prediction was running, or VMs are starting.
-func (pl *Planner) Fail(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
+func (pl *Planner) PredictFailure(ctx context.Context, failed []haven.HostID, recheck bool) (f *failover.Failure, err error) {
 	m := pl.readyTerm()
-	for m != nil && pl.d.Master.CollectsReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {
+	for m != nil && pl.d.Master.AwaitsFirstReports(m, *m.LastInput()) && sleep.For(ctx, 50*time.Millisecond) {
 		m = pl.readyTerm()
 	}
 	if m == nil {

@@ -103,7 +103,7 @@ func (pl *Planner) readinessFacts(m *master.Term) failover.Facts {
 	cfg, in := pl.d.Config.Current(), m.LastInput()
 	f := failover.Facts{
 		Now: time.Now(), Master: pl.d.Host, Stores: len(cfg.Heartbeat.Stores), FenceWithoutStore: cfg.FenceWithoutStore,
-		Starting: slices.ContainsFunc(in.Brakes, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
+		Starting: slices.ContainsFunc(in.SafetyLimits, func(h haven.Hold) bool { return h.Reason == haven.HoldGrace }),
 	}
 	pl.predict(m, func(s *ledger.State, p *recovery.Predictor) {
 		for _, id := range pl.d.Hosts.All() {

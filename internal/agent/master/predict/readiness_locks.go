@@ -27,7 +27,7 @@ type hostLocks struct {
 }
 
 // refreshLocks queries the hosts whose answers are stale or whose VMs have changed, oldest first.
-func (pl *Planner) refreshLocks(ctx context.Context, o recovery.Outlook, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
+func (pl *Planner) refreshLocks(ctx context.Context, o recovery.PlanningInput, last map[haven.HostID]hostLocks) map[haven.HostID]hostLocks {
 	now, vms := time.Now(), map[haven.HostID][]haven.VMID{}
 	for _, vm := range o.VMs {
 		vms[vm.Last] = append(vms[vm.Last], vm.ID)

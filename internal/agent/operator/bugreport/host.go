@@ -24,7 +24,7 @@ func (co *Collector) addHost(ctx context.Context, b *bundle) {
 func (co *Collector) systemVersions() map[string]any {
 	all := map[string]any{"haven": co.d.Version, "go": runtime.Version(), "architecture": runtime.GOARCH}
 	if co.d.Machine != nil {
-		all["system"], all["kernel"] = co.d.Machine.Release()
+		all["system"], all["kernel"] = co.d.Machine.OSRelease()
 	}
 	return all
 }

@@ -49,14 +49,14 @@ func (dr *Doctor) ServeDoctor(ctx context.Context, c *api.Call) (any, error) {
 }
 
 // gather collects facts from all hosts, or from the named ones and this one.
-func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen {
+func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Collected {
 	hosts := dr.d.Config.Current().HostIDs()
 	if len(named) > 0 {
 		hosts = append(slices.Clone(named), dr.d.Host)
 		slices.Sort(hosts)
 		hosts = slices.Compact(hosts)
 	}
-	s := doctor.Seen{By: dr.d.Host, Now: time.Now(), Cluster: dr.clusterFacts()}
+	s := doctor.Collected{By: dr.d.Host, Now: time.Now(), Cluster: dr.clusterFacts()}
 	var wg sync.WaitGroup
 	wg.Go(func() { s.Cluster.Capacity = dr.askCapacity(ctx, s.Cluster.Master) })
 	wg.Go(func() { s.Cluster.Readiness = dr.askReadiness(ctx, s.Cluster.Master) })
@@ -90,7 +90,7 @@ func (dr *Doctor) gather(ctx context.Context, named []haven.HostID) doctor.Seen 
 		if !facts[i].ListsLocks {
 			facts[i].Locks = LockPlacesFromDisks(dr.d.Config.Current(), facts[i].Disks)
 		}
-		dr.d.Planner.AddOutlooks(facts[i].Host, facts[i].Locks)
+		dr.d.Planner.AddLockReleasePredictions(facts[i].Host, facts[i].Locks)
 		s.Facts = append(s.Facts, facts[i])
 	}
 	s.LockTests = dr.testLocks(ctx, s.Facts, named)
@@ -160,7 +160,7 @@ func (dr *Doctor) deviceFacts(ctx context.Context, hosts []haven.HostID) []docto
 			all = append(all, doctor.Devices{Host: id})
 		}
 	}
-	slots := make(chan struct{}, ReachedAtOnce)
+	slots := make(chan struct{}, MaxParallelProbes)
 	var wg sync.WaitGroup
 	for i := range all {
 		slots <- struct{}{}

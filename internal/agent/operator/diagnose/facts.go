@@ -20,11 +20,11 @@ const (
 	factsTimeout = 7 * time.Second
 	// ReachTimeout bounds the probe of one port.
 	ReachTimeout = time.Second
-	// ReachedAtOnce is how many hosts are probed in parallel.
-	ReachedAtOnce  = 16
-	maxDefinitions = 64 // definitions read to locate disks
-	vmListTimeout  = 3 * time.Second
-	vmNamesPerDisk = 5
+	// MaxParallelProbes is how many hosts are probed in parallel.
+	MaxParallelProbes = 16
+	maxDefinitions    = 64 // definitions read to locate disks
+	vmListTimeout     = 3 * time.Second
+	vmNamesPerDisk    = 5
 )
 
 // Facts returns this host's facts for the doctor. It changes nothing.

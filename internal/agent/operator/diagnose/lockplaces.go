@@ -35,7 +35,7 @@ func (dr *Doctor) lockingVMs(host haven.HostID) (vms []lockingVM) {
 	dr.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if vm.Passenger || host != "" && vm.Owner != host {
+			if vm.Unprotected || host != "" && vm.Owner != host {
 				continue
 			}
 			needs := vm.Facts.Needs
@@ -83,9 +83,9 @@ func (m *Machine) lockPlaces(ctx context.Context, cfg *config.Config, vms []lock
 	return places
 }
 
-// Holding returns the mount points on which VMs with these disks hold locks. unresolved is set if
+// LockedMounts returns the mount points on which VMs with these disks hold locks. unresolved is set if
 // some may be missing.
-func (m *Machine) Holding(ctx context.Context, disks []string) (points []string, unresolved bool) {
+func (m *Machine) LockedMounts(ctx context.Context, disks []string) (points []string, unresolved bool) {
 	for _, p := range m.lockPlaces(ctx, &config.Config{}, []lockingVM{{Paths: disks}}) {
 		points, unresolved = append(points, p.Mount.Point), unresolved || p.Unresolved
 	}

@@ -58,11 +58,11 @@ func MountsOnly(root fs.FS) *Machine { return &Machine{mounts: root} }
 // MachineFacts are the results of [Machine.Examine].
 type MachineFacts struct {
 	doctor.Facts
-	// Next is the configuration that the agent would load from its file at the next start, or nil if the file
+	// FileConfig is the configuration that the agent would load from its file at the next start, or nil if the file
 	// is invalid.
-	Next   *config.Config
-	Mounts string // the text of /proc/self/mountinfo
-	locks  string // lock_manager in qemu.conf
+	FileConfig *config.Config
+	Mounts     string // the text of /proc/self/mountinfo
+	locks      string // lock_manager in qemu.conf
 }
 
 // Examine reads all facts. It returns when ctx ends, even if a read hangs.
@@ -91,12 +91,12 @@ func (m *Machine) Examine(ctx context.Context, file string, running *config.Conf
 func (m *Machine) read(file string, running *config.Config, host haven.HostID) (t MachineFacts) {
 	cfg := running
 	if file != "" {
-		t.Next = m.readConfig(&t.Config, file)
+		t.FileConfig = m.readConfig(&t.Config, file)
 		if running == nil {
-			cfg = t.Next
-		} else if t.Next != nil {
-			t.Config.Waiting = slices.DeleteFunc(running.Changes(t.Next), func(key string) bool {
-				return t.Next.Managed() && config.Within(key, "allowed_programs") // A reload is enough.
+			cfg = t.FileConfig
+		} else if t.FileConfig != nil {
+			t.Config.Waiting = slices.DeleteFunc(running.Changes(t.FileConfig), func(key string) bool {
+				return t.FileConfig.Managed() && config.Within(key, "allowed_programs") // A reload is enough.
 			})
 		}
 	}
@@ -173,8 +173,8 @@ func fenceAction(cfg *config.Config, id haven.HostID) doctor.FenceAction {
 	return doctor.FenceAction{Off: f.Action == haven.ActionOff && len(f.Levels) > 0, Own: f.Action != cfg.Fencing.Action}
 }
 
-// Release returns the name of the operating system and the version of its kernel. It reads files, and may hang.
-func (m *Machine) Release() (system, kernel string) {
+// OSRelease returns the name of the operating system and the version of its kernel. It reads files, and may hang.
+func (m *Machine) OSRelease() (system, kernel string) {
 	return setting(m.text("etc/os-release"), "PRETTY_NAME"), strings.TrimSpace(m.text("proc/sys/kernel/osrelease"))
 }
 

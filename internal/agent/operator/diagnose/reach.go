@@ -65,11 +65,11 @@ func (dr *Doctor) probeHelper(ctx context.Context, id haven.HostID) (doctor.Answ
 	}
 }
 
-// EachOther calls try for every host except self, at most ReachedAtOnce at a time.
+// EachOther calls try for every host except self, at most MaxParallelProbes at a time.
 func EachOther(hosts []haven.HostID, self haven.HostID, try func(haven.HostID) doctor.Reach) []doctor.Reach {
 	others := slices.DeleteFunc(slices.Clone(hosts), func(id haven.HostID) bool { return id == self })
 	all := make([]doctor.Reach, len(others))
-	peer.AskAll(others, ReachedAtOnce, func(i int, id haven.HostID) { all[i] = try(id) })
+	peer.AskAll(others, MaxParallelProbes, func(i int, id haven.HostID) { all[i] = try(id) })
 	return all
 }
 

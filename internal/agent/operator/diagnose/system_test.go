@@ -95,7 +95,7 @@ func TestSystemSettings(t *testing.T) {
 			for _, s := range cfg.Heartbeat.Stores {
 				stores = append(stores, doctor.Store{Name: s.Name, Error: "no store identity"})
 			}
-			report := doctor.Examine(doctor.Seen{Facts: []doctor.Facts{
+			report := doctor.Examine(doctor.Collected{Facts: []doctor.Facts{
 				{Host: "a", System: read.System, Stores: stores},
 				{Host: "b", Disks: []doctor.DiskDir{{Mount: doctor.Mount{Point: "/vms", Type: "nfs4"}}}},
 			}})

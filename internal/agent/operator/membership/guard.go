@@ -56,20 +56,20 @@ func checkLedger(s *ledger.State, c members.Change, p *settings.Proposal) error 
 
 // standings returns for each host whether it is registered and connected, and which version of the
 // settings it runs.
-func (k *Keeper) standings(hosts []haven.HostID) []members.Standing {
+func (k *Keeper) standings(hosts []haven.HostID) []members.HostStatus {
 	runs := map[haven.HostID]uint64{}
 	for _, h := range k.d.Settings.Hosts() {
 		runs[h.Host] = h.Version
 	}
 	connected := k.d.Evidence.Connected(time.Now().Add(-k.d.Hosts.ConnectedFor()))
-	all := make([]members.Standing, len(hosts))
+	all := make([]members.HostStatus, len(hosts))
 	k.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		since, joined := listedSince(s.Settings), joinedIn(s.Settings)
 		for i, id := range hosts {
 			h := s.Hosts[id]
 			_, reports := slices.BinarySearch(connected, id)
-			all[i] = members.Standing{
-				Host: id, Registered: h != nil, Over: h != nil && h.Over(), Connected: reports,
+			all[i] = members.HostStatus{
+				Host: id, Registered: h != nil, ConfirmedOff: h != nil && h.ConfirmedOff(), Connected: reports,
 				Current: runs[id] >= since, Joined: joined[id], Runs: runs[id],
 			}
 		}

@@ -61,7 +61,7 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 	}
 	running, stopped := vmsOf(s, h.ID)
 	switch {
-	case !h.Over() && (f.report == nil || !s.Knows(h.ID, f.report.Boot, f.report.State)):
+	case !h.ConfirmedOff() && (f.report == nil || !s.Knows(h.ID, f.report.Boot, f.report.State)):
 		return then(wait, "its agent does not report; if the host is off for good, run 'haven fence confirm %s'", h.ID)
 	case len(running) > 0:
 		return then(wait, "VMs are still on it: %s", plain.JoinSome(slices.Sorted(slices.Values(running)), 5))
@@ -71,7 +71,7 @@ func plan(s *ledger.State, h *ledger.Host, f facts) step {
 		return then(wait, "protected VMs are shut off on it: %s; repeat the command with --drain or --forget", plain.JoinSome(slices.Sorted(slices.Values(stopped)), 5))
 	case s.CheckEmpty(h, h.Removal.Stopped) != nil:
 		return then(wait, "an incident or a migration of it is still open")
-	case h.Over():
+	case h.ConfirmedOff():
 		return then(finish, "it is being taken out of the settings")
 	case h.Excluded():
 		return then(wait, "it is cut off from its storage; see 'haven hosts %s'", h.ID)
@@ -117,7 +117,7 @@ func keepsCopies(s *ledger.State, host haven.HostID, f facts) string {
 func vmsOf(s *ledger.State, host haven.HostID) (running, stopped []string) {
 	for _, vm := range s.VMs {
 		switch {
-		case vm.Owner != host || vm.Passenger && vm.Phase == ledger.PhaseFreed:
+		case vm.Owner != host || vm.Unprotected && vm.Phase == ledger.PhaseFreed:
 		case vm.Phase == ledger.PhaseOwned && vm.Desired == ledger.DesiredStopped:
 			stopped = append(stopped, vm.Name)
 		default:
@@ -152,7 +152,7 @@ func (k *Keeper) RunRemovals(ctx context.Context) {
 	defer k.failure.Store(nil)
 	for sleep.For(ctx, removalEvery) {
 		next := k.nextStep()
-		if err := k.take(ctx, next); err != nil {
+		if err := k.performStep(ctx, next); err != nil {
 			k.failure.Store(&err)
 			if next.do == moveStopped {
 				sleep.For(ctx, moveAgain)
@@ -163,7 +163,7 @@ func (k *Keeper) RunRemovals(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) take(ctx context.Context, s step) error {
+func (k *Keeper) performStep(ctx context.Context, s step) error {
 	switch s.do {
 	case wait:
 	case moveStopped:

@@ -107,7 +107,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	})
 	listed := k.d.Hosts.Has(id)
 	managed := listed && k.d.Settings.Managed()
-	alive := h.ID != "" && !h.Over() && k.freshReport(id) != nil
+	alive := h.ID != "" && !h.ConfirmedOff() && k.freshReport(id) != nil
 	switch {
 	case h.ID == "" && !listed && gone && !q.Cancel:
 		return false, nil // The host has already been removed.
@@ -123,7 +123,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 		return false, k.unlist(ctx, id, q.By, q.Reason, false)
 	case managed && (alive || h.Removal != nil):
 		return true, k.begin(ctx, id, q, c, alive)
-	case managed && h.Boot != "" && !h.Over() && h.Released == "":
+	case managed && h.Boot != "" && !h.ConfirmedOff() && h.Released == "":
 		if k.d.Commands.CheckConfirmation(ctx, id, client.Act{}) != nil {
 			return false, api.Refused("%s is not confirmed off and may be running, but its agent does not report. Start the agent, "+
 				"or power the host off, and repeat this command. If the agent does not start, run there: haven doctor", id)
@@ -136,7 +136,7 @@ func (k *Keeper) remove(ctx context.Context, id haven.HostID, q client.Act, c *a
 	if err := k.d.Commands.CheckConfirmation(ctx, id, q); err != nil {
 		return false, err
 	}
-	if h.Over() && len(stopped) > 0 && !q.Drain && !q.Stopped {
+	if h.ConfirmedOff() && len(stopped) > 0 && !q.Drain && !q.Stopped {
 		return false, k.refuseForVMs(id, "are shut off", stopped, "Add --drain to move them, or --forget to drop them with their definitions.")
 	}
 	if q.Drain && !q.Stopped {

@@ -53,13 +53,13 @@ type standing struct {
 	Replaced bool `json:"replaced,omitempty"`
 }
 
-// ServeStandings answers hosts that ask whether they are members, until the port closes.
-func (k *Keeper) ServeStandings(context.Context) {
+// ServeMembershipQueries answers hosts that ask whether they are members, until the port closes.
+func (k *Keeper) ServeMembershipQueries(context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	turns := make(chan struct{}, maxAnswers)
 	for {
-		conn, from, err := k.d.Mux.Standings().Accept()
+		conn, from, err := k.d.Mux.MembershipQueries().Accept()
 		if err != nil {
 			return
 		}
@@ -90,9 +90,9 @@ func (k *Keeper) revokedByRemoval(conn net.Conn) bool {
 	return slices.ContainsFunc(k.d.Revoked.All(), func(r pki.Revocation) bool { return r.HostOnly && r.Key == "" && r.Covers(id) })
 }
 
-// WatchStanding fetches newer settings from other hosts while no master answers. If those lack this
+// WatchMembership fetches newer settings from other hosts while no master answers. If those lack this
 // host, it leaves the cluster and returns ErrRemoved.
-func (k *Keeper) WatchStanding(ctx context.Context) error {
+func (k *Keeper) WatchMembership(ctx context.Context) error {
 	last, quiet := k.d.Host, time.Now()
 	for sleep.For(ctx, askEvery) {
 		if k.d.Consensus.IsMaster() || time.Since(k.d.Evidence.LastAck().At) < askAfter {
@@ -161,7 +161,7 @@ func (k *Keeper) ask(ctx context.Context, host haven.HostID) (answer standing, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	conn, err := k.d.Mux.Standings().Dial(ctx, host, addr)
+	conn, err := k.d.Mux.MembershipQueries().Dial(ctx, host, addr)
 	if err != nil {
 		return answer, err
 	}

@@ -218,7 +218,7 @@ func (p *plan) checkView(id haven.HostID, view client.NFSServerView) error {
 		}
 		for _, e := range exports {
 			if e.LeftOut {
-				return fmt.Errorf("a denial would leave %s writable; repeat the command on the server, and add --export %s", m.Point, plain.ShellWord(e.Path))
+				return fmt.Errorf("a denial would leave %s writable; repeat the command on the server, and add --export %s", m.Point, plain.ShellQuote(e.Path))
 			}
 			if e.Async {
 				return fmt.Errorf("%s is exported with async, which can lose writes; change that to sync in /etc/exports, and run 'exportfs -ra'", e.Path)

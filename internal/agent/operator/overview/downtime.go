@@ -67,11 +67,11 @@ func outageView(s *ledger.State, o ledger.Outage, now time.Time) client.Outage {
 		v.Cause, what = "vm-stopped", "Stopped unexpectedly on %s"
 	case ledger.FreedByFailure:
 		v.Cause, what = "vm-stopped", "A snapshot revert or a restart by hand failed on %s"
-	case ledger.FreedByRemedy:
+	case ledger.FreedByRemediation:
 		v.Cause, what = "remediation", "Stopped on %s because it was hung or paused"
 	case ledger.FreedByShutdown:
 		v.Cause, what = "maintenance", "Shut down for maintenance of %s"
-	case ledger.FreedByBeat, ledger.FreedByStop:
+	case ledger.FreedByHeartbeat, ledger.FreedByStop:
 		what = "Stopped because %s lost its network or storage"
 	case ledger.FreedByProof, ledger.FreedByFence, ledger.FreedByOperator, ledger.FreedByRefusal:
 	}

@@ -59,7 +59,7 @@ func (o *Overview) mapFacts() mapFacts {
 	now := time.Now()
 	o.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
-			f.off[id] = h.Over()
+			f.off[id] = h.ConfirmedOff()
 		}
 		for id, vm := range s.VMs {
 			if host := previousHost(vm, now); host != "" {

@@ -77,5 +77,5 @@ func storeFailure(v peer.StoreView) string {
 	if cause == storagebeat.ErrNoIdentity.Error() {
 		cause = "the store is not there, so its storage may not be mounted"
 	}
-	return fmt.Sprintf("Not working: %s. Run on this host: haven store check %s", cause, plain.ShellWord(v.Store))
+	return fmt.Sprintf("Not working: %s. Run on this host: haven store check %s", cause, plain.ShellQuote(v.Store))
 }

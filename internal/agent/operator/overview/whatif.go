@@ -33,7 +33,7 @@ func (o *Overview) serveWhatIf(ctx context.Context, c *api.Call) (any, error) {
 	if err := o.inService(host); err != nil {
 		return nil, err
 	}
-	f, err := o.d.Planner.Fail(ctx, []haven.HostID{host}, false)
+	f, err := o.d.Planner.PredictFailure(ctx, []haven.HostID{host}, false)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (o *Overview) inService(host haven.HostID) (err error) {
 		case !o.d.Consensus.IsMaster():
 		case h == nil:
 			err = api.Refused("%s has not joined the cluster yet", host)
-		case h.Over():
+		case h.ConfirmedOff():
 			err = api.Refused("%s went down and has not rejoined; for details, run: haven explain %s", host, host)
 		case h.Incident != "" && s.Incidents[h.Incident] != nil:
 			err = api.Refused("%s already has an open incident; for details, run: haven explain %s", host, host)

@@ -55,7 +55,7 @@ func (b *Balancer) gather(m *master.Term) *proposal {
 			return
 		}
 		b.d.Master.FillLedgerViews(s, &in, reports)
-		o, assessed := recovery.Look(s, in, cfg), m.Assess(s, at, in.Hosts)
+		o, assessed := recovery.NewPlanningInput(s, in, cfg), m.Assess(s, at, in.Hosts)
 		for _, vm := range o.VMs {
 			if a := assessed[vm.ID]; a.State == client.FailoverUnchecked && !a.Overdue {
 				p.blocked = errors.New("the master is still checking which hosts can run " + vm.Name)

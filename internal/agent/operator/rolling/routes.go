@@ -123,6 +123,6 @@ func (dr *Driver) commitFor(ctx context.Context, c *api.Call, cmd ledger.Command
 	if err := dr.d.Audit.Commit(ctx, cmd); err != nil {
 		return err
 	}
-	dr.d.Audit.Acted(c, c.Act)
+	dr.d.Audit.Acted(c, c.AuditDetails)
 	return nil
 }

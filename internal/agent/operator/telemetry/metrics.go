@@ -298,7 +298,7 @@ func (mt *Metrics) countVMs() map[string]int {
 // vmState returns the state label of a VM in the ledger, given its condition in the status.
 func vmState(s *ledger.State, vm *ledger.VM, is summary.VMCondition) string {
 	switch {
-	case s.OptedOut(vm.ID) || vm.Passenger:
+	case s.OptedOut(vm.ID) || vm.Unprotected:
 		return vmUnprotected
 	case vm.Desired == ledger.DesiredStopped:
 		return vmStopped

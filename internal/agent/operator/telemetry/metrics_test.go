@@ -12,7 +12,7 @@ import (
 func TestStatesOfVMs(t *testing.T) {
 	no := false
 	s := ledger.New("prod-a")
-	s.Wishes = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
+	s.Overrides = map[haven.VMID]*ledger.Wish{"out": {Protect: &no}}
 	tests := []struct {
 		vm   ledger.VM
 		is   summary.VMCondition

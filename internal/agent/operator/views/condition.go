@@ -16,7 +16,7 @@ import (
 // observed returns a VM's state from the best available source: the confirmation that its host is off, the
 // host's report, or the host's storage heartbeat. The status, the list of VMs and the map all use it.
 func (vw *Views) observed(s *ledger.State, vm *ledger.VM) haven.VMInfo {
-	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.Over() && !h.ProvedDead() {
+	if h := s.Hosts[vm.Owner]; h != nil && vm.Phase == ledger.PhaseOwned && h.ConfirmedOff() && !h.ProvedDead() {
 		return haven.VMInfo{State: haven.VMShutOff, Reason: client.ReasonHostOff}
 	}
 	paused := vm.Hold.Reason == haven.HoldIOError || vm.Hold.Reason == haven.HoldPaused || vm.Hold.Reason == haven.HoldRest
@@ -59,7 +59,7 @@ func (r *reading) protectedVMs() map[haven.HostID][]summary.ProtectedVM {
 	}
 	r.protected = map[haven.HostID][]summary.ProtectedVM{}
 	for _, vm := range r.s.VMs {
-		if vm.Desired != ledger.DesiredRunning || r.s.OptedOut(vm.ID) || vm.Passenger {
+		if vm.Desired != ledger.DesiredRunning || r.s.OptedOut(vm.ID) || vm.Unprotected {
 			continue
 		}
 		host := vm.Owner

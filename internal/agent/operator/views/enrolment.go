@@ -16,11 +16,11 @@ import (
 // moved, such a VM must first be enrolled, that is, added to the ledger temporarily. The result's Why says
 // why the VM stays on the host, and is empty if the VM is about to be enrolled.
 func (vw *Views) untrackedVM(s *ledger.State, work *ledger.Maintenance, info haven.VMInfo) client.LeftVM {
-	why := recovery.WhyNoPassenger(s, info)
+	why := recovery.WhyNotTrackable(s, info)
 	switch {
 	case work.VMs == ledger.MaintenanceLeave:
 		why = "it is not protected"
-	case why == "" && !work.Passengers:
+	case why == "" && !work.IncludesUnprotected:
 		why = "it is not protected, and an older Haven began this maintenance; repeat 'haven maintenance on' to move it too"
 	case why == "" && vw.enrolment.waited(info.ID, work.At) > enrolmentTimeout:
 		why = cmp.Or(vw.d.Actions.ProtectErrors.Of(info.ID), "its definition is not in the ledger yet")

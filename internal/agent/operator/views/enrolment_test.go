@@ -12,7 +12,7 @@ import (
 // A VM that is started late in a maintenance has as long to board as the others had.
 func TestLateOutsiderIsAwaited(t *testing.T) {
 	views, s := New(Deps{Actions: master.New(master.Deps{}).Actions}), &ledger.State{Level: 2}
-	work := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, Passengers: true}
+	work := &ledger.Maintenance{At: time.Now().Add(-time.Hour), VMs: ledger.MaintenanceMigrate, IncludesUnprotected: true}
 	info := haven.VMInfo{ID: "00000000-0000-4000-8000-000000000001", State: haven.VMRunning, Persistent: true}
 	if left := views.untrackedVM(s, work, info); left.Unprotected {
 		t.Errorf("given up at once: %s", left.Why)
@@ -24,7 +24,7 @@ func TestLateOutsiderIsAwaited(t *testing.T) {
 	if work.At = time.Now(); views.untrackedVM(s, work, info).Unprotected {
 		t.Error("given up at once in the next maintenance")
 	}
-	if work.Passengers = false; !views.untrackedVM(s, work, info).Unprotected {
+	if work.IncludesUnprotected = false; !views.untrackedVM(s, work, info).Unprotected {
 		t.Error("it is awaited by a maintenance that takes no passengers")
 	}
 }

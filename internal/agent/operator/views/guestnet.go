@@ -27,7 +27,7 @@ func (vw *Views) addNetworkProblem(v *client.VM, s *ledger.State, vm *ledger.VM,
 	if m := vw.d.Master.CurrentTerm(); m != nil && m.LastInput() != nil {
 		v.NetworkProblem, v.NetworkResponse = recovery.NetworkStatus(s, vm, m.LastInput(), cfg)
 	}
-	if m := vm.Migration; m != nil && m.Errand.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && v.NetworkProblem == "" {
+	if m := vm.Migration; m != nil && m.Request.Cause == ledger.MoveNetwork && m.Result == ledger.MoveWaits && v.NetworkProblem == "" {
 		v.Migration = nil // The network is back, so the migration is no longer needed.
 	}
 }

@@ -96,7 +96,7 @@ func (r *reading) host(id haven.HostID) client.Host {
 		if rep := vw.d.Evidence.ReportOf(id); rep != nil {
 			v.Connected = now.Sub(rep.At) <= vw.d.Hosts.ConnectedFor() && s.Knows(id, rep.Boot, rep.State)
 			v.Load, v.Refuses, v.Networks, v.CertificateEnds = rep.Load, rep.Refuses, rep.Capabilities.Networks, rep.CertificateEnds
-			if rep.Boot == h.Boot && !h.Over() {
+			if rep.Boot == h.Boot && !h.ConfirmedOff() {
 				// A host that is silent on every path cannot have finished disarming its watchdog, so its last report of a
 				// running watchdog still applies.
 				silent := v.Verdict == haven.VerdictSuspect || v.Verdict == haven.VerdictFailed
@@ -111,7 +111,7 @@ func (r *reading) host(id haven.HostID) client.Host {
 		v.Verdict, v.Explanation = haven.VerdictAgentDown, "its agent sends neither reports nor storage heartbeats, but its helper can use the store"
 	}
 	v.Explanation = explanation(&v, jh.SilentFor)
-	if h := s.Hosts[id]; h != nil && h.Over() && !h.ProvedDead() {
+	if h := s.Hosts[id]; h != nil && h.ConfirmedOff() && !h.ProvedDead() {
 		v.Explanation += "; it is confirmed off, so no restart waits for it"
 	}
 	v.Explanation = summary.Explanation(v)
@@ -244,7 +244,7 @@ func (vw *Views) hostWatchdog(j *detect.Result, h *ledger.Host) *client.HostWatc
 	if known && counted && jh.Suspected && c.Boot == h.Boot {
 		v.State, v.Why, v.WhyText, v.Left = string(c.State), c.Why, c.Why, client.MillisOf(c.Left)
 	}
-	v.Stopped = h.Over() && !h.ProvedDead() || c.Withdrawn && jh.Verdict != haven.VerdictHealthy
+	v.Stopped = h.ConfirmedOff() && !h.ProvedDead() || c.Withdrawn && jh.Verdict != haven.VerdictHealthy
 	if v.Stopped {
 		v.State = string(fencing.TimeUnarmed)
 	}
@@ -273,7 +273,7 @@ func (vw *Views) maintenanceView(s *ledger.State, h *ledger.Host) *client.Mainte
 	if time.Since(rep.At) > vw.d.Hosts.ConnectedFor() {
 		// The last report is too old to show that the host runs no VMs. The host counts as empty only if it is
 		// confirmed off or has announced its shutdown.
-		v.Empty = len(v.Left) == 0 && (h.Over() || rep.Leaving == haven.LeaveShutdown)
+		v.Empty = len(v.Left) == 0 && (h.ConfirmedOff() || rep.Leaving == haven.LeaveShutdown)
 		return v
 	}
 	for _, info := range rep.LastInventory.VMs {

@@ -197,7 +197,7 @@ func poweredOffBy(s *ledger.State, in *ledger.Incident) (by string) {
 	if in.Proof == nil || in.Proof.Kind != haven.ProofPowerOff {
 		return ""
 	}
-	for _, a := range s.Acts {
+	for _, a := range s.AuditLog {
 		switch before := in.Proof.At.Sub(a.At); {
 		case a.Host != in.Host || before < 0 || before > 2*time.Minute || a.Outcome == ledger.OutcomeRefused || a.Outcome == ledger.OutcomeFailed:
 		case a.Action == haven.ActionOff:

@@ -59,8 +59,8 @@ type Views struct {
 // New returns the part. It does no I/O.
 func New(d Deps) *Views { return &Views{d: &d} }
 
-// Of returns the views of another copy of the ledger.
-func (vw *Views) Of(other *ledger.Store) *Views {
+// WithLedger returns the views of another copy of the ledger.
+func (vw *Views) WithLedger(other *ledger.Store) *Views {
 	d := *vw.d
 	d.Ledger = other
 	return New(d)

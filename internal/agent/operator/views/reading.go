@@ -44,7 +44,7 @@ func (vw *Views) read(f func(*reading)) {
 		r.votes[master] = "master"
 	}
 	r.facts = summary.Facts{
-		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, OtherStore: r.otherStore,
+		Now: time.Now(), Stale: !vw.d.Consensus.IsMaster(), Host: r.host, VMs: r.vmsOn, Protected: r.protectedVMs, OtherStore: r.mismatchedStore,
 		Failures: r.failures,
 	}
 	r.facts.Unmounted = vw.unmounted(r.facts.Now)
@@ -65,9 +65,9 @@ func (vw *Views) read(f func(*reading)) {
 	})
 }
 
-// otherStore detects that a host and this agent use different storage under the same store name. It
+// mismatchedStore detects that a host and this agent use different storage under the same store name. It
 // returns the name of a store that works on that host but has another ID there, or "".
-func (r *reading) otherStore(id haven.HostID) string {
+func (r *reading) mismatchedStore(id haven.HostID) string {
 	rep := r.vw.d.Evidence.ReportOf(id)
 	if rep == nil {
 		return ""
@@ -100,7 +100,7 @@ func (r *reading) protectedOn(id haven.HostID) []string {
 	if r.owned == nil {
 		r.owned = map[haven.HostID][]string{}
 		for _, vm := range r.s.VMs {
-			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Passenger {
+			if vm.Phase != ledger.PhaseFreed && vm.Desired == ledger.DesiredRunning && !vm.Unprotected {
 				r.owned[vm.Owner] = append(r.owned[vm.Owner], vm.Name)
 			}
 		}
@@ -112,7 +112,7 @@ func (r *reading) protectedOn(id haven.HostID) []string {
 func (r *reading) vmsOn(id haven.HostID) (protected, unprotected []string) {
 	if rep := r.vw.d.Evidence.ReportOf(id); rep != nil {
 		for _, info := range rep.LastInventory.VMs {
-			if vm := r.s.VMs[info.ID]; (vm == nil || vm.Passenger && vm.Owner == id) && info.State.Present() && info.Manager == "" {
+			if vm := r.s.VMs[info.ID]; (vm == nil || vm.Unprotected && vm.Owner == id) && info.State.Present() && info.Manager == "" {
 				unprotected = append(unprotected, info.Name)
 			}
 		}

@@ -26,7 +26,7 @@ func (vw *Views) VMs() []client.VM {
 	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if vm.Passenger {
+			if vm.Unprotected {
 				out = append(out, vw.trackedVMView(s, vm))
 				continue
 			}
@@ -42,7 +42,7 @@ func (vw *Views) VMs() []client.VM {
 			describeFirmware(&v, vm)
 			addTrouble(&v, s, vm, time.Now())
 			v.Backups = backupsView(vm.History)
-			v.Treated, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
+			v.Remediations, v.Failback = remediations(vm), recovery.FailbackStatus(s, vm, cfg, time.Now())
 			if vm.Order != nil {
 				v.Order = vm.Order.Status
 				if vm.Order.Adapted && vm.Order.Epoch == vm.Epoch && vm.Runs() {
@@ -53,11 +53,11 @@ func (vw *Views) VMs() []client.VM {
 				v.Why = "it is down and waits for a host: " + whyDown(vm.Freed)
 			}
 			if v.StopRequested = vm.StopRequested(); v.StopRequested {
-				v.Why = "its guest was asked to shut down, so it stays off if it fails now; to withdraw that, run: haven vm start " + plain.ShellWord(vm.Name)
+				v.Why = "its guest was asked to shut down, so it stays off if it fails now; to withdraw that, run: haven vm start " + plain.ShellQuote(vm.Name)
 			}
 			if s.OptedOut(id) {
 				v.NotProtected = string(recovery.UnprotectedOperator)
-				v.Why = s.Wishes[id].By + " turned its protection off, so Haven does not restart it; its autostart stays off until its host reports its definition"
+				v.Why = s.Overrides[id].By + " turned its protection off, so Haven does not restart it; its autostart stays off until its host reports its definition"
 			}
 			out = append(out, v)
 		}
@@ -90,7 +90,7 @@ func whyDown(f *ledger.Freed) string {
 		return fmt.Sprintf("%s rebooted", f.Host)
 	case ledger.FreedByFence:
 		return fmt.Sprintf("%s was cut off from its storage", f.Host)
-	case ledger.FreedByBeat, ledger.FreedByStop:
+	case ledger.FreedByHeartbeat, ledger.FreedByStop:
 		return fmt.Sprintf("it was stopped on %s, to restart elsewhere", f.Host)
 	case ledger.FreedByShutdown:
 		return fmt.Sprintf("it was shut down for planned work on %s", f.Host)
@@ -98,7 +98,7 @@ func whyDown(f *ledger.Freed) string {
 		return "an operator asked for its start"
 	case ledger.FreedByRefusal, ledger.FreedByFailure:
 		return fmt.Sprintf("it could not be started on %s: %s", f.Host, cmp.Or(f.Detail, "no cause given"))
-	case ledger.FreedByGone, ledger.FreedByRemedy:
+	case ledger.FreedByGone, ledger.FreedByRemediation:
 	}
 	return fmt.Sprintf("it stopped on %s (%s)", f.Host, cmp.Or(f.Detail, "no cause given"))
 }
@@ -115,12 +115,12 @@ func (vw *Views) VM(name string) (any, error) {
 		s := r.s
 		out.Summary = r.facts.OfVM(vm, r.incidentOf(vm))
 		known := s.VMs[vm.VM]
-		if known == nil || known.Passenger {
+		if known == nil || known.Unprotected {
 			known = &ledger.VM{ID: vm.VM}
 		}
 		out.Policy, out.Needs = s.ExplainPolicy(known), known.Facts.Needs
-		if w := s.Wishes[vm.VM]; w != nil {
-			out.Wish = &client.VMWish{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
+		if w := s.Overrides[vm.VM]; w != nil {
+			out.Override = &client.VMWish{Protect: w.Protect, Policy: w.Policy, By: w.By, At: w.At}
 		}
 		for _, p := range recovery.PolicyProblems(s) {
 			if p.VM == vm.VM {
@@ -176,7 +176,7 @@ func (vw *Views) FindVM(name string) (client.VM, error) {
 		return client.VM{}, api.Refused("%d VMs have the name %s; use one of these UUIDs: %s", len(found), name, strings.Join(ids, ", "))
 	}
 	hasOverride := false
-	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { hasOverride = notID == nil && s.Wishes[id] != nil })
+	vw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) { hasOverride = notID == nil && s.Overrides[id] != nil })
 	if !hasOverride {
 		return client.VM{}, fmt.Errorf("VM %q: %w: no host that reports has it", name, haven.ErrNotFound)
 	}
@@ -278,7 +278,7 @@ func (vw *Views) whyUnprotected(s *ledger.State, info haven.VMInfo) (reason, why
 	case recovery.UnprotectedTransient:
 		why = fmt.Sprintf("it is transient; to protect it all the same, run 'haven vm protect %s'", info.Name)
 	case recovery.UnprotectedOperator:
-		w := s.Wishes[info.ID]
+		w := s.Overrides[info.ID]
 		why = fmt.Sprintf("%s turned its protection off; to turn it on, run 'haven vm protect %s'", w.By, info.Name)
 	case recovery.UnprotectedNobody:
 		why = fmt.Sprintf("restart.protect is opt-in; to protect it, run 'haven vm protect %s'", info.Name)
@@ -300,7 +300,7 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 		return nil
 	}
 	v := &client.Migration{
-		From: m.From, To: m.To, Cause: string(m.Errand.Cause), By: m.Errand.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
+		From: m.From, To: m.To, Cause: string(m.Request.Cause), By: m.Request.By, BegunAt: m.BegunAt, EndedAt: m.EndedAt,
 		Result: string(m.Result), Detail: m.Detail, DetailText: m.Detail, Tries: m.Tries,
 	}
 	v.NeedsFix = m.Waits == recovery.WaitsForFix
@@ -313,8 +313,8 @@ func (vw *Views) migrationView(vm *ledger.VM) *client.Migration {
 
 // remediations returns a VM's remediation attempts, newest first.
 func remediations(vm *ledger.VM) (all []client.Treatment) {
-	for _, r := range slices.Backward(vm.Remedies) {
-		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Do), For: r.For, Result: "done", Detail: r.Detail}
+	for _, r := range slices.Backward(vm.Remediations) {
+		t := client.Treatment{At: r.BegunAt, Host: r.Host, Do: string(r.Action), For: r.For, Result: "done", Detail: r.Detail}
 		t.DetailText = r.Detail
 		switch {
 		case r.Failed:

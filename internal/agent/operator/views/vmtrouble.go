@@ -19,7 +19,7 @@ func addTrouble(v *client.VM, s *ledger.State, vm *ledger.VM, now time.Time) {
 		v.CrashesText = summary.Facts{Now: now}.Crashed(*v.Crashes)
 	}
 	if vm.Saved() && !vm.Save.HostLost.IsZero() && !s.OptedOut(vm.ID) {
-		v.LeftSaved = &client.LeftSaved{Since: vm.Save.HostLost, Incident: vm.Save.Incident, HostBack: s.Boots(vm.Owner, vm.OwnerBoot)}
+		v.LeftSaved = &client.LeftSaved{Since: vm.Save.HostLost, Incident: vm.Save.Incident, HostBack: s.IsLiveBoot(vm.Owner, vm.OwnerBoot)}
 		if !v.LeftSaved.HostBack {
 			v.State, v.Reason = haven.VMShutOff, "saved"
 		}

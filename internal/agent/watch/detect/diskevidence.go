@@ -184,18 +184,18 @@ func (dp *DiskProbe) askDisksOf(ctx context.Context, suspect haven.HostID, vms c
 			ask, cancel := context.WithTimeout(ctx, dp.d.Config.Current().Detection.ProbeTimeout)
 			defer cancel()
 			answer, err := dp.d.Peers.Disks.Call(ask, observer, q)
-			dp.takeDisks(ctx, suspect, observer, answer, err)
+			dp.recordAnswer(ctx, suspect, observer, answer, err)
 		})
 	}
 	if dp.d.Hypervisor {
 		answer, err := dp.activity(q)
-		dp.takeDisks(ctx, suspect, dp.d.Host, answer, err)
+		dp.recordAnswer(ctx, suspect, dp.d.Host, answer, err)
 	}
 }
 
-// takeDisks records an observer's answer and wakes the detection loop. If the request failed, the observer's
+// recordAnswer records an observer's answer and wakes the detection loop. If the request failed, the observer's
 // previous answer remains, with its old timestamp.
-func (dp *DiskProbe) takeDisks(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
+func (dp *DiskProbe) recordAnswer(ctx context.Context, suspect, observer haven.HostID, answer peer.DiskAnswer, err error) {
 	if err != nil {
 		if ctx.Err() == nil {
 			dp.d.Log.Debug("no answer to a request to check a suspected host's disks", "observer", observer, "host", suspect, "error", err)
@@ -217,10 +217,10 @@ func (dp *DiskProbe) neighbourOrder(suspect haven.HostID) []haven.HostID {
 		if id == suspect || id == dp.d.Host || !ok {
 			continue
 		}
-		candidates = append(candidates, neighbour{ID: id, Zone: conf.Zone, Sound: dp.prober.isSound(last, id)})
+		candidates = append(candidates, neighbour{ID: id, Zone: conf.Zone, Reliable: dp.prober.isReliable(last, id)})
 	}
 	own, _ := dp.d.Config.Current().Host(dp.d.Host)
-	best := chooseNeighbours(candidates, own.Zone, members.ManyReaders) // Each pick scans all candidates.
+	best := chooseNeighbours(candidates, own.Zone, members.MaxHeartbeatReaders) // Each pick scans all candidates.
 	order := slices.Clone(best)
 	for _, c := range candidates {
 		if !slices.Contains(best, c.ID) {

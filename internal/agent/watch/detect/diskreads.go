@@ -72,13 +72,13 @@ func (w *DiskReads) configure(idle time.Duration, repeats int) {
 
 // ask starts or renews the watch on a suspect's disks, and returns what the readings so far show. at and now
 // are both the current time: as a time.Time and on the agent's monotonic clock.
-func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Sight, error) {
+func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool, at time.Time, now time.Duration) (diskwatch.Observation, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch := w.All[host]
 	if watch == nil {
 		if len(w.All) >= maxWatched {
-			return diskwatch.Sight{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.All), haven.ErrUnavailable)
+			return diskwatch.Observation{}, fmt.Errorf("watch disks of %s: %d hosts are watched already: %w", host, len(w.All), haven.ErrUnavailable)
 		}
 		watch = &diskWatch{tracker: diskwatch.NewTracker(w.cfg)}
 		w.All[host] = watch
@@ -89,7 +89,7 @@ func (w *DiskReads) ask(host haven.HostID, disks []diskwatch.Disk, partial bool,
 	}
 	watch.asked = at
 	watch.tracker.Watch(disks, partial)
-	return watch.tracker.Look(now), nil
+	return watch.tracker.Evaluate(now), nil
 }
 
 // forget drops the writes to a host's disks that may predate its silence. A watch outlasts the

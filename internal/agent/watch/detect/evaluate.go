@@ -29,7 +29,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 	out := lp.step(now, in)
 	lp.serveSnapshot(lp.d.Clock.At(now), in)
 	j := &Result{At: now, bystander: bystander, Index: index, Output: out, Hosts: make(map[haven.HostID]int, len(out.Hosts)), Boots: make(map[haven.HostID]haven.BootID, len(out.Hosts))}
-	j.VMLists = lp.lists.Look(now, snaps)
+	j.VMLists = lp.lists.Update(now, snaps)
 	j.Leadership, j.Watchdogs = lp.countWatchdogs(now, snaps)
 	for i := range in.Hosts {
 		j.Boots[in.Hosts[i].ID] = in.Hosts[i].Boot
@@ -52,7 +52,7 @@ func (lp *Loop) evaluate(ctx context.Context, now time.Time) time.Duration {
 		lp.prober.inquire(ctx, now, out.Hosts)
 		lp.addTimers(j, &in)
 		j.Watch, j.Departed = lp.d.Heartbeats.Watchers(j.troubled), map[haven.HostID][]recovery.Departed{}
-		j.Stored = make(map[haven.HostID]recovery.StoredBeats, len(j.troubled))
+		j.Stored = make(map[haven.HostID]recovery.StoredHeartbeats, len(j.troubled))
 		for _, id := range j.troubled {
 			j.Stored[id] = storedBeats(now, snaps, id, lp.config)
 			j.Departed[id] = lp.lists.Departures(now, snaps, id, j.Boots[id])
@@ -87,7 +87,7 @@ func (lp *Loop) expectBeats() {
 	hosts := make([]haven.HostID, 0, len(started))
 	lp.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for _, id := range started {
-			if h := s.Hosts[id]; h == nil || !h.Over() {
+			if h := s.Hosts[id]; h == nil || !h.ConfirmedOff() {
 				hosts = append(hosts, id)
 			}
 		}
@@ -298,7 +298,7 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 		}
 	}
 	last := lp.Latest()
-	add := func(reader haven.HostID, beats []peer.BeatView, arrived time.Time) {
+	add := func(reader haven.HostID, beats []peer.HeartbeatView, arrived time.Time) {
 		for n := range beats {
 			b := &beats[n]
 			if j, ok := last.Host(b.Host); !ok || b.Host == reader || j.Verdict == haven.VerdictHealthy && !j.Suspected {
@@ -319,10 +319,10 @@ func (lp *Loop) addNeighbours(in *detector.Input, now time.Time, snaps []storage
 			continue
 		}
 		in.Observers = append(in.Observers, lp.observer(id, rep.Observer, lp.d.Clock.At(rep.At)))
-		add(id, rep.Beats, rep.At)
+		add(id, rep.Heartbeats, rep.At)
 	}
-	for _, w := range lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence)) {
-		add(w.Observer, w.Beats, w.At)
+	for _, w := range lp.d.Evidence.NeighbourHeartbeats(now.Add(-lp.d.Config.Current().Detection.Silence)) {
+		add(w.Observer, w.Heartbeats, w.At)
 	}
 }
 
@@ -332,7 +332,7 @@ func byID(h detector.Host, id haven.HostID) int { return cmp.Compare(h.ID, id) }
 // long ago it first did. The caller uses the earlier of the two times: a neighbour that reads the record
 // later has not seen a newer sign of life, and the slowest reader must not delay the proof that a host is
 // dead.
-func readHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration, same bool) {
+func readHere(snaps []storagebeat.Snapshot, b *peer.HeartbeatView) (age time.Duration, same bool) {
 	i := slices.IndexFunc(snaps, func(s storagebeat.Snapshot) bool { return s.Store == b.Store })
 	if i < 0 {
 		return 0, false
@@ -345,7 +345,7 @@ func readHere(snaps []storagebeat.Snapshot, b *peer.BeatView) (age time.Duration
 	return v.Age, v.Seen && v.Beat.Boot == b.Boot && v.Beat.State == b.State && v.Beat.Incarnation == b.Incarnation && v.Beat.Sequence == b.Sequence
 }
 
-func neighbourBeat(reader haven.HostID, b *peer.BeatView, arrived time.Duration) detector.Beat {
+func neighbourBeat(reader haven.HostID, b *peer.HeartbeatView, arrived time.Duration) detector.Beat {
 	w := detector.WriterAgent
 	if b.Helper {
 		w = detector.WriterHelper

@@ -45,7 +45,7 @@ func (lp *Loop) Run(ctx context.Context) {
 		if lp.d.Consensus.IsMaster() && len(lp.d.Hosts.All()) <= readTwiceUpTo {
 			lp.d.Heartbeats.ReadNow(lp.d.Config.Current().Heartbeat.Interval * 2 / 5)
 		}
-		lp.metrics.lag.Observe(lp.Lag.turned(begun, time.Now()).Seconds())
+		lp.metrics.lag.Observe(lp.Lag.recordRun(begun, time.Now()).Seconds())
 		timer.Reset(next)
 		select {
 		case <-ctx.Done():

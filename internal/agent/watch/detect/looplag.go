@@ -21,8 +21,8 @@ func (l *LoopWatch) due(at time.Time) {
 	l.next = at
 }
 
-// turned records a run and returns its delay, or its duration if that is longer.
-func (l *LoopWatch) turned(begun, ended time.Time) time.Duration {
+// recordRun records a run and returns its delay, or its duration if that is longer.
+func (l *LoopWatch) recordRun(begun, ended time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	lag := ended.Sub(begun)

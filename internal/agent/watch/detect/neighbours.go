@@ -14,11 +14,11 @@ import (
 type neighbour struct {
 	ID   haven.HostID
 	Zone string
-	// Sound means that it is healthy, not suspected, and reports no trouble with its own network or
+	// Reliable means that it is healthy, not suspected, and reports no trouble with its own network or
 	// loop. Evidence from other neighbours does not count for a verdict.
-	Sound bool
-	// Deaf means that it did not answer the last request.
-	Deaf bool
+	Reliable bool
+	// Unresponsive means that it did not answer the last request.
+	Unresponsive bool
 	// blind means that it does not read the suspect's heartbeats, like most hosts of a large cluster.
 	blind bool
 	// Turn is the number of the round in which it was last asked; 0 for never.
@@ -27,9 +27,9 @@ type neighbour struct {
 
 func (n neighbour) rank() int {
 	switch {
-	case n.Deaf:
+	case n.Unresponsive:
 		return 3 // A missing answer delays a verdict by a whole window.
-	case !n.Sound:
+	case !n.Reliable:
 		return 2
 	case n.blind:
 		return 1
@@ -136,9 +136,9 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 		if id == suspect || id == pr.d.Host || !ok {
 			continue
 		}
-		c := neighbour{ID: id, Zone: conf.Zone, Sound: pr.isSound(last, id)}
+		c := neighbour{ID: id, Zone: conf.Zone, Reliable: pr.isReliable(last, id)}
 		c.blind = pr.d.Hosts.Large() && last != nil && !slices.Contains(last.Watch[id], suspect)
-		c.Turn, c.Deaf = pr.asked.Of(id, now)
+		c.Turn, c.Unresponsive = pr.asked.Of(id, now)
 		candidates = append(candidates, c)
 	}
 	own, _ := pr.d.Config.Current().Host(pr.d.Host)
@@ -147,7 +147,7 @@ func (pr *Prober) NeighboursFor(suspect haven.HostID, n int) []haven.HostID {
 	return chosen
 }
 
-func (pr *Prober) isSound(last *Result, id haven.HostID) bool {
+func (pr *Prober) isReliable(last *Result, id haven.HostID) bool {
 	j, known := last.Host(id)
 	rep := pr.d.Evidence.ReportOf(id)
 	return known && rep != nil && !j.Suspected && goodNeighbour(j) &&

@@ -12,7 +12,7 @@ import (
 )
 
 func good(id haven.HostID, zone string, turn uint64) neighbour {
-	return neighbour{ID: id, Zone: zone, Sound: true, Turn: turn}
+	return neighbour{ID: id, Zone: zone, Reliable: true, Turn: turn}
 }
 
 // TestChooseNeighbours guards the evidence that a verdict rests on: it comes
@@ -33,7 +33,7 @@ func TestChooseNeighbours(t *testing.T) {
 		{"not asked for longest", []neighbour{good("k1", "", 3), good("k2", "", 1), good("k3", "", 2)}, "", 2, []haven.HostID{"k2", "k3"}},
 		{"sound ones first, whatever the zone", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 1, []haven.HostID{"k2"}},
 		{"who cannot vouch is better than nobody", []neighbour{{ID: "k1", Zone: "b"}, good("k2", "a", 9)}, "a", 2, []haven.HostID{"k2", "k1"}},
-		{"the deaf one last", []neighbour{{ID: "k1", Sound: true, Deaf: true}, {ID: "k2"}, good("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
+		{"the deaf one last", []neighbour{{ID: "k1", Reliable: true, Unresponsive: true}, {ID: "k2"}, good("k3", "", 9)}, "", 2, []haven.HostID{"k3", "k2"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -55,7 +55,7 @@ func TestChooseNeighboursProperty(t *testing.T) {
 		for _, id := range ids {
 			in = append(in, neighbour{
 				ID: haven.HostID(id), Zone: rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "zone"),
-				Sound: rapid.Bool().Draw(t, "sound"), Deaf: rapid.Bool().Draw(t, "deaf"), Turn: rapid.Uint64Range(0, 4).Draw(t, "turn"),
+				Reliable: rapid.Bool().Draw(t, "sound"), Unresponsive: rapid.Bool().Draw(t, "deaf"), Turn: rapid.Uint64Range(0, 4).Draw(t, "turn"),
 			})
 		}
 		got := chooseNeighbours(in, "a", n)
@@ -70,7 +70,7 @@ func TestChooseNeighboursProperty(t *testing.T) {
 		}
 		for _, c := range in { // No better one was left out.
 			for _, d := range in {
-				if !slices.Contains(got, c.ID) && slices.Contains(got, d.ID) && c.Sound && !c.Deaf && (d.Deaf || !d.Sound) {
+				if !slices.Contains(got, c.ID) && slices.Contains(got, d.ID) && c.Reliable && !c.Unresponsive && (d.Unresponsive || !d.Reliable) {
 					t.Fatalf("%+v was chosen before %+v", d, c)
 				}
 			}
@@ -88,8 +88,8 @@ func TestEveryNeighbourHasATurn(t *testing.T) {
 		round := func() {
 			var in []neighbour
 			for _, id := range ids {
-				c := neighbour{ID: id, Sound: true}
-				c.Turn, c.Deaf = q.Of(id, time.Now())
+				c := neighbour{ID: id, Reliable: true}
+				c.Turn, c.Unresponsive = q.Of(id, time.Now())
 				in = append(in, c)
 			}
 			chosen := chooseNeighbours(in, "", 3)

@@ -116,7 +116,7 @@ type Loop struct {
 	snapshotRequests chan chan Snapshot // requests from TakeSnapshot
 	Result           atomic.Pointer[Result]
 	config           *config.Config                 // owned by Run: what the detector was last given
-	lists            *beatLists                     // owned by Run
+	lists            *heartbeatLists                // owned by Run
 	lateHosts        latehosts.Tracker              // owned by Run
 	lastActive       map[haven.HostID]time.Duration // each host's last sign of life, for lateHosts
 	grace            grace                          // owned by Run
@@ -162,6 +162,6 @@ func New(d Deps) *Parts {
 	p.Loop.grace.seen = map[haven.HostID]bool{}
 	p.Loop.snapshotRequests = make(chan chan Snapshot)
 	// The VM list in a heartbeat may be two seconds old from an agent, and two intervals from a helper.
-	p.Loop.lists = newBeatLists(max(inventory.MaxAge, 2*d.Config.Current().Heartbeat.Interval))
+	p.Loop.lists = newHeartbeatLists(max(inventory.MaxAge, 2*d.Config.Current().Heartbeat.Interval))
 	return p
 }

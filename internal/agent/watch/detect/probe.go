@@ -114,10 +114,10 @@ func (pr *Prober) probeAround(
 			if ctx.Err() == nil && !pr.asked.answered(observer, err == nil, time.Now()) {
 				return
 			}
-			if len(answer.Beats) > 0 {
-				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourBeats{Observer: observer, Beats: answer.Beats, Asked: begun, At: time.Now()})
+			if len(answer.Heartbeats) > 0 {
+				pr.d.Evidence.AddNeighbourBeats(suspect, evidence.NeighbourHeartbeats{Observer: observer, Heartbeats: answer.Heartbeats, Asked: begun, At: time.Now()})
 			}
-			pr.takeProbes(observer, suspect, kinds, answer.Results, begun)
+			pr.recordProbes(observer, suspect, kinds, answer.Results, begun)
 		})
 	}
 }
@@ -135,9 +135,9 @@ func (pr *Prober) AskNeighbour(ctx context.Context, observer, suspect haven.Host
 // maxProbeDetail bounds the stored detail of a probe, in bytes.
 const maxProbeDetail = 200
 
-// takeProbes records what an observer found. A kind without an answer is
+// recordProbes records what an observer found. A kind without an answer is
 // recorded as unknown: it was asked and nothing is known (P5).
-func (pr *Prober) takeProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
+func (pr *Prober) recordProbes(observer, suspect haven.HostID, kinds []haven.EvidenceKind, results []peer.ProbeResult, begun time.Time) {
 	finished := pr.d.Clock.At(time.Now())
 	for _, kind := range kinds {
 		p := detector.Probe{Observer: observer, Kind: kind, Started: pr.d.Clock.At(begun), Finished: finished}
@@ -170,6 +170,6 @@ func (pr *Prober) ServeProbe(ctx context.Context, _ haven.HostID, q peer.ProbeRe
 		return peer.ProbeAnswer{}, fmt.Errorf("probe of %s: that is this host: %w", q.Host, haven.ErrNotFound)
 	}
 	answer := peer.ProbeAnswer{Results: pr.probe(ctx, q.Host, q.Kinds, min(q.Limit.Duration(), pr.d.Config.Current().Detection.ProbeTimeout))}
-	answer.Beats = pr.d.Heartbeats.BeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
+	answer.Heartbeats = pr.d.Heartbeats.BeatViews(pr.d.Heartbeats.Snapshots(), []haven.HostID{q.Host})
 	return answer, nil
 }

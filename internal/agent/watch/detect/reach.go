@@ -64,7 +64,7 @@ func (sc *SelfCheck) Reach() (reached Reach, hosts int) {
 	}
 	sc.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		for id, h := range s.Hosts {
-			if _, configured := sc.d.Config.Current().Hosts[id]; configured && h.Over() {
+			if _, configured := sc.d.Config.Current().Hosts[id]; configured && h.ConfirmedOff() {
 				reached.remove(id)
 				hosts--
 			}

@@ -42,11 +42,11 @@ type Result struct {
 	// ledger may have the next one by the time it is used.
 	Boots map[haven.HostID]haven.BootID
 	// VMLists holds the VMs that each host's heartbeats list.
-	VMLists map[haven.HostID]recovery.BeatList
+	VMLists map[haven.HostID]recovery.HeartbeatList
 	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
 	Departed map[haven.HostID][]recovery.Departed
 	// Stored holds the last heartbeats of troubled hosts. Master only.
-	Stored map[haven.HostID]recovery.StoredBeats
+	Stored map[haven.HostID]recovery.StoredHeartbeats
 	// DiskSums has the disk checksums in the heartbeats of troubled hosts.
 	DiskSums []peer.DiskSums
 	// Watchdogs holds each host's countdown for the master term in Leadership.

@@ -88,7 +88,7 @@ func (g *grace) allBooted(in *detector.Input, s *ledger.State, recent time.Durat
 			g.seen[h.ID] = true
 		}
 		// Only the master knows that its ledger is up to date.
-		exempt := in.Self.Master && (h.Boot == "" || h.Maintenance || s.Hosts[h.ID].Over())
+		exempt := in.Self.Master && (h.Boot == "" || h.Maintenance || s.Hosts[h.ID].ConfirmedOff())
 		all = all && (g.seen[h.ID] || exempt || h.Role == haven.RoleWitness)
 	}
 	return all

@@ -11,7 +11,7 @@ import (
 
 // storedBeats returns the last heartbeats of a host on all stores. A store that cannot be read
 // contributes the records that it showed last, but cannot show that the heartbeats stopped (P5).
-func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredBeats) {
+func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, cfg *config.Config) (all recovery.StoredHeartbeats) {
 	moving, staleAfter := false, cfg.Heartbeat.StaleAfter
 	for i := range snaps {
 		health, h := &snaps[i].Health, snaps[i].Host(host)
@@ -22,7 +22,7 @@ func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID,
 				continue
 			}
 			moving = moving || v.Moving == haven.Yes
-			all.Records = append(all.Records, recovery.StoredBeat{
+			all.Records = append(all.Records, recovery.StoredHeartbeat{
 				Boot: v.Beat.Boot, Agent: v == &h.Agent, VMs: v.Beat.VMs,
 				Complete: v.Beat.Complete, Truncated: !v.Beat.Complete && len(v.Beat.VMs) >= storagebeat.MaxVMs,
 				Read: now.Add(-v.Age), Dated: v.Moving != haven.Unknown && !v.Undated,

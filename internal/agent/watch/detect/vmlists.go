@@ -9,14 +9,14 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// beatLists works out how old the VM list in each heartbeat can be at most. It is owned by Loop.Run.
+// heartbeatLists works out how old the VM list in each heartbeat can be at most. It is owned by Loop.Run.
 //
 // A heartbeat record does not say when it was written, and a write that hung in the storage may complete
 // minutes later. But a writer builds a record only after its previous write has ended. So if reads show
 // record A and then record B, B was built after A reached the store. And A reached the store after the start
 // of the last read that did not show A yet. That start is therefore the earliest time at which B can have
 // been built.
-type beatLists struct {
+type heartbeatLists struct {
 	oldest  time.Duration // maximum age of a list when the write of its record begins
 	records map[recordKey]*recordSeen
 }
@@ -36,13 +36,13 @@ type recordSeen struct {
 	without, previous time.Time
 }
 
-func newBeatLists(oldest time.Duration) *beatLists {
-	return &beatLists{oldest: oldest, records: map[recordKey]*recordSeen{}}
+func newHeartbeatLists(oldest time.Duration) *heartbeatLists {
+	return &heartbeatLists{oldest: oldest, records: map[recordKey]*recordSeen{}}
 }
 
-// Look records the stores' current heartbeats, and returns each host's freshest VM list.
-func (l *beatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.BeatList {
-	lists := map[haven.HostID]recovery.BeatList{}
+// Update records the stores' current heartbeats, and returns each host's freshest VM list.
+func (l *heartbeatLists) Update(now time.Time, snaps []storagebeat.Snapshot) map[haven.HostID]recovery.HeartbeatList {
+	lists := map[haven.HostID]recovery.HeartbeatList{}
 	for _, snap := range snaps {
 		read := now.Add(-snap.Health.ReadAge)
 		for i := range snap.Hosts {
@@ -62,7 +62,7 @@ func (l *beatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 				lists[h.Host] = best
 			case h.Helper.Moving == haven.Yes && h.Helper.Beat.Boot != b.Boot: // It is up again, and may have VMs not in its final heartbeat (P1).
 			case !best.Complete && h.Agent.Whole && h.Agent.Left == haven.LeaveShutdown && b.Complete:
-				lists[h.Host] = recovery.BeatList{Farewell: true, VMs: b.VMs, Boot: b.Boot}
+				lists[h.Host] = recovery.HeartbeatList{Final: true, VMs: b.VMs, Boot: b.Boot}
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func (l *beatLists) Look(now time.Time, snaps []storagebeat.Snapshot) map[haven.
 }
 
 // addOtherBoots adds the VMs listed in heartbeats of any boot but a host's registered one.
-func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
+func addOtherBoots(lists map[haven.HostID]recovery.HeartbeatList, snaps []storagebeat.Snapshot, registered map[haven.HostID]haven.BootID) {
 	for _, snap := range snaps {
 		for i := range snap.Hosts {
 			h := &snap.Hosts[i]
@@ -93,8 +93,8 @@ func addOtherBoots(lists map[haven.HostID]recovery.BeatList, snaps []storagebeat
 // If a writer or a store failed before the host did, its last record may name a VM that has since migrated
 // back. Such a VM is left out only if a provably newer record lists it on the host. It is not enough that a
 // record was read or written later (P1).
-func (l *beatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
-	var lists []recovery.BeatList
+func (l *heartbeatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID, boot haven.BootID) (all []recovery.Departed) {
+	var lists []recovery.HeartbeatList
 	for i := range snaps {
 		h := snaps[i].Host(host)
 		for n, v := range []storagebeat.View{h.Agent.OfBoot(boot), h.Helper.OfBoot(boot)} {
@@ -108,7 +108,7 @@ func (l *beatLists) Departures(now time.Time, snaps []storagebeat.Snapshot, host
 				since = seen.previous.Add(-l.oldest)
 			}
 			if v.Beat.Complete && !v.Undated && !v.Beat.MayDepart {
-				lists = append(lists, recovery.BeatList{VMs: v.Beat.VMs, Since: since})
+				lists = append(lists, recovery.HeartbeatList{VMs: v.Beat.VMs, Since: since})
 			}
 		}
 	}
@@ -130,7 +130,7 @@ func joined(a, b []haven.VMID) []haven.VMID {
 	return slices.Concat(a, b)
 }
 
-func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.BeatList {
+func (l *heartbeatLists) better(best recovery.HeartbeatList, key recordKey, v *storagebeat.View, read time.Time) recovery.HeartbeatList {
 	if v.Moving != haven.Yes {
 		return best
 	}
@@ -150,7 +150,7 @@ func (l *beatLists) better(best recovery.BeatList, key recordKey, v *storagebeat
 	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
 		return best
 	}
-	return recovery.BeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
+	return recovery.HeartbeatList{Complete: true, VMs: v.Beat.VMs, Since: since, Boot: v.Beat.Boot, Releasing: releasing, MayDepart: v.Beat.MayDepart}
 }
 
 func (r *recordSeen) take(b *storagebeat.Beat, read time.Time) {

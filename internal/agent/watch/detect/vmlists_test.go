@@ -18,7 +18,7 @@ import (
 func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 	start := time.Now()
 	rapid.Check(t, func(t *rapid.T) {
-		lists := newBeatLists(0)
+		lists := newHeartbeatLists(0)
 		now := start
 		made := map[uint64]time.Time{} // when the content of each record was made
 		var seq, onDisk, hanging, shown uint64
@@ -46,7 +46,7 @@ func TestBeatListIsNeverYoungerThanItIs(t *testing.T) {
 				shown = onDisk
 				age := time.Duration(rapid.IntRange(0, 1000).Draw(t, "read age")) * time.Millisecond
 				snap := storagebeat.Snapshot{Store: "s", Health: storagebeat.Health{ReadAge: age}, Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: v}}}
-				list := lists.Look(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
+				list := lists.Update(now.Add(age), []storagebeat.Snapshot{snap})["kvm-02"]
 				now = now.Add(age)
 				if list.Complete {
 					trusted++
@@ -67,13 +67,13 @@ func TestAgentHad(t *testing.T) {
 		boot haven.BootID
 		want int
 	}{{"b1", 1}, {"b0", 0}} {
-		lists, now := newBeatLists(0), time.Now()
-		var got recovery.BeatList
+		lists, now := newHeartbeatLists(0), time.Now()
+		var got recovery.HeartbeatList
 		for seq := range uint64(4) {
 			now = now.Add(time.Second)
 			agent := storagebeat.View{Seen: true, Moving: haven.No, Beat: storagebeat.Beat{Boot: tt.boot, Sequence: 7, Complete: true, VMs: []haven.VMID{"x"}}}
 			helper := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b1", Sequence: seq + 1, Complete: true}}
-			got = lists.Look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
+			got = lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Agent: agent, Helper: helper}}}})["kvm-02"]
 		}
 		if !got.Complete || len(got.VMs) != 0 || len(got.AgentHad) != tt.want {
 			t.Errorf("agent's last beat of boot %s: %+v", tt.boot, got)
@@ -84,13 +84,13 @@ func TestAgentHad(t *testing.T) {
 // TestBeatListOfAHealthyHost: with a heartbeat and a read each second a list is
 // trusted from the third record on, and is at most some seconds old.
 func TestBeatListOfAHealthyHost(t *testing.T) {
-	lists := newBeatLists(2 * time.Second)
+	lists := newHeartbeatLists(2 * time.Second)
 	now := time.Now()
-	var got recovery.BeatList
+	var got recovery.HeartbeatList
 	for seq := range uint64(5) {
 		now = now.Add(time.Second)
 		view := storagebeat.View{Seen: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b", Sequence: seq + 1, Complete: true, VMs: []haven.VMID{"x"}}}
-		got = lists.Look(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"]
+		got = lists.Update(now, []storagebeat.Snapshot{{Store: "s", Hosts: []storagebeat.HostView{{Host: "kvm-02", Helper: view}}}})["kvm-02"]
 		if trusted := seq >= 2; got.Complete != trusted {
 			t.Errorf("record %d: trusted %t, want %t", seq+1, got.Complete, trusted)
 		}
@@ -107,15 +107,15 @@ func TestFinalHeartbeat(t *testing.T) {
 		Seen: true, Whole: true, Left: haven.LeaveShutdown,
 		Beat: storagebeat.Beat{Boot: "b1", Left: haven.LeaveShutdown, Complete: true, VMs: []haven.VMID{diskVM}},
 	}}
-	look := func() recovery.BeatList {
+	look := func() recovery.HeartbeatList {
 		snap := storagebeat.Snapshot{Store: "s", Hosts: []storagebeat.HostView{host}}
-		return newBeatLists(0).Look(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
+		return newHeartbeatLists(0).Update(time.Now(), []storagebeat.Snapshot{snap})["kvm-02"]
 	}
-	if b := look(); !b.Farewell || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
+	if b := look(); !b.Final || b.Complete || b.Boot != "b1" || len(b.VMs) != 1 {
 		t.Errorf("it shut down: %+v", b)
 	}
 	host.Helper = storagebeat.View{Seen: true, Whole: true, Moving: haven.Yes, Beat: storagebeat.Beat{Boot: "b2"}}
-	if b := look(); b.Farewell {
+	if b := look(); b.Final {
 		t.Errorf("it is up again: %+v", b)
 	}
 }
@@ -136,7 +136,7 @@ func TestDepartureOutlastsLateRead(t *testing.T) {
 		"is not sure":      {Beat: storagebeat.Beat{VMs: web, MayDepart: true}},
 		"does not list it": {},
 	} {
-		l := newBeatLists(2 * time.Second)
+		l := newHeartbeatLists(2 * time.Second)
 		if name == "was written late" {
 			l.records[recordKey{Store: "san", Host: "kvm-02", Writer: storagebeat.WriterAgent}] = &recordSeen{previous: now.Add(-time.Minute)}
 		}

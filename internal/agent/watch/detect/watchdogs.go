@@ -143,9 +143,9 @@ func (lp *Loop) countWatchdogs(now time.Time, snaps []storagebeat.Snapshot) (*co
 			}
 		}
 	})
-	var reported []evidence.NeighbourBeats
+	var reported []evidence.NeighbourHeartbeats
 	if len(ins) > 0 {
-		reported = lp.d.Evidence.NeighbourBeats(now.Add(-lp.d.Config.Current().Detection.Silence))
+		reported = lp.d.Evidence.NeighbourHeartbeats(now.Add(-lp.d.Config.Current().Detection.Silence))
 	}
 	out := make(map[haven.HostID]fencing.TimeCount, len(ins))
 	for id, in := range ins {
@@ -191,10 +191,10 @@ func (lp *Loop) ownHeartbeats(id haven.HostID, before, after time.Time, snaps []
 }
 
 // reportedHeartbeats returns a host's heartbeats as reported by the neighbours that were asked about it.
-func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourBeats, readTimeout time.Duration) []fencing.BeatSight {
+func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourHeartbeats, readTimeout time.Duration) []fencing.BeatSight {
 	var all []fencing.BeatSight
 	for _, t := range reported {
-		for _, b := range t.Beats {
+		for _, b := range t.Heartbeats {
 			if b.Host != id || b.Helper || b.Boot == "" || t.Observer == id {
 				continue
 			}
@@ -202,7 +202,7 @@ func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourBeats, rea
 				Reader: t.Observer, Store: b.StoreID, Name: b.Store, Vouched: b.Vouched, Moving: b.Moving == haven.Yes, Changed: b.Moving != haven.Unknown,
 				Boot: b.Boot, Watchdog: b.Watchdog.Duration(), ChangeTook: b.Took.Duration(),
 			}
-			helper := helperBeside(b, t.Beats)
+			helper := helperBeside(b, t.Heartbeats)
 			s.HelperUnread = !helper.Absent && !helper.Vouched
 			if helper.Boot != "" {
 				seen := fencing.BeatSight{ChangeTook: helper.Took.Duration()}.Told(t.Asked, t.At, helper.ReadAge.Duration(), helper.ChangedAge.Duration())
@@ -216,10 +216,10 @@ func reportedHeartbeats(id haven.HostID, reported []evidence.NeighbourBeats, rea
 }
 
 // helperBeside returns the helper's heartbeat from the same read as an agent's, or the zero value.
-func helperBeside(agent peer.BeatView, all []peer.BeatView) peer.BeatView {
-	i := slices.IndexFunc(all, func(b peer.BeatView) bool { return b.Helper && b.Host == agent.Host && b.Store == agent.Store })
+func helperBeside(agent peer.HeartbeatView, all []peer.HeartbeatView) peer.HeartbeatView {
+	i := slices.IndexFunc(all, func(b peer.HeartbeatView) bool { return b.Helper && b.Host == agent.Host && b.Store == agent.Store })
 	if i < 0 {
-		return peer.BeatView{}
+		return peer.HeartbeatView{}
 	}
 	return all[i]
 }

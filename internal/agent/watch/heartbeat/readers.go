@@ -94,7 +94,7 @@ func (hb *Stores) ledgerHolders() (hosts []haven.HostID, leaderless bool) {
 // spread evenly, because neighbours by name share a rack.
 func watches(reader, subject, hosts int) bool {
 	ahead := (subject - reader + hosts) % hosts
-	return ahead <= successorsRead || ahead%((hosts+members.ManyReaders-1)/members.ManyReaders) == 0
+	return ahead <= successorsRead || ahead%((hosts+members.MaxHeartbeatReaders-1)/members.MaxHeartbeatReaders) == 0
 }
 
 // Watchers returns, for each reader, the suspects whose heartbeats it must report to the master.

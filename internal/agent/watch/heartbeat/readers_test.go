@@ -20,7 +20,7 @@ func TestWatches(t *testing.T) {
 					}
 				}
 			}
-			if hosts <= members.ManyReaders && all != hosts || all > members.ManyReaders+successorsRead || far < min(4, hosts/2) {
+			if hosts <= members.MaxHeartbeatReaders && all != hosts || all > members.MaxHeartbeatReaders+successorsRead || far < min(4, hosts/2) {
 				t.Fatalf("host %d of %d has %d readers, %d of them in the other half", subject, hosts, all, far)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 
 // Search schedules the full reads of one store. A full read covers the heartbeats of all hosts, to find out
 // whether any host already has a ledger, in which case no new cluster may be bootstrapped. Full reads are
-// expensive, so hosts that boot together take turns, members.ManyReaders at a time.
+// expensive, so hosts that boot together take turns, members.MaxHeartbeatReaders at a time.
 type Search struct {
 	wait, period int  // the number of reads until the next full read, and between two full reads
 	begun        bool // the previous read was a full read
@@ -21,7 +21,7 @@ type Search struct {
 
 // newSearch returns the schedule for the host at index place among the given number of hosts.
 func newSearch(place, hosts int) *Search {
-	return &Search{wait: place / members.ManyReaders, period: hosts / members.ManyReaders}
+	return &Search{wait: place / members.MaxHeartbeatReaders, period: hosts / members.MaxHeartbeatReaders}
 }
 
 // Due reports whether the next read is a full read. Failed is the result of the previous read.
@@ -37,9 +37,9 @@ func (s *Search) Due(failed bool) bool {
 	return s.begun
 }
 
-// Searched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
+// CheckSearched returns an error while this host must not take part in a bootstrap, because a heartbeat that it
 // has not read yet may show that a ledger exists.
-func (hb *Stores) Searched() error {
+func (hb *Stores) CheckSearched() error {
 	waits := hb.d.Hosts.Large() && slices.ContainsFunc(hb.Searches, func(s *Search) bool { return !s.done.Load() })
 	if waits && !hb.d.Consensus.Election.HasLedger() && hb.d.Consensus.LedgerSeen() == "" {
 		return errors.New("it has not searched the stores for a ledger yet")

@@ -12,7 +12,7 @@ import (
 // TestSearch: each host has its turns to read all beats, few have theirs at once (P8), and
 // none says that it has searched before it did (P3).
 func TestSearch(t *testing.T) {
-	const hosts, reads = 1000, 2 * (1000/members.ManyReaders + 1)
+	const hosts, reads = 1000, 2 * (1000/members.MaxHeartbeatReaders + 1)
 	var together [reads]int
 	for place := range hosts {
 		s, turns := newSearch(place, hosts), 0
@@ -29,7 +29,7 @@ func TestSearch(t *testing.T) {
 			t.Fatalf("host %d has %d turns in %d reads", place, turns, reads)
 		}
 	}
-	if most := slices.Max(together[:]); most != members.ManyReaders {
+	if most := slices.Max(together[:]); most != members.MaxHeartbeatReaders {
 		t.Errorf("%d hosts read all at once", most)
 	}
 	s := newSearch(0, hosts)
@@ -45,11 +45,13 @@ func TestSearch(t *testing.T) {
 // be read even in part (P3).
 func TestSearchTwin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		hosts := rapid.IntRange(members.ManyReaders+1, 6*members.ManyReaders).Draw(t, "hosts")
+		hosts := rapid.IntRange(members.MaxHeartbeatReaders+1, 6*members.MaxHeartbeatReaders).Draw(t, "hosts")
 		place := rapid.IntRange(0, hosts-1).Draw(t, "place")
 		fails := rapid.SliceOfN(rapid.Bool(), 1, 40).Draw(t, "whether each read fails")
 		// The hosts stand in rows, which take turns.
-		turn := func(read int) bool { return read%(hosts/members.ManyReaders+1) == place/members.ManyReaders }
+		turn := func(read int) bool {
+			return read%(hosts/members.MaxHeartbeatReaders+1) == place/members.MaxHeartbeatReaders
+		}
 		s := newSearch(place, hosts)
 		for n := range fails {
 			whole, hopeless := false, false

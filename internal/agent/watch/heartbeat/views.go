@@ -34,8 +34,8 @@ func StoreView(s storagebeat.Snapshot) peer.StoreView {
 
 // BeatViews returns this agent's views of other hosts' heartbeats: all those of watched hosts, and only
 // stopped ones of the rest. In a healthy cluster of any size the result is empty.
-func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.BeatView {
-	var all []peer.BeatView
+func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID) []peer.HeartbeatView {
+	var all []peer.HeartbeatView
 	for _, s := range snaps {
 		for i := range s.Hosts {
 			h := &s.Hosts[i]
@@ -54,8 +54,8 @@ func (hb *Stores) BeatViews(snaps []storagebeat.Snapshot, watched []haven.HostID
 	return all
 }
 
-func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.BeatView {
-	b := peer.BeatView{
+func (hb *Stores) beatView(s storagebeat.Snapshot, host haven.HostID, helper bool, v storagebeat.View) peer.HeartbeatView {
+	b := peer.HeartbeatView{
 		Store: s.Store, Host: host, Helper: helper, Absent: v.Missing, Moving: v.Moving, Still: hb.CountsAsStopped(v.Still),
 		StoreID: StoreID(s), Vouched: Verified(s, v), Watchdog: client.MillisOf(v.Beat.Watchdog),
 		ReadAge: client.MillisOf(s.Health.ReadAge), ChangedAge: client.MillisOf(v.Age),

@@ -108,9 +108,9 @@ func (p *Readings) NoteEvent(host haven.HostID, key string, r fencing.Reading) {
 	}
 }
 
-// staysPatient records that a device answered without a power state, and reports whether it has done so
+// withinBusyTimeout records that a device answered without a power state, and reports whether it has done so
 // for less than busyTimeout.
-func (p *Readings) staysPatient(host haven.HostID, key string, start time.Time) bool {
+func (p *Readings) withinBusyTimeout(host haven.HostID, key string, start time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.tracks[host] == nil {

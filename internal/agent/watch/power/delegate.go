@@ -96,7 +96,7 @@ func (pw *Devices) PermitOf(master haven.HostID, name string) fencing.Permit {
 			if err != nil {
 				return fmt.Errorf("ask %s for permission: %w", master, err)
 			}
-			if !answer.Stands {
+			if !answer.Valid {
 				return fmt.Errorf("%s refused permission: %s", master, answer.Why)
 			}
 			if pw.d.Boottime()-asked <= pw.d.Config.Current().Raft.Lease {

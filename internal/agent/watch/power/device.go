@@ -81,7 +81,7 @@ func (pw *Devices) FenceDriver(dev Device) fencing.Driver {
 		Driver: pw.Readings.Gate.Fence(dev.Key, dev.Driver),
 		answered: func(r fencing.Reading) {
 			pw.Readings.Contacts.answered(dev.Key, r)
-			pw.Readings.meet(dev.Key, r.GUID)
+			pw.Readings.recordGUID(dev.Key, r.GUID)
 		},
 		asked:  func() { pw.Readings.Contacts.ask(dev.Key) },
 		failed: func(err error) { pw.Readings.Contacts.failed(dev.Key, err) },

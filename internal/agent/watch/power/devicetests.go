@@ -190,7 +190,7 @@ func (pw *Devices) testAudience(r fencing.TestResult, failed bool) notify.Audien
 	registered, down := false, false
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		if h := s.Hosts[r.Host]; h != nil { // After a reboot, the test may have begun before the power returned.
-			registered, down = true, h.Incident != "" || h.Over() || time.Since(h.RebootedAt) < time.Minute
+			registered, down = true, h.Incident != "" || h.ConfirmedOff() || time.Since(h.RebootedAt) < time.Minute
 		}
 	})
 	if !failed {

@@ -88,8 +88,8 @@ func (pw *Devices) WrongDevice(host haven.HostID) (why string) {
 	return why
 }
 
-// meet records the GUID that a device reported.
-func (p *Readings) meet(key string, guid fencing.GUID) {
+// recordGUID records the GUID that a device reported.
+func (p *Readings) recordGUID(key string, guid fencing.GUID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if t := p.Trust[key]; t != nil {

@@ -75,7 +75,7 @@ func (pw *Devices) readOnce(ctx context.Context, host haven.HostID, d Device, dr
 	case err == nil:
 		pw.Readings.Add(host, d.Key, r)
 	case ctx.Err() != nil || errors.Is(err, fencing.ErrOursIsAtIt) || d.Replaced(): // Cancelled or preempted: not the device's fault.
-	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.staysPatient(host, d.Key, start):
+	case d.Chassis && (errors.Is(err, fencing.ErrBusy) || errors.Is(err, fencing.ErrNoState)) && pw.Readings.withinBusyTimeout(host, d.Key, start):
 		return fmt.Errorf("%w; %w", err, errBusyForNow)
 	default:
 		pw.Readings.Contacts.failed(d.Key, err)

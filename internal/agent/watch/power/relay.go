@@ -333,5 +333,5 @@ func (pw *Devices) ServePermit(ctx context.Context, from haven.HostID, q peer.Pe
 	if err := permit.Check(ctx); err != nil {
 		return peer.PermitAnswer{Why: err.Error()}, nil
 	}
-	return peer.PermitAnswer{Stands: true}, nil
+	return peer.PermitAnswer{Valid: true}, nil
 }

@@ -64,7 +64,7 @@ func (pw *Devices) checkStorage(dev Device, r *fencing.TestResult) {
 func (pw *Devices) mayBeCut(host haven.HostID) (may bool) {
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		h := s.Hosts[host]
-		may = h == nil || h.Cut != nil || h.Over()
+		may = h == nil || h.Cut != nil || h.ConfirmedOff()
 	})
 	return may || pw.d.Suspects(host)
 }

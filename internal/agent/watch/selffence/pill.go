@@ -51,7 +51,7 @@ var errResetting = errors.New("this host is resetting itself because of a poison
 func (gd *Guard) setResetting(now bool) {
 	gd.pills.resets.Store(now)
 	if gd.Watchdog != nil {
-		gd.Watchdog.held.Store(now)
+		gd.Watchdog.resetting.Store(now)
 		if f := gd.Watchdog.feeder.Load(); f != nil {
 			f.State.Suspend(now)
 		}
@@ -142,7 +142,7 @@ func (w *pillWatch) input() pill.Input {
 	for _, m := range gd.d.Heartbeats.Monitors() {
 		box := m.Mailbox()
 		if box.Pill != nil {
-			in.Letters = append(in.Letters, pill.Letter{Store: box.Store, Read: box.Read, Pill: *box.Pill, Sealed: box.Pill.SealedBy(keys...)})
+			in.Mailboxes = append(in.Mailboxes, pill.Mailbox{Store: box.Store, Read: box.Read, Pill: *box.Pill, Sealed: box.Pill.SealedBy(keys...)})
 		}
 	}
 	for {
@@ -173,12 +173,12 @@ func (w *pillWatch) ask(ctx context.Context, p storagebeat.Pill) {
 			gd.d.Log.Debug("cannot reach a master to confirm the poison pill", "error", err)
 			return
 		}
-		if !ans.Stands {
+		if !ans.Valid {
 			gd.d.Log.Info("the master reports that the poison pill is no longer valid", "why", ans.Why, "incident", p.Incident, "attempt", p.Attempt)
 		}
 		select {
 		case gd.pills.answers <- pill.Answer{
-			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Stands: ans.Stands, Why: ans.Why,
+			Name: pill.Name{Incident: p.Incident, Attempt: p.Attempt, Term: p.Term}, Valid: ans.Valid, Why: ans.Why,
 		}:
 		default: // The loop is stalled; it will ask again.
 		}

@@ -89,8 +89,8 @@ type Keeper struct {
 	// petting goroutine does not run before that.
 	terms atomic.Pointer[watchdog.Terms]
 	idle  atomic.Bool
-	// held is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
-	held atomic.Bool
+	// resetting is set while this host resets itself. Petting stops, so that the watchdog fires if the reset fails.
+	resetting atomic.Bool
 
 	mu      sync.Mutex
 	in      watchdog.Input
@@ -131,7 +131,7 @@ func (k *Keeper) attach(out watchdog.Output) {
 	if k.shared = state != nil; !k.shared {
 		state = &feeding.State{}
 	}
-	if !k.d.Left.Shared || state.Life() == 0 {
+	if !k.d.Left.Shared || state.LastAlive() == 0 {
 		state.Init(k.boottime(), out)
 	}
 	state.Suspend(false)

@@ -62,7 +62,7 @@ func (k *Keeper) pet(ctx context.Context) {
 		}
 		// Check before reading the clock: a process that has exited by then cannot pet later.
 		alone = alone || k.d.Left.PID == 0 || k.d.Gone(k.d.Left.PID, k.d.Left.Started)
-		in.Alone, in.Life = alone, state.Life()
+		in.Alone, in.Life = alone, state.LastAlive()
 		now := k.boottime()
 		out := k.keeper.Step(now, in)
 		state.Update(now, out) // The helper obeys a deadline before a report declares it.
@@ -112,7 +112,7 @@ func (k *Keeper) act(out watchdog.Output) (done watchdog.Done) {
 	case watchdog.SetTimeout:
 		done.Timeout, done.Err = k.device.SetTimeout(out.Timeout)
 	case watchdog.Pet:
-		if done.Err = errResetting; !k.held.Load() {
+		if done.Err = errResetting; !k.resetting.Load() {
 			done.Err = k.device.Pet()
 		}
 	case watchdog.Stop:

@@ -159,7 +159,7 @@ func (t *Tracker) waitsFor(r *round) haven.HostID {
 	t.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {
 		blocks := func(id haven.HostID) bool {
 			h := s.Hosts[id]
-			return !r.ready[id] && h != nil && !h.Over() && t.d.Detector.Verdict(id) != haven.VerdictShutdown
+			return !r.ready[id] && h != nil && !h.ConfirmedOff() && t.d.Detector.Verdict(id) != haven.VerdictShutdown
 		}
 		if blocks(r.blocker) {
 			return

@@ -202,7 +202,7 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 	if after < p.s.Election {
 		return nil // Only a master decides.
 	}
-	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, Brakes: p.s.ClusterHolds(now, out), Hosts: maps.Clone(p.hosts), Done: p.done, Networks: p.s.View.Networks}
+	in := recovery.Input{Now: now, Self: p.s.Self, Term: p.s.Term, SafetyLimits: p.s.ClusterHolds(now, out), Hosts: maps.Clone(p.hosts), Done: p.done, Networks: p.s.View.Networks}
 	for i := range out.Hosts {
 		j := &out.Hosts[i]
 		if j.Host != p.s.Host {
@@ -213,8 +213,8 @@ func (p *simulation) step(ctx context.Context, after time.Duration) error {
 		news, p.last = news || is != p.last, is
 		last, v := p.s.View.Hosts[j.Host], p.s.HostView(now, *j)
 		p.countDown(after, now, &v, last.Boot)
-		v.Boot, v.Beat, v.Inventory, v.Load, v.Offers = last.Boot, last.Beat, last.Inventory, last.Load, last.Offers
-		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.Brakes...)...)
+		v.Boot, v.Heartbeat, v.Inventory, v.Load, v.Capabilities = last.Boot, last.Heartbeat, last.Inventory, last.Load, last.Capabilities
+		in.Hosts[j.Host], p.lastHold = v, cmp.Or(append([]haven.Hold{v.Hold}, in.SafetyLimits...)...)
 	}
 	if !news {
 		return nil
@@ -247,7 +247,7 @@ func (p *simulation) decide(ctx context.Context, after time.Duration, in recover
 			return err
 		}
 		p.noteProof(after)
-		for _, act := range out.Acts {
+		for _, act := range out.Actions {
 			p.act(ctx, after, act)
 		}
 		if !taken {
@@ -319,8 +319,8 @@ func (p *simulation) end(after, takes time.Duration, d recovery.Done) {
 var errNotDone = errors.New("not simulated in a drill")
 
 // act simulates an action of the recovery. Actions that are unrelated to the failure return an error.
-func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.Act) {
-	d := recovery.Done{Act: act}
+func (p *simulation) act(ctx context.Context, after time.Duration, act recovery.Action) {
+	d := recovery.Done{Action: act}
 	takes := p.s.Ask
 	switch act := act.(type) {
 	case recovery.Fence:
@@ -437,7 +437,7 @@ func (p *simulation) result() (r Result) {
 		r.HostOff = in.Proof != nil
 		for _, id := range s.VMIDs() {
 			vm := s.VMs[id]
-			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Passenger || last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
+			if last := p.s.View.Hosts[p.s.Host].Inventory; vm.Unprotected || last.Has(id) != haven.Yes && !slices.Contains(in.VMs, id) {
 				continue
 			}
 			v := VM{ID: id, Name: vm.Name, Hold: vm.Hold}

@@ -63,7 +63,7 @@ func (h Host) redefine(xml []byte, start string) string {
 		h.Log.Warn("cannot save the current definition of a VM whose start was refused", "error", err)
 		return "correct them with 'virsh edit', and run: " + start
 	}
-	return fmt.Sprintf("run: virsh define %s && %s", plain.ShellWord(file), start)
+	return fmt.Sprintf("run: virsh define %s && %s", plain.ShellQuote(file), start)
 }
 
 // difference describes the first writable drive in which a definition differs from the current one.

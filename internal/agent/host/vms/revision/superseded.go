@@ -104,7 +104,7 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.stores(ctx, o.VM, diskSum(xml)) {
+	if slices.ContainsFunc(found, func(n newerImage) bool { return n.backing }) && check.Stored && h.hasPersistentDisks(ctx, o.VM, diskSum(xml)) {
 		// Ignore newer backing files. A finished block commit would have changed this host's persistent definition,
 		// and after an interrupted commit the overlay is still valid.
 		found = slices.DeleteFunc(found, func(n newerImage) bool { return n.backing })
@@ -112,17 +112,17 @@ func (h Host) CheckDisks(ctx context.Context, o haven.Order, xml []byte, check p
 	if len(found) == 0 {
 		return nil
 	}
-	name := plain.ShellWord(o.Name)
+	name := plain.ShellQuote(o.Name)
 	use := fmt.Sprintf("define it with that image on %s", h.ID)
 	if file, err := h.saveWith(xml, found); err == nil {
-		use = fmt.Sprintf("run 'virsh define %s' on %s", plain.ShellWord(file), h.ID)
+		use = fmt.Sprintf("run 'virsh define %s' on %s", plain.ShellQuote(file), h.ID)
 	}
 	return fmt.Errorf("%w: %s. If the VM had switched to %s, %s and then 'haven vm retry %s --definition-from %s'. If not, or if that is another VM's disk, run 'haven vm retry %[5]s --accept-old-disks'",
 		vmrestart.ErrSuperseded, found[0], found[0].Path, use, name, h.ID)
 }
 
-// stores reports whether this host's persistent definition of a VM has these disks.
-func (h Host) stores(ctx context.Context, id haven.VMID, disks haven.DiskSum) bool {
+// hasPersistentDisks reports whether this host's persistent definition of a VM has these disks.
+func (h Host) hasPersistentDisks(ctx context.Context, id haven.VMID, disks haven.DiskSum) bool {
 	ctx, cancel := patience.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	source, err := h.Hypervisor.Source(ctx, id)

@@ -138,7 +138,7 @@ func (s *start) checkNeeds(ctx context.Context) (disks []string, err error) {
 		case s.details.AcceptDisks && check.Met == haven.No && s.notLocal(ctx, need):
 			s.notes = append(s.notes, fmt.Sprintf("started although %s has changed, as an operator allowed", need.Name))
 		case s.details.Home && check.Met == haven.No && !s.details.AcceptDisks && !check.Unmounted:
-			return nil, fmt.Errorf("%s, or if the VM no longer uses it: haven vm retry %s --accept-changed-disks", check, plain.ShellWord(s.order.Name))
+			return nil, fmt.Errorf("%s, or if the VM no longer uses it: haven vm retry %s --accept-changed-disks", check, plain.ShellQuote(s.order.Name))
 		default:
 			return nil, errors.New(check.String())
 		}

@@ -79,7 +79,7 @@ func appendTo(path string) error {
 
 // follow reads a disk again and again, and hands each conclusion over until it is
 // told that this was enough.
-func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.Duration, Sight) bool) {
+func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.Duration, Observation) bool) {
 	t.Helper()
 	tr := NewTracker(cfg)
 	tr.Watch([]Disk{{VM: vmA, Path: path}}, false)
@@ -95,7 +95,7 @@ func follow(t *testing.T, r *Reader, cfg Config, path string, enough func(time.D
 			tr.Read(got)
 		}
 		now := time.Since(begun)
-		if enough(now, tr.Look(now)) {
+		if enough(now, tr.Evaluate(now)) {
 			return
 		}
 		select {
@@ -145,7 +145,7 @@ func TestLabAttributeCache(t *testing.T) {
 			r := newReader(t, time.Second)
 			stop := writer(t, disk)
 			active := 0
-			follow(t, r, cfg, seen, func(now time.Duration, s Sight) bool {
+			follow(t, r, cfg, seen, func(now time.Duration, s Observation) bool {
 				switch s.Active {
 				case haven.No:
 					t.Errorf("idle after %s while it is written: %+v", now, s)
@@ -160,7 +160,7 @@ func TestLabAttributeCache(t *testing.T) {
 			if active == 0 {
 				t.Error("never found active")
 			}
-			follow(t, r, cfg, seen, func(now time.Duration, s Sight) bool {
+			follow(t, r, cfg, seen, func(now time.Duration, s Observation) bool {
 				if s.Active == haven.No {
 					return true
 				}

@@ -113,8 +113,8 @@ func (t *Tracker) Forget(before time.Duration) {
 	}
 }
 
-// Sight is one observer's conclusion about whether a host's disks are being written to.
-type Sight struct {
+// Observation is one observer's conclusion about whether a host's disks are being written to.
+type Observation struct {
 	// Active is Yes if a disk changed within Config.Idle. It is No only if there is at least one disk, and all have
 	// been unchanged for that long and for Config.Repeats readings. Otherwise it is Unknown.
 	Active haven.Tri
@@ -130,8 +130,8 @@ type Sight struct {
 	Why string
 }
 
-// Look evaluates the readings at an instant.
-func (t *Tracker) Look(now time.Duration) Sight {
+// Evaluate evaluates the readings at an instant.
+func (t *Tracker) Evaluate(now time.Duration) Observation {
 	var last, changed *file
 	seen := 0
 	for _, f := range t.files {
@@ -151,7 +151,7 @@ func (t *Tracker) Look(now time.Duration) Sight {
 	if changed != nil {
 		return t.sawChange(last.tried, seen, changed)
 	}
-	s := Sight{At: now, Seen: seen}
+	s := Observation{At: now, Seen: seen}
 	if last != nil {
 		s.At = last.tried
 	}
@@ -178,8 +178,8 @@ func (t *Tracker) active(f *file, now time.Duration) bool {
 	return f.changed && now-f.changedAt < t.cfg.Idle
 }
 
-func (t *Tracker) sawChange(at time.Duration, seen int, f *file) Sight {
-	s := Sight{Active: haven.Yes, At: at, Quiet: at - f.changedAt, Seen: seen}
+func (t *Tracker) sawChange(at time.Duration, seen int, f *file) Observation {
+	s := Observation{Active: haven.Yes, At: at, Quiet: at - f.changedAt, Seen: seen}
 	for _, d := range t.disks {
 		if t.files[d.Path] == f {
 			s.Why = fmt.Sprintf("%s wrote to %s", d.VM, d.Path)

@@ -53,7 +53,7 @@ func (w *watched) run(d time.Duration) {
 	}
 }
 
-func (w *watched) look() Sight { return w.Look(w.now + 20*time.Millisecond) }
+func (w *watched) look() Observation { return w.Evaluate(w.now + 20*time.Millisecond) }
 
 // TestTracker guards P4 and P5: one changing disk is life, idle needs all of them
 // for long enough, and whatever was not seen is unknown.
@@ -155,10 +155,10 @@ func TestObservationTimes(t *testing.T) {
 	}
 	w.run(40 * time.Second)
 	w.Read(Reading{Path: b.Path, Started: w.now + 2*time.Second, Ended: w.now + 3*time.Second, Attr: w.attrs[b.Path]})
-	if s := w.Look(w.now + 3*time.Second); s.Active != haven.No || s.At != 55010*time.Millisecond || s.Span != 48990*time.Millisecond {
+	if s := w.Evaluate(w.now + 3*time.Second); s.Active != haven.No || s.At != 55010*time.Millisecond || s.Span != 48990*time.Millisecond {
 		t.Errorf("idle: got %+v, want at 55.01s for 48.99s", s)
 	}
-	if s := w.Look(w.now - 10*time.Second); s.Active == haven.No {
+	if s := w.Evaluate(w.now - 10*time.Second); s.Active == haven.No {
 		t.Errorf("readings of the future are believed: %+v", s)
 	}
 }

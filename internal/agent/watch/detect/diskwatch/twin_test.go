@@ -31,7 +31,7 @@ func (d *twin) read(r Reading) {
 
 func tells(r Reading) bool { return r.Err == "" && r.Attr.Regular && r.Attr.Shared }
 
-// look says yes, no or unknown by the words of Sight.
+// look says yes, no or unknown by the definition in Observation.
 func (d *twin) look(now time.Duration) haven.Tri {
 	needed, idle := 0, 0
 	for _, disk := range d.want {
@@ -164,7 +164,7 @@ func TestTwin(t *testing.T) {
 				tw.read(r)
 			}
 			at := now + time.Duration(rapid.IntRange(-1000, 4000).Draw(t, "look"))*time.Millisecond
-			sight, want := tr.Look(at), tw.look(at)
+			sight, want := tr.Evaluate(at), tw.look(at)
 			if sight.Active != want {
 				t.Fatalf("at %s: the Tracker says %+v, the twin %s", at, sight, want)
 			}
@@ -180,7 +180,7 @@ func TestTwin(t *testing.T) {
 }
 
 // provedIdle holds a conclusion of idle against what really happened.
-func provedIdle(t *rapid.T, s *shop, tw *twin, sight Sight, cfg Config) {
+func provedIdle(t *rapid.T, s *shop, tw *twin, sight Observation, cfg Config) {
 	needed := 0
 	if sight.Span < cfg.Idle {
 		t.Fatalf("idle for %s only", sight.Span)

@@ -36,8 +36,8 @@ type Config struct {
 	Patience, Fresh, Gap time.Duration
 }
 
-// Letter is the content of one mailbox at its latest reading.
-type Letter struct {
+// Mailbox is the content of one mailbox at its latest reading.
+type Mailbox struct {
 	Store  string
 	Read   time.Time // start of that reading
 	Pill   storagebeat.Pill
@@ -58,17 +58,17 @@ func (n Name) notAfter(m Name) bool {
 	return n.Incident == m.Incident && cmp.Or(n.Term.Compare(m.Term), cmp.Compare(n.Attempt, m.Attempt)) <= 0
 }
 
-// Answer is a master's reply about a pill, given after it verified its leadership. Stands is set if the pill is
+// Answer is a master's reply about a pill, given after it verified its leadership. Valid is set if the pill is
 // still valid.
 type Answer struct {
 	Name
-	Stands bool
-	Why    string
+	Valid bool
+	Why   string
 }
 
 // Input holds the observations for one step.
 type Input struct {
-	Letters []Letter
+	Mailboxes []Mailbox
 	// Highest is the newest term that this host knows.
 	Highest haven.Term
 	// Heard is when a master last accepted a report from this host, or zero if none has.
@@ -125,7 +125,7 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 	m.last = now
 	m.recordVoid(in)
 	var best *storagebeat.Pill
-	for _, l := range in.Letters {
+	for _, l := range in.Mailboxes {
 		if l.Pill.Withdrawn || l.Read.IsZero() || now.Sub(l.Read) > m.cfg.Fresh {
 			continue // A pill in an old reading may have been withdrawn since.
 		}
@@ -147,7 +147,7 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 		m.since = now
 	}
 	for _, a := range in.Answers {
-		m.confirmed = m.confirmed || a.Name == m.name && a.Stands
+		m.confirmed = m.confirmed || a.Name == m.name && a.Valid
 	}
 	silent := now.Sub(m.since)
 	if in.Heard.After(m.since) {
@@ -167,13 +167,13 @@ func (m *Machine) Step(now time.Time, in Input) (out Output) {
 // recordVoid records the pills that were withdrawn or rejected. They stay void even if a store reverts to older
 // content.
 func (m *Machine) recordVoid(in Input) {
-	for _, l := range in.Letters {
+	for _, l := range in.Mailboxes {
 		if l.Sealed && l.Pill.Withdrawn {
 			m.markVoid(nameOf(l.Pill))
 		}
 	}
 	for _, a := range in.Answers {
-		if !a.Stands {
+		if !a.Valid {
 			m.markVoid(a.Name)
 		}
 	}
@@ -191,7 +191,7 @@ func (m *Machine) markVoid(n Name) {
 
 // ignoreReason returns why a pill is rejected without asking a master, or "". The most informative reason comes
 // first.
-func (m *Machine) ignoreReason(l Letter, highest haven.Term) string {
+func (m *Machine) ignoreReason(l Mailbox, highest haven.Term) string {
 	p := l.Pill
 	switch {
 	case !l.Sealed:

@@ -21,8 +21,8 @@ func term(n uint64) haven.Term { return haven.Term{Generation: 1, Term: n} }
 
 // letter is a good pill for boot b1, of attempt 1 of incident i1 in term 5, that
 // was read at the given moment.
-func letter(read time.Duration, change func(*Letter)) Letter {
-	l := Letter{Store: "nfs1", Read: at(read), Sealed: true, Pill: storagebeat.Pill{
+func letter(read time.Duration, change func(*Mailbox)) Mailbox {
+	l := Mailbox{Store: "nfs1", Read: at(read), Sealed: true, Pill: storagebeat.Pill{
 		Host: "a", Boot: "b1", Incident: "i1", Attempt: 1, Term: term(5), By: "m",
 	}}
 	if change != nil {
@@ -49,7 +49,7 @@ func enabled() *Machine { return New(Config{Boot: "b1", Enabled: true}) }
 func TestHostCutOffObeysAfterItsPatience(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Letters: []Letter{letter(now, nil)}, Highest: term(5)}
+		return Input{Mailboxes: []Mailbox{letter(now, nil)}, Highest: term(5)}
 	})
 	if got != DefaultPatience {
 		t.Fatalf("obeyed after %s", got)
@@ -65,44 +65,44 @@ func TestPillIsNotObeyed(t *testing.T) {
 		why     string // that the last step gives
 	}{
 		{"it is off for this host", false, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, nil)}}
+			return Input{Mailboxes: []Mailbox{letter(now, nil)}}
 		}, "off for this host"},
 		{"of another boot", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Pill.Boot = "b0" })}}
+			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Boot = "b0" })}}
 		}, "boot b0"},
 		{"of an older term", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, nil)}, Highest: term(6)}
+			return Input{Mailboxes: []Mailbox{letter(now, nil)}, Highest: term(6)}
 		}, "from term 1.5, which is older than 1.6"},
 		{"without the seal", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Sealed = false })}}
+			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Sealed = false })}}
 		}, "not signed"},
 		{"a master says no", true, func(now time.Duration) Input {
-			in := Input{Letters: []Letter{letter(now, nil)}}
+			in := Input{Mailboxes: []Mailbox{letter(now, nil)}}
 			if now == time.Second {
 				in.Answers = []Answer{no}
 			}
 			return in
 		}, "no longer valid"},
 		{"a master takes reports, and cannot be asked", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, nil)}, Heard: at(now - 2*time.Second)}
+			return Input{Mailboxes: []Mailbox{letter(now, nil)}, Heard: at(now - 2*time.Second)}
 		}, ""},
 		{"it is taken back in time", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Pill.Withdrawn = now >= 4*time.Second })}}
+			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now >= 4*time.Second })}}
 		}, ""},
 		{"it is taken back on another store", true, func(now time.Duration) Input {
-			other := letter(now, func(l *Letter) { l.Pill.Withdrawn = now >= 4*time.Second; l.Store = "nfs2" })
-			return Input{Letters: []Letter{letter(now, nil), other}}
+			other := letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now >= 4*time.Second; l.Store = "nfs2" })
+			return Input{Mailboxes: []Mailbox{letter(now, nil), other}}
 		}, "withdrawn"},
 		{"the store was restored to what it was before it was taken back", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(now, func(l *Letter) { l.Pill.Withdrawn = now == 4*time.Second })}}
+			return Input{Mailboxes: []Mailbox{letter(now, func(l *Mailbox) { l.Pill.Withdrawn = now == 4*time.Second })}}
 		}, "withdrawn"},
 		{"the store hangs before the patience is over", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{letter(min(now, 500*time.Millisecond), nil)}}
+			return Input{Mailboxes: []Mailbox{letter(min(now, 500*time.Millisecond), nil)}}
 		}, ""},
 		{"an empty mailbox", true, func(now time.Duration) Input {
-			return Input{Letters: []Letter{{Store: "nfs1", Read: at(now), Pill: storagebeat.Pill{Withdrawn: true}}}}
+			return Input{Mailboxes: []Mailbox{{Store: "nfs1", Read: at(now), Pill: storagebeat.Pill{Withdrawn: true}}}}
 		}, ""},
-		{"no mailbox was read", true, func(time.Duration) Input { return Input{Letters: []Letter{{Store: "nfs1"}}} }, ""},
+		{"no mailbox was read", true, func(time.Duration) Input { return Input{Mailboxes: []Mailbox{{Store: "nfs1"}}} }, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			m := New(Config{Boot: "b1", Enabled: tc.enabled})
@@ -125,15 +125,15 @@ func TestPillIsNotObeyed(t *testing.T) {
 
 func TestMasterSaysYes(t *testing.T) {
 	m := enabled()
-	in := Input{Letters: []Letter{letter(0, nil)}, Heard: at(0)}
+	in := Input{Mailboxes: []Mailbox{letter(0, nil)}, Heard: at(0)}
 	if out := m.Step(at(0), in); out.Ask == nil || out.Obey != nil {
 		t.Fatalf("%+v", out)
 	}
-	in.Answers = []Answer{{Name: Name{"i1", 2, term(5)}, Stands: true}, {Name: Name{"i2", 1, term(5)}, Stands: true}}
+	in.Answers = []Answer{{Name: Name{"i1", 2, term(5)}, Valid: true}, {Name: Name{"i2", 1, term(5)}, Valid: true}}
 	if out := m.Step(at(tick), in); out.Obey != nil {
 		t.Fatalf("an answer about another pill was taken: %+v", out)
 	}
-	in.Answers = []Answer{{Name: Name{"i1", 1, term(5)}, Stands: true}}
+	in.Answers = []Answer{{Name: Name{"i1", 1, term(5)}, Valid: true}}
 	if out := m.Step(at(2*tick), in); out.Obey == nil || out.Ask != nil {
 		t.Fatalf("%+v", out)
 	}
@@ -150,14 +150,14 @@ func TestMasterSaysYes(t *testing.T) {
 // A no is about one attempt. The master that goes on with the incident may ask again.
 func TestNextAttemptIsAnotherPill(t *testing.T) {
 	m := enabled()
-	m.Step(at(0), Input{Letters: []Letter{letter(0, nil)}, Answers: []Answer{{Name: Name{"i1", 1, term(5)}}}})
-	for name, change := range map[string]func(*Letter){
-		"next attempt": func(l *Letter) { l.Pill.Attempt = 2 },
-		"next term":    func(l *Letter) { l.Pill.Term = term(6) },
-		"another one":  func(l *Letter) { l.Pill.Incident = "i2" },
+	m.Step(at(0), Input{Mailboxes: []Mailbox{letter(0, nil)}, Answers: []Answer{{Name: Name{"i1", 1, term(5)}}}})
+	for name, change := range map[string]func(*Mailbox){
+		"next attempt": func(l *Mailbox) { l.Pill.Attempt = 2 },
+		"next term":    func(l *Mailbox) { l.Pill.Term = term(6) },
+		"another one":  func(l *Mailbox) { l.Pill.Incident = "i2" },
 	} {
 		l := letter(0, change)
-		if out := m.Step(at(0), Input{Letters: []Letter{l}}); out.Ask == nil {
+		if out := m.Step(at(0), Input{Mailboxes: []Mailbox{l}}); out.Ask == nil {
 			t.Errorf("%s: %+v", name, out)
 		}
 	}
@@ -167,7 +167,7 @@ func TestNextAttemptIsAnotherPill(t *testing.T) {
 // anew: a host that wakes up asks first.
 func TestStallIsNoSilence(t *testing.T) {
 	m := enabled()
-	in := func(now time.Duration) Input { return Input{Letters: []Letter{letter(now, nil)}} }
+	in := func(now time.Duration) Input { return Input{Mailboxes: []Mailbox{letter(now, nil)}} }
 	if got := run(m, 0, 4*time.Second, in); got >= 0 {
 		t.Fatalf("obeyed at %s", got)
 	}
@@ -180,7 +180,7 @@ func TestStallIsNoSilence(t *testing.T) {
 func TestSuspensionIsNoSilence(t *testing.T) {
 	m := enabled()
 	got := run(m, 0, time.Minute, func(now time.Duration) Input {
-		return Input{Letters: []Letter{letter(now, nil)}, Slept: now == 4*time.Second}
+		return Input{Mailboxes: []Mailbox{letter(now, nil)}, Slept: now == 4*time.Second}
 	})
 	if want := 4*time.Second + DefaultPatience; got != want {
 		t.Fatalf("obeyed at %s, want %s", got, want)
@@ -201,7 +201,7 @@ type moment struct {
 func (w *twin) obeys(now time.Time, in Input) bool {
 	w.past = append(w.past, moment{now, in})
 	var best *storagebeat.Pill
-	for _, l := range in.Letters {
+	for _, l := range in.Mailboxes {
 		if p := l.Pill; w.good(l, now, in) && (best == nil || newer(p, *best)) {
 			best = &p
 		}
@@ -216,7 +216,7 @@ func (w *twin) obeys(now time.Time, in Input) bool {
 			break
 		}
 		for _, a := range p.in.Answers {
-			said = said || a.Stands && a.Name == nameOf(*best)
+			said = said || a.Valid && a.Name == nameOf(*best)
 		}
 		if i == len(w.past)-1 || w.past[i+1].now.Sub(p.now) <= w.cfg.Gap && since.Equal(w.past[i+1].now) {
 			since = p.now
@@ -230,7 +230,7 @@ func (w *twin) obeys(now time.Time, in Input) bool {
 func (w *twin) chosen(p moment, want storagebeat.Pill, until int) bool {
 	older := twin{w.cfg, w.past[:until+1]}
 	found := false
-	for _, l := range p.in.Letters {
+	for _, l := range p.in.Mailboxes {
 		if !older.good(l, p.now, p.in) {
 			continue
 		}
@@ -242,19 +242,19 @@ func (w *twin) chosen(p moment, want storagebeat.Pill, until int) bool {
 	return found
 }
 
-func (w *twin) good(l Letter, now time.Time, in Input) bool {
+func (w *twin) good(l Mailbox, now time.Time, in Input) bool {
 	p := l.Pill
 	if p.Withdrawn || !l.Sealed || p.Boot != w.cfg.Boot || p.Term.Older(in.Highest) || l.Read.IsZero() || now.Sub(l.Read) > w.cfg.Fresh {
 		return false
 	}
 	for _, m := range w.past {
-		for _, o := range m.in.Letters {
+		for _, o := range m.in.Mailboxes {
 			if o.Sealed && o.Pill.Withdrawn && nameOf(p).notAfter(nameOf(o.Pill)) {
 				return false
 			}
 		}
 		for _, a := range m.in.Answers {
-			if !a.Stands && nameOf(p).notAfter(a.Name) {
+			if !a.Valid && nameOf(p).notAfter(a.Name) {
 				return false
 			}
 		}
@@ -269,8 +269,8 @@ func TestTwin(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		cfg := Config{Boot: "b1", Enabled: rapid.IntRange(0, 5).Draw(t, "enabled") > 0, Patience: DefaultPatience, Fresh: DefaultFresh, Gap: DefaultGap}
 		m, w := New(cfg), &twin{cfg: cfg}
-		draw := func(now time.Time) Letter {
-			return Letter{
+		draw := func(now time.Time) Mailbox {
+			return Mailbox{
 				Store: "s", Read: now.Add(-time.Duration(rapid.SampledFrom([]int{0, 0, 1, 6}).Draw(t, "age")) * time.Second),
 				Sealed: rapid.IntRange(0, 7).Draw(t, "sealed") > 0,
 				Pill: storagebeat.Pill{
@@ -282,9 +282,9 @@ func TestTwin(t *testing.T) {
 			}
 		}
 		now, obeyed := start, 0
-		held := []Letter{draw(now), draw(now)}
+		held := []Mailbox{draw(now), draw(now)}
 		if rapid.IntRange(0, 3).Draw(t, "plain") > 0 {
-			held[0] = letter(0, func(l *Letter) { l.Pill.Term = term(6) })
+			held[0] = letter(0, func(l *Mailbox) { l.Pill.Term = term(6) })
 		}
 		kept := slices.Clone(held)
 		in := Input{Highest: term(4)}
@@ -310,9 +310,9 @@ func TestTwin(t *testing.T) {
 					held[j].Read = now
 				}
 			}
-			in.Letters, in.Answers = slices.Clone(held), nil
+			in.Mailboxes, in.Answers = slices.Clone(held), nil
 			if rapid.IntRange(0, 15).Draw(t, "answer") == 0 {
-				in.Answers = []Answer{{Name: nameOf(held[n].Pill), Stands: rapid.Bool().Draw(t, "stands")}}
+				in.Answers = []Answer{{Name: nameOf(held[n].Pill), Valid: rapid.Bool().Draw(t, "stands")}}
 			}
 			out, want := m.Step(now, in), w.obeys(now, in)
 			if (out.Obey != nil) != want {
@@ -329,11 +329,11 @@ func TestTwin(t *testing.T) {
 			}
 		}
 		// At the end a pill like no other lies there, and nobody is heard: it is obeyed.
-		in.Letters = []Letter{letter(0, func(l *Letter) { l.Pill.Incident, l.Pill.Term = "i9", term(6) })}
+		in.Mailboxes = []Mailbox{letter(0, func(l *Mailbox) { l.Pill.Incident, l.Pill.Term = "i9", term(6) })}
 		in.Answers = nil
 		for range 1 + DefaultPatience/tick {
 			now = now.Add(tick)
-			in.Letters[0].Read = now
+			in.Mailboxes[0].Read = now
 			out, want := m.Step(now, in), w.obeys(now, in)
 			if obeyed = 0; out.Obey != nil {
 				obeyed = 1
