@@ -446,7 +446,7 @@ func TestBootstrapCrash(t *testing.T) {
 				})
 				c.startAll()
 				select {
-				case <-proposer.node.fatal:
+				case <-proposer.node.fatal: //nolint:errcheck // Only the failure matters, not its cause.
 				case <-time.After(time.Minute):
 					t.Fatal("the proposer did not get as far as that")
 				}

@@ -37,7 +37,7 @@ func TestLabProgramOnStorageThatHangs(t *testing.T) {
 	defer func() {
 		_ = syscall.Unmount(mount, syscall.MNT_DETACH)
 		select {
-		case <-served:
+		case <-served: //nolint:errcheck // This only waits for the server to end.
 		case <-time.After(5 * time.Second): // It ends with this process.
 		}
 	}()

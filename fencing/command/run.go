@@ -82,7 +82,7 @@ func (d *Driver) execute(ctx context.Context, args []string, input string, stdou
 		p.stop()
 		gone := "killed"
 		select {
-		case <-ended:
+		case <-ended: //nolint:errcheck // The program was killed on purpose.
 		case <-time.After(2 * reapFor):
 			gone = "killed but still running"
 		}

@@ -364,6 +364,6 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, local bool, log 
 		err = srv.Close()
 		log.Debug("API connections were cut", "error", err)
 	}
-	<-ended
+	<-ended //nolint:errcheck // The server was closed on purpose.
 	return nil
 }

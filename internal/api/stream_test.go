@@ -109,7 +109,7 @@ func streamFor(t *testing.T, proto string, serverEnds bool) {
 		}
 	} else {
 		me.PowerOff()
-		<-ended // this is the test: else it would wait for ever
+		<-ended //nolint:errcheck // The test is that the stream ends at all.
 	}
 	stop()
 	_ = resp.Body.Close()

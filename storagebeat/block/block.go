@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// OptionFile, when set to "yes", accepts a regular file in place of a block device.
+// OptionFile accepts a regular file in place of a block device when it is "yes".
 // It is for tests, whose hosts all run on one machine.
 const OptionFile = "regular-file"
 

@@ -160,7 +160,7 @@ func (s *session) logout() {
 	answered := make(chan error, 1)
 	go func() { answered <- s.l.ConnectClose() }()
 	select {
-	case <-answered:
+	case <-answered: //nolint:errcheck // The connection is closed even if the logout fails.
 	case <-time.After(logoutLimit):
 	}
 }

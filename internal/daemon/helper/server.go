@@ -154,7 +154,7 @@ func (s *Server) Run(ctx context.Context, ready func(addr string)) error {
 		defer cancel()
 		_ = srv.Shutdown(stop)
 		_ = srv.Close()
-		<-served
+		<-served //nolint:errcheck // The server was closed on purpose.
 		s.lists.wait(stop)
 		s.units.wait(stop)
 	}

@@ -54,7 +54,7 @@ const (
 
 // route4 returns the default gateway in a line of /proc/net/route. The addresses are in host byte
 // order, and Haven is built only for little-endian machines. The columns are: Iface Destination
-// Gateway Flags RefCnt Use Metric Mask …
+// Gateway Flags RefCnt Use Metric Mask, and more.
 func route4(f []string) (netip.Addr, bool) {
 	if len(f) < 8 || f[1] != "00000000" || f[7] != "00000000" || !usable(f[3]) {
 		return netip.Addr{}, false

@@ -93,7 +93,7 @@ func serve(t *testing.T, m *Mux) {
 	go func() { done <- srv.Serve(m.HTTP()) }()
 	t.Cleanup(func() {
 		_ = srv.Close()
-		<-done
+		<-done //nolint:errcheck // The server was closed on purpose.
 	})
 }
 

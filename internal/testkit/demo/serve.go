@@ -64,7 +64,7 @@ func (d *demo) serve(ctx context.Context, l net.Listener, out io.Writer) error {
 	case <-ctx.Done():
 	}
 	err := srv.Close()
-	<-ended
+	<-ended //nolint:errcheck // The server was closed on purpose.
 	fmt.Fprintln(out, "Stopping the demo.")
 	return err
 }

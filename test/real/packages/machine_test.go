@@ -189,7 +189,7 @@ func (m *machine) powerOff() {
 	ended := make(chan error, 1)
 	go func() { ended <- m.host.Wait() }()
 	select {
-	case <-ended: // its systemd asks the kernel to power off, which ends its namespace by a signal
+	case <-ended: //nolint:errcheck // A power-off ends the namespace with a signal.
 		m.pid = 0
 	case <-time.After(limit):
 		m.t.Fatal("it does not shut down")
