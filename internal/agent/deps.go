@@ -69,7 +69,7 @@ type Deps struct {
 	Room func() error
 	// Space measures the file system of the data directory.
 	Space func() (diskspace.Usage, error)
-	// Taken stores the autostart flags that Haven switched off.
+	// Taken stores the original autostart flags of the VMs whose autostart Haven switched off.
 	Taken vms.TakenStore
 	// Departures stores the outgoing migrations.
 	Departures inventory.DepartureStore
@@ -121,8 +121,9 @@ type Deps struct {
 	// Applied is called after each log entry is applied to this agent's ledger, before anything acts
 	// on it, with one result for each command. It must not block.
 	Applied func(at ledger.Position, entry []byte, results []error) `dep:"optional"`
-	// Asked is called when this agent starts to commit a log entry or, with a nil entry, to verify
-	// its leadership. The function that it returns gets the outcome. Neither may block.
+	// Asked lets an observer record this agent's Raft requests. It is called when the agent starts to commit a
+	// log entry or, with a nil entry, to verify its leadership. The function that it returns is called with the
+	// outcome of that request. Neither may block.
 	Asked func(entry []byte) (answered func(consensus.Outcome)) `dep:"optional"`
 	// Secrets and RereadGossipKeys are what Reload reads again.
 	Secrets          *config.Secrets               `dep:"optional"`
@@ -131,7 +132,7 @@ type Deps struct {
 	// the cache; without it, settings are kept in memory only.
 	Settings     *config.Cache            `dep:"optional"`
 	SaveSettings func(config.Cache) error `dep:"optional"`
-	// SaveSettled tells the helper that a transition has ended; see config.WriteSettled.
+	// SaveSettled tells haven-helper that a change of timings or stores is complete; see config.WriteSettled.
 	SaveSettled func(mark string) error `dep:"optional"`
 	// ReadFile reads the configuration file again, without the cache, and ReadLocal only its local
 	// keys.

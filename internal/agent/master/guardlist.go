@@ -13,7 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// maxGuardChanges is how many changes of the list the master remembers. A host that has missed more gets all of it.
+// maxGuardChanges is how many changes to the list of protected VMs the master remembers. Each host's start guard
+// keeps a copy of that list. A host that has missed more changes gets the whole list.
 const maxGuardChanges = 256
 
 // ServeGuard records the state of a host's start guard, and updates its list of protected VMs.
@@ -37,7 +38,7 @@ func (sv *Server) ServeGuard(ctx context.Context, from haven.HostID, q peer.Guar
 }
 
 // guardSum returns a checksum of the list of protected VMs and of the ledger's generation and level. Hosts call
-// ServeGuard again when it changes. Passengers, which are VMs that the ledger tracks but does not protect, are left out.
+// ServeGuard again when it changes. VMs that the ledger tracks but does not protect are left out.
 func guardSum(s *ledger.State) string {
 	sum, h := uint64(0), fnv.New64a()
 	var buf []byte

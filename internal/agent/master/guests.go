@@ -10,7 +10,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// recordGuests keeps the ledger's lists of the cloud managers' guests current, on the master.
+// recordGuests updates the ledger's list, for each host, of the active VMs that belong to a cloud manager and
+// of the disks that they write to. It runs on the master.
 func (rn *Reconciler) recordGuests(ctx context.Context, m *Term) {
 	in := m.LastInput()
 	if in == nil || rn.d.Ledger.Level() < ledger.GuestsLevel {

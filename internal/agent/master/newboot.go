@@ -23,7 +23,7 @@ import (
 const (
 	// scanEvery is how often the heartbeats are searched for boots that have not registered.
 	scanEvery = 2 * time.Second
-	// claimLasts is how long a claim is remembered after its last report or heartbeat.
+	// claimLasts is how long a claim (see BootCheck) is remembered after its last report or heartbeat.
 	claimLasts = 15 * time.Second
 	// maxClaims bounds the claims that are remembered for one host.
 	maxClaims = 4
@@ -171,7 +171,7 @@ func (bc *BootCheck) find(h *ledger.Host, match func(openClaim) bool) (openClaim
 	return openClaim{}, false
 }
 
-// doubts reports whether a boot was not accepted as a reboot of the host.
+// doubts reports whether a boot was checked, and was either refused or is still waiting for a decision.
 func (bc *BootCheck) doubts(h *ledger.Host, boot haven.BootID) bool {
 	_, found := bc.find(h, func(c openClaim) bool { return c.boot == boot && !c.accepted() })
 	return found

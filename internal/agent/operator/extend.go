@@ -15,10 +15,11 @@ import (
 // called before the agent runs.
 func (ap *API) Add(routes ...api.Route) { ap.added = append(ap.added, routes...) }
 
-// Sign sets the name under which a request is recorded, and validates the name and reason.
+// Sign sets the operator's name under which a request is audited, and validates the name and reason.
+// No cryptography is involved.
 func (*Audit) Sign(q *client.Act, c *api.Call) error { return attributeRequest(q, c) }
 
-// Forward passes a signed request to the master, on the operator's behalf.
+// Forward passes a request to the master on the operator's behalf. Call Sign first.
 func (au *Audit) Forward(ctx context.Context, c *api.Call, q any) (any, error) {
 	return au.forward(ctx, c, q)
 }

@@ -25,12 +25,14 @@ import (
 // operateLimit bounds an operator's power command. It is shorter than the agent's shutdown limit.
 const operateLimit = time.Minute
 
+// resetCap resets the count of power-offs to which fencing.limit applies.
 func (cm *Commands) resetCap(ctx context.Context, c *api.Call, q client.Act) error {
 	act := ledger.Act{Action: ledger.ActCapReset, By: q.By, Reason: q.Reason, At: c.At}
 	return cm.audit.commitAudited(ctx, ledger.RecordAct{Act: act})
 }
 
-// operate carries out an operator's action on a host's power, at the master.
+// operate serves "haven fence on", "off", "status", "blink" and "test". On an agent that is not the master,
+// it passes the request to operateElsewhere.
 func (cm *Commands) operate(ctx context.Context, c *api.Call) (any, error) {
 	var q client.Act
 	if err := c.Decode(&q); err != nil {

@@ -24,7 +24,7 @@ const (
 	// Without a change, tests are repeated after testInterval, or after retryInterval if one failed.
 	testInterval  = 5 * time.Minute
 	retryInterval = 30 * time.Second
-	// stepSpacing spreads the hosts' tests of steps, because sshd drops a burst of connections.
+	// stepSpacing is the delay between two hosts' tests of the lock_release steps, because sshd drops a burst of connections.
 	stepSpacing = 300 * time.Millisecond
 	// maxProblemBytes limits the text of a failure.
 	maxProblemBytes = 400

@@ -48,7 +48,8 @@ type Server struct{ d *Deps }
 // New returns the part. It does no I/O.
 func New(d Deps) *Server { return &Server{&d} }
 
-// refresher is the driver of a device with Refreshes.
+// refresher is implemented by the drivers of devices that have Refreshes set. The host calls Refresh after the
+// master has restored its access through such a device.
 type refresher interface {
 	Refresh(ctx context.Context) error
 }

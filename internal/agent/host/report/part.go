@@ -93,7 +93,7 @@ type Reporter struct {
 	// leaveAccepted is set once a master accepts a report with leaveReason; reportLeaving resets it.
 	leaveAccepted bool
 	made          uint64 // number of the last report
-	// watchdog is the declaration that reports have carried since report number watchdogSince.
+	// watchdog is the state of this host's watchdog that all reports have carried since report number watchdogSince.
 	watchdog      haven.Watchdog
 	watchdogSince uint64
 }

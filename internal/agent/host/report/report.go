@@ -83,7 +83,7 @@ type reporter struct {
 	sentSHA, sentCapabilities string
 	sentUsage                 *usage.Report
 	protected                 evidence.ProtectedList // of the last answer
-	// began is a time before the last report was built; asked is its watchdog declaration.
+	// began is the time since boot just before the last report was built, and asked the watchdog state in that report.
 	began time.Duration
 	asked haven.Watchdog
 }

@@ -19,8 +19,8 @@ import (
 const (
 	answerWithin   = hook.Timeout - 500*time.Millisecond
 	identifyWithin = time.Second
-	// A refusal is final only after settleWithin: the master may be about to learn that the other VM
-	// has just stopped.
+	// settleWithin is how long a refused start is requested again. The VM that conflicts with it may have just
+	// stopped, without the master knowing yet.
 	settleWithin = 500 * time.Millisecond
 	askEvery     = 125 * time.Millisecond
 )
@@ -48,7 +48,7 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 		if err != nil {
 			g.d.Log.Warn("a VM starts with an override in spite of a problem", "vm", s.Name, "uuid", s.VM, "problem", err)
 		}
-		g.soon() // for its audit entry
+		g.soon() // The loop in Run writes the override's audit entry.
 		return nil
 	}
 	if err != nil {
@@ -57,6 +57,11 @@ func (g *Guard) Check(ctx context.Context, s hook.Start) error {
 	return err
 }
 
+// decide sends the master a claim, which is a request for permission to start the VM here. If the master agrees,
+// decide checks the definition against the VM's last run, and restores the VM's firmware state.
+//
+// If no master answers, only a protected VM is refused, and only in enforce mode. Even that VM may start if an
+// operator has allowed it (s.Override), or if it may be arriving by live migration (s.MaybeIncoming).
 func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	protected := slices.Contains(g.saved.Load().Protected, s.VM)
 	required := protected && g.mode() == config.GuardEnforce && !s.MaybeIncoming && !s.Override
@@ -85,6 +90,8 @@ func (g *Guard) decide(ctx context.Context, s hook.Start) error {
 	return nil
 }
 
+// refusalOf converts the master's refusal into an error. Starting a VM that is in use elsewhere, or whose disks
+// are, would destroy data. That case gets an error type for which the hook suggests no override.
 func refusalOf(answer peer.ClaimAnswer) error {
 	if answer.InUse {
 		return hook.DestructiveError(answer.Refusal)
@@ -92,6 +99,8 @@ func refusalOf(answer peer.ClaimAnswer) error {
 	return errors.New(answer.Refusal)
 }
 
+// request builds the claim for a start. Its Departed field tells the master that the VM last left this host by
+// a migration.
 func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
 	ctx, cancel := context.WithTimeout(ctx, identifyWithin)
 	defer cancel()
@@ -109,8 +118,8 @@ func (g *Guard) request(ctx context.Context, s hook.Start) peer.ClaimRequest {
 	}
 }
 
-// ask returns the master's last answer and the error of the last call. After an error it asks
-// again if retry says so.
+// ask sends a claim to the master. It repeats a refused claim for up to settleWithin, and a failed call for as
+// long as retry returns true. It returns the master's last answer and the error of the last call.
 func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) bool) (last peer.ClaimAnswer, err error) {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
@@ -133,6 +142,7 @@ func (g *Guard) ask(ctx context.Context, q peer.ClaimRequest, retry func(error) 
 	}
 }
 
+// placeFirmware writes the UEFI variables and TPM state that the master has sent, if any, to this host's files.
 func (g *Guard) placeFirmware(ctx context.Context, s hook.Start, q peer.ClaimRequest, sealed []byte) error {
 	if len(sealed) == 0 {
 		return nil

@@ -25,7 +25,9 @@ type DefinitionEditor interface {
 	SetAside(ctx context.Context, id haven.VMID) error
 }
 
-// instructions are the master's instructions for the definitions on this host.
+// instructions are the part of the master's answer to a report that concerns this host's VM definitions: which
+// VMs are protected, and which stale definitions to set aside. To set a definition aside is to remove it from
+// libvirt and keep a copy in SetAsideDir.
 type instructions struct {
 	At        time.Time
 	Protected []haven.VMStanding

@@ -47,7 +47,7 @@ type isolationResponse struct {
 	Action          config.IsolationAction
 	Delay, Shutdown time.Duration
 
-	since time.Duration // since when the host has been both isolated and backed
+	since time.Duration // since when the host has been isolated while the other hosts have a master
 	both  bool
 	begun bool
 	first map[haven.VMID]time.Duration // when each VM was first asked to stop

@@ -10,9 +10,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// A VM's memory has a connection of its own between the agents, which joins the two QEMUs. It is
-// opened before libvirt begins. The target connects to its QEMU when the first byte arrives, and
-// answers with an empty line. Until then the source can still choose libvirt's tunnel.
+// During a live migration, the guest's memory travels over a separate connection between the two agents, which
+// links the source's QEMU to the target's. This connection is opened before libvirt begins the migration. When the
+// first byte arrives, the target's agent connects to its QEMU and answers with an empty line. Until that answer,
+// the source can still fall back to sending the memory through the connection to libvirt.
 
 // memoryAccepted is the answer to a hello that names a socket. An older agent ignores the name,
 // and answers with an empty line.

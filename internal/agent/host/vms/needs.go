@@ -77,7 +77,8 @@ type Needs interface {
 	RunningNeeds
 	// Of lists the needs of a VM on this host.
 	Of(ctx context.Context, xml []byte) ([]haven.Need, error)
-	// Check returns one result for each need, by the end of ctx at the latest.
+	// Check returns one result for each need, by the end of ctx at the latest. home is true if the VM last ran
+	// on this host.
 	Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck
 }
 

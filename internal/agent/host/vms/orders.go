@@ -95,8 +95,9 @@ func (od *Orders) ConfirmOrder(ctx context.Context, o haven.Order, boot haven.Bo
 	return nil
 }
 
-// Starting returns the VMs whose start may take effect at any time without the ledger knowing of
-// it. This agent's copy of the ledger may be stale or absent.
+// Starting returns the VMs whose start may take effect at any time without the ledger knowing of it.
+// generation is the newest ledger generation that the caller knows, or 0. It is a parameter because this
+// agent's copy of the ledger may be stale or absent.
 func (od *Orders) Starting(generation uint64) []haven.VMID {
 	return od.d.Executor.Starting(max(generation, od.d.Ledger.Generation(), od.d.Executor.Highest().Generation))
 }

@@ -23,12 +23,14 @@ type Stopper interface {
 	Stop(ctx context.Context, id haven.VMID, graceful bool) error
 }
 
-// Limits of responses on this host.
+// Limits of responses. A response is what a host is configured to do with its own VMs when it is isolated,
+// loses its storage or shuts down. Before a response stops a VM, it writes a "stopped by Haven" mark to the
+// executor's journal, so that the stop is not mistaken for one by the VM's user.
 const (
 	isolatedInterval = 250 * time.Millisecond
 	StopTimeout      = 10 * time.Second
 	stopsAtOnce      = 8
-	unreleaseAfter   = 30 * time.Second // a VM that still runs this long after a response was not stopped
+	unreleaseAfter   = 30 * time.Second // a VM that still runs this long after a response loses its mark
 )
 
 // Run carries out the isolation response until ctx ends. It never waits for libvirt: a hung stop
@@ -85,7 +87,8 @@ func responseInterval(isolated bool) time.Duration {
 	return detect.SelfCheckInterval
 }
 
-// isolationInput collects the input for the next step.
+// isolationInput collects the input for the next step. The VMs that may be stopped are the protected ones that
+// this host owns and that are active here, except those that are being started or are paused for a migration.
 func (rs *Responses) isolationInput() isolationInput {
 	if rs.d.Hypervisor == nil || !rs.d.SelfCheck.Isolated() {
 		return isolationInput{}
@@ -126,8 +129,9 @@ func LeaveRunning(s *ledger.State, host haven.HostID) string {
 	return ""
 }
 
-// backed reports whether a majority of the other hypervisors name the same master in live
-// heartbeats. That master must be another host, in a term no older than the newest known here.
+// backed reports whether the rest of the cluster has a master that could restart this host's VMs. That is so
+// if a majority of the other hypervisors name the same master in their current storage heartbeats. That master
+// must be another host, in a term no older than the newest known here.
 func (rs *Responses) backed(snaps []storagebeat.Snapshot) bool {
 	sees := map[haven.HostID]map[haven.HostID]bool{}
 	for _, snap := range snaps {
@@ -157,7 +161,7 @@ func (rs *Responses) announcementStored(snaps []storagebeat.Snapshot) bool {
 	})
 }
 
-// stopVM stops a VM for the isolation response. The stop is journaled first (P7).
+// stopVM stops a VM for the isolation response. It writes the "stopped by Haven" mark first (P7).
 func (rs *Responses) stopVM(ctx context.Context, id haven.VMID, graceful bool) {
 	ctx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()

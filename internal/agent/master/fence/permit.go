@@ -15,9 +15,9 @@ import (
 	"github.com/haven-ha/haven/internal/recovery"
 )
 
-// untilProved returns when the context ends or nothing is left to prove, because another proof came
-// first, such as an operator's confirmation or a new boot. It also returns
-// when one of the devices is replaced.
+// untilProved blocks until a fencing attempt should be cancelled. That is when ctx ends, when one of the devices is
+// replaced in the settings, or when the attempt is no longer needed, for example because an operator has
+// confirmed the host off or the host has rebooted.
 func (fc *Fencer) untilProved(ctx context.Context, act recovery.Fence, devices [][]power.Device) {
 	for {
 		changed, rebuilt := fc.d.Ledger.Changed(), fc.d.Power.Changed()

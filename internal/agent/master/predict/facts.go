@@ -31,7 +31,8 @@ func (pl *Planner) readyTerm() *master.Term {
 	return nil
 }
 
-// predict gathers the facts, and calls use while the ledger is held for reading.
+// predict builds a Predictor from what the master knows of the voters, stores and fence devices, and passes
+// it to use. The ledger is locked for reading during that call.
 func (pl *Planner) predict(m *master.Term, use func(*ledger.State, *recovery.Predictor)) {
 	now, cfg, j := time.Now(), pl.d.Config.Current(), pl.d.Detector.Latest()
 	others := pl.standbys.current(m, now)

@@ -44,7 +44,8 @@ func (m *Machine) HasAddress(addr netip.Addr) bool {
 	return false
 }
 
-// Resolve follows the symbolic links in paths, in a child process.
+// Resolve follows the symbolic links in paths. Shared storage can hang, so it does this in a child process,
+// which it starts through the same prober as the lock tests.
 func (m *Machine) Resolve(ctx context.Context, paths []string) (resolved map[string]string, err error) {
 	if m.Locks == nil {
 		return nil, errors.ErrUnsupported

@@ -20,6 +20,7 @@ import (
 	"github.com/haven-ha/haven/internal/pki"
 )
 
+// preview returns the settings that a joining host would get, without secrets. It does not use up the token.
 func (sv *Server) preview(ctx context.Context, a *applicant) (any, error) {
 	addr, err := sv.address(a)
 	if err != nil {
@@ -169,6 +170,7 @@ func (sv *Server) registered(host haven.HostID) (is bool) {
 	return is
 }
 
+// withdraw undoes the join of a host whose agent has never registered.
 func (sv *Server) withdraw(ctx context.Context, a *applicant) (any, error) {
 	done := client.Done{Status: "done"}
 	if !a.joined() {

@@ -18,10 +18,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// If a host gets no answer from the master, its host list may be outdated: the host may have been removed,
-// or the master may be a host that joined while it was away. It therefore asks the hosts that it knows for
-// its standing, that is, whether it is still a member. This query has a protocol of its own, the only one
-// that accepts the certificate of a removed host.
+// If a host gets no answer from the master, its host list may be outdated: the host may have been removed, or
+// the master may be a host that joined while it was away. It therefore asks the hosts that it knows whether it is
+// still a member. This query has a protocol of its own, the only one that accepts the certificate of a removed host.
 
 // ErrRemoved is returned by Agent.Run on a host that was removed from the cluster.
 var ErrRemoved = errors.New("this host was removed from the cluster")

@@ -21,7 +21,8 @@ const (
 	proposeIdle     = 50
 )
 
-// obstacle is why a move of a run failed its latest check.
+// obstacle records why a planned migration failed its latest check. run is the number of the rebalance, and
+// move the position of the migration within it.
 type obstacle struct {
 	run, move int
 	why       string
@@ -34,7 +35,8 @@ type termState struct {
 	proposeAt time.Time
 }
 
-// Run is the master's task that refreshes the proposal and advances runs.
+// Run is the master's task that keeps the list of proposed migrations up to date, and approves the migrations
+// of a running rebalance one at a time.
 func (b *Balancer) Run(ctx context.Context, m *master.Term) {
 	defer b.latest.Store(nil)
 	defer b.obstacle.Store(nil)

@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// maxContent bounds one part. The raw flash image of an ARM guest has 64 MiB.
+	// maxContent bounds the size of the UEFI variables or the TPM state. The raw flash image of an ARM guest has 64 MiB.
 	maxContent = 64 << 20
 	// quiet is how long a file must be left alone before it is copied. The firmware updates
 	// a variable in several writes, which follow each other much faster.
 	quiet = 50 * time.Millisecond
-	// maxReads bounds the wait for a quiet moment.
+	// maxReads bounds the attempts to read a file while nothing writes to it.
 	maxReads = 30
 )
 

@@ -18,7 +18,8 @@ const (
 	maxPlain = 64 << 20
 )
 
-// Seal compresses and encrypts a history. An empty one takes no bytes.
+// Seal compresses and encrypts a VM's history, which is its snapshot and checkpoint metadata.
+// It returns nil for an empty history.
 func Seal(keys firmware.Keys, vm haven.VMID, h vmrestart.History) ([]byte, error) {
 	if h.Empty() {
 		return nil, nil

@@ -14,9 +14,10 @@ import (
 // onPurpose is advice in a refusal. The hook prints the command that overrides the refusal after it.
 const onPurpose = "If you chose these disks on purpose, allow the start as shown below"
 
-// CheckHandStart returns why a definition that libvirt is about to start is outdated, and what to do.
-// start is the command that starts the VM once its definition is right. It does not ask libvirt about
-// domains, because libvirt is waiting for the result.
+// CheckHandStart returns an error, with advice, if a user is starting a VM from a definition that names outdated
+// disks. last is the master's record of the VM's most recent run, and last.Disks the checksum of its disks then.
+// start is the shell command that starts the VM once its definition is corrected.
+// CheckHandStart does not ask libvirt about domains, because libvirt is waiting for the result.
 func (h Host) CheckHandStart(ctx context.Context, xml []byte, last peer.LastRun, start string, lookUp peer.ImageLookup) error {
 	own := diskSum(xml)
 	current := own == last.Disks || last.SameDisks

@@ -34,7 +34,8 @@ type Hypervisor interface {
 	StartAdapted(ctx context.Context, id haven.VMID, xml []byte, a libvirt.Adaptation) (vmrestart.Outcome, []string, error)
 }
 
-// Checker checks needs against this host.
+// Checker checks whether this host meets a VM's requirements, such as its disks. home is true if the VM last
+// ran on this host.
 type Checker interface {
 	Check(ctx context.Context, needs []haven.Need, home bool) []haven.NeedCheck
 }
@@ -156,8 +157,9 @@ func (s *start) notLocal(ctx context.Context, need haven.Need) bool {
 	return errors.Is(err, fs.ErrNotExist) || err == nil && fileid.Shared(id)
 }
 
-// checkUnlisted is for a VM whose host failed before it could identify the disks. Here the
-// disks must at least be on shared storage.
+// checkUnlisted replaces checkNeeds for a VM whose last host failed before it could identify the VM's disks.
+// Without identities to compare, it only requires that the disks are on shared storage, unless the VM last ran
+// here. It returns the paths of the disks.
 func (s *start) checkUnlisted(ctx context.Context) ([]string, error) {
 	ctx, cancel := patience.WithTimeout(ctx, stepTimeout)
 	defer cancel()
