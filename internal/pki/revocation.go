@@ -40,11 +40,11 @@ func IDOf(cert *x509.Certificate) CertificateID {
 	return CertificateID{Name: cmp.Or(string(who.Host), who.Name), Host: who.IsHost(), Key: hex.EncodeToString(sum[:]), Issued: issued.UTC()}
 }
 
-// Revocation ends certificates of one name: those for Key or, without a key, all that were issued
-// until At. No clock is read to apply it, so all hosts agree.
+// Revocation revokes certificates of one host or operator: those for Key or, if Key is empty, all that
+// were issued up to At. No clock is read to apply it, so all hosts agree.
 type Revocation struct {
 	Name string `json:"name"`
-	// HostOnly spares an operator who has a host's name.
+	// HostOnly limits the revocation to a host, so that an operator of the same name is not affected.
 	HostOnly bool      `json:"host_only,omitempty"`
 	Key      string    `json:"key,omitempty"`
 	At       time.Time `json:"at"`
@@ -57,7 +57,7 @@ func (r Revocation) Valid() bool {
 	return CheckName(r.Name) == nil && len(r.Key) <= 2*sha256.Size && !r.At.IsZero()
 }
 
-// Covers reports whether the revocation ends a certificate.
+// Covers reports whether the revocation applies to a certificate.
 func (r Revocation) Covers(id CertificateID) bool {
 	switch {
 	case id.Name == "" || r.Name != id.Name || r.HostOnly && !id.Host:
@@ -74,7 +74,7 @@ func (r Revocation) scope() string { return fmt.Sprintf("%s/%t/%s", r.Name, r.Ho
 // Revocations is a list that is never modified: Merge returns a new one.
 type Revocations []Revocation
 
-// Check returns an error that wraps ErrRevoked if the list ends a certificate.
+// Check returns an error that wraps ErrRevoked if the list revokes a certificate.
 func (l Revocations) Check(id CertificateID) error {
 	for _, r := range l {
 		if r.Covers(id) {

@@ -35,8 +35,8 @@ type Shortage struct {
 	Why  string
 }
 
-// Admit prepares the admission check of a start by hand. A VM that is meant to run already, such as
-// one that waits for its failover, is always admitted.
+// Admit prepares the admission check of a start by hand; [Admission.Shortage] gives the result.
+// A VM that is meant to run already, such as one that waits for its failover, always passes.
 func Admit(s *ledger.State, in Input, cfg Config, c ledger.Claim) Admission {
 	if vm := s.VMs[c.VM]; vm != nil && vm.Desired == ledger.DesiredRunning {
 		return Admission{}
@@ -71,8 +71,9 @@ func Stranded(s *ledger.State, vm *ledger.VM) bool {
 	return vm != nil && !vm.Unprotected && vm.Phase == ledger.PhaseOwned && vm.Desired != ledger.DesiredRunning && !s.IsLiveBoot(vm.Owner, vm.OwnerBoot)
 }
 
-// inputWithStarts builds the model of the cluster as [NewPlanningInput] does, and adds the pending starts: VMs that wait
-// for Haven to start them, and VMs that are being started by hand and will be protected.
+// inputWithStarts builds the model of the cluster as [NewPlanningInput] does, and adds the pending
+// starts: VMs that wait for Haven to start them, and VMs that are being started by hand and will be
+// protected. It leaves out VMs that Haven has given up, or that wait for their host's maintenance to end.
 func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	o, lacking := pendingInput{PlanningInput: NewPlanningInput(s, in, cfg)}, hostsLacking(in)
 	for _, id := range s.VMIDs() {
@@ -97,8 +98,9 @@ func inputWithStarts(s *ledger.State, in Input, cfg Config) pendingInput {
 	return o
 }
 
-// placed plans a host for each waiting VM, and returns the model as if those VMs already ran there. Each
-// one's Last field is therefore its planned host. VMs that fit nowhere are left out.
+// placed plans a host for each waiting VM, and returns the model as if those VMs already ran there:
+// the planned host is stored as the VM's last host. VMs that fit nowhere are left out. A VM that returns
+// to its previous host takes no further capacity, because that host has reserved it already.
 func (p pendingInput) placed() PlanningInput {
 	o, limits := p.PlanningInput, p.Limits
 	o.Hosts, o.VMs, limits.StartsPerHost = slices.Clone(o.Hosts), slices.Clip(o.VMs), math.MaxInt
@@ -124,8 +126,10 @@ func (o PlanningInput) plannedVM(id haven.VMID) (vm vmrestart.PlanVM) {
 	return vm
 }
 
-// Shortage reports which VM the start would leave without room, either now or after the given number of host
-// failures. It returns the zero value if the start makes nothing worse.
+// Shortage reports which VM the start would leave without room, either now or after the given number of
+// host failures. For the worst combinations of failed hosts, it compares the missing memory with and
+// without the start, and names a VM that would find no host. It returns the zero value if the start
+// makes nothing worse.
 func (a Admission) Shortage(failures int) Shortage {
 	if failures == 0 || len(a.after.Hosts) == 0 {
 		return Shortage{}

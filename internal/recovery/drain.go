@@ -88,7 +88,7 @@ func OutOfTries(vm *ledger.VM) bool {
 	return vm.Migration != nil && new(migrator).exhausted(vm, vm.Migration.Request)
 }
 
-// Drained returns the outlook after these moves, while the host takes no VMs.
+// Drained returns the planner's input as it would be after these moves, with the host in maintenance.
 func (o PlanningInput) Drained(host haven.HostID, moves []DrainMove, overheadMiB uint64) PlanningInput {
 	o.Hosts, o.VMs = slices.Clone(o.Hosts), slices.Clone(o.VMs)
 	hosts, to := map[haven.HostID]*vmrestart.PlanHost{}, map[haven.VMID]haven.HostID{}

@@ -82,7 +82,8 @@ type HostView struct {
 	// Refuses is why the agent accepts no start orders now, or empty.
 	Refuses string
 	Orders  []haven.OrderReport
-	// Released are the VMs that its agent stopped for a configured response.
+	// Released are the VMs that Haven, and not their users, has stopped or is stopping on this host, for
+	// example as the response to isolation or for planned work.
 	Released []haven.VMID
 	// Hung names a store on which the host's I/O hangs. While it is set, a VM whose process has exited may still have
 	// writes in flight.

@@ -9,9 +9,10 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// A host is agentless if its machine runs but its agent shows no activity, as after a boot with a
-// broken haven.yaml. If it enforced the start guard, other VMs may start on their own last hosts, as
-// they would without Haven (P12). Every other start waits for it (P1).
+// A host is agentless if its machine runs but its agent shows no activity, as after a boot with a broken
+// haven.yaml. It cannot confirm which VMs it has, so starts normally wait for it (P1). There is one
+// exception: if it enforced the start guard, other hosts' VMs may start where they last ran, as they would
+// without Haven (P12).
 
 // examineAgentless returns the last known VMs of a host that would count as dark if its machine
 // were inactive too, or nil. It returns nil during the start-up grace period, when the agent may

@@ -17,14 +17,14 @@ type hostSurvey struct {
 	done  bool
 	hosts []haven.HostID // that must answer
 	hold  haven.Hold     // on the whole cluster, after a restore
-	// absent has every host's confirmation, each requested after since, for every VM that is not
-	// in present. It is nil while an answer is missing.
+	// absent has each host's confirmation that it has no VMs other than those in present. It is nil while an
+	// answer is missing. since is when the oldest of these answers was requested.
 	absent  []ledger.Absence
 	since   time.Time
 	present map[haven.VMID]bool
 	dark    []ledger.DarkHost // are not in absent; their VMs are in present
-	// incomplete is the result for a VM that was freed at freedAt. It also applies to VMs that
-	// were freed later.
+	// incomplete caches a result in which answers are missing, for a VM that was freed at freedAt.
+	// The same answers are missing for VMs that were freed later.
 	incomplete *presence
 	freedAt    time.Time
 	stale      map[haven.VMID]bool // see staleAnywhere
@@ -116,9 +116,9 @@ type presence struct {
 // complete reports whether every host has answered, except the dark ones.
 func (w presence) complete() bool { return len(w.pending)+len(w.unanswered) == 0 }
 
-// presenceOf collects what every host that may have a VM reports about it, queried after the VM
-// entered its current phase. A host that does not answer counts as not having it only by a complete
-// heartbeat that is newer than that, or if it is dark (P1).
+// presenceOf asks every host that may have a VM whether it does. Only answers requested after the VM
+// entered its current phase count. The VM is ruled out on a silent host only by other evidence, such as a
+// newer heartbeat whose complete list omits it, or because the host is dark (P1); see answerOf.
 func (ic *inventoryCache) presenceOf(s *ledger.State, vm *ledger.VM) presence {
 	var said presence
 	since := later(ic.phases[vm.ID].since, ic.atOwner[vm.ID])

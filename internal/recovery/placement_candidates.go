@@ -164,7 +164,7 @@ func Candidates(s *ledger.State, in Input, cfg Config) []vmrestart.PlanHost {
 			view.Verdict = haven.VerdictUnknown
 		}
 		quarantined := view.Quarantine != ""
-		view.Quarantine = "" // A quarantine only makes the host the last choice, so refuses must not see it.
+		view.Quarantine = "" // A quarantine only makes the host the last choice, so whyRefusesVMs must not see it.
 		running := 0
 		for _, info := range view.Inventory.VMs {
 			if info.State.Present() {

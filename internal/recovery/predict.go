@@ -98,7 +98,7 @@ func best(first Route, others ...Route) Route {
 	return first
 }
 
-// Prediction says whether the VMs of a failed host would be released for a restart, and when.
+// Prediction says whether and when a proof would allow the VMs of a failed host to restart.
 // PlanningInput says where they would go.
 type Prediction struct {
 	// Off is the best route that proves the whole host off. A cloud manager's guests need it.
@@ -110,7 +110,7 @@ type Prediction struct {
 	// Obstacles has everything that would keep any of the host's VMs down. For a host without VMs, it applies to a VM
 	// that the host might get later. Spare has the obstacles that do no harm, because another route works.
 	Obstacles, Spare Obstacles
-	// NeedsBMC is set if no proof is set up that would release all VMs without the BMC.
+	// NeedsBMC is set if, without the BMC, no configured proof would let all VMs restart.
 	NeedsBMC bool
 	// WatchdogStandby is why the host has stopped its watchdog for now, or empty.
 	WatchdogStandby string
@@ -212,7 +212,7 @@ func (p *Predictor) Predict(host haven.HostID, cause Cause, failed []haven.HostI
 	routes := slices.Concat([]Route{fence}, f.byReading(), f.byWatchdog())
 	out := Prediction{Off: best(fence, routes...), WatchdogStandby: p.m.in.Hosts[host].WatchdogStandby}
 	out.First = out.Off
-	all := out.Off // the route that releases all VMs
+	all := out.Off // the route that lets all VMs restart
 	if len(p.m.cfg.Storage[host]) > 0 {
 		cut := f.byCut(&out)
 		all, routes = best(all, cut), append(routes, cut)

@@ -18,8 +18,8 @@ type Forecast struct {
 	Runs map[haven.VMID]time.Duration
 }
 
-// Stage says which proof releases a VM of a failed host for its restart: the first, a later one, or none. The VMs
-// of one host can differ, because a storage cut may cover only some of them.
+// Stage says which proof lets a VM of a failed host restart: the first, a later one, or none.
+// The VMs of one host can differ, because a storage cut may cover only some of them.
 type Stage int
 
 // The stages. VMs of an earlier stage are placed first, regardless of priority.
@@ -54,7 +54,8 @@ func (p *Predictor) Forecast(o PlanningInput, failed []haven.HostID, stages map[
 	return f
 }
 
-// holdSplitGroups cancels the placement of each VM whose strict affinity group has a member that is not released.
+// holdSplitGroups cancels the placement of each VM whose strict affinity group has a member that no
+// proof would let restart.
 func (p *Predictor) holdSplitGroups(placed []vmrestart.Placement, stages map[haven.VMID]Stage) {
 	stays := map[vmrestart.PlanGroup]bool{}
 	for id, stage := range stages {

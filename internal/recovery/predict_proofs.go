@@ -143,8 +143,8 @@ func (f *failure) byWatchdog() []Route {
 	return []Route{r}
 }
 
-// byCut adds each VM's route by a storage cut to a prediction, and returns the route that would
-// release all of them.
+// byCut adds each VM's route by a storage cut to a prediction, and returns the route that would let
+// all VMs restart.
 func (f *failure) byCut(p *Prediction) Route {
 	id, permitted := f.h.ID, f.commandObstacles(f.m.fencing.cutHold)
 	if f.s.Level < ledger.CutLevel {

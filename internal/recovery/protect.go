@@ -81,8 +81,8 @@ func WhyUnprotected(s *ledger.State, protectAll bool, info haven.VMInfo) Unprote
 	return UnprotectedUnread
 }
 
-// step releases VMs that are no longer to be protected, and fetches the definitions of new and
-// changed ones. Reports are only a hint; the fetched definition counts.
+// step removes VMs that are no longer to be protected from the ledger, and fetches the definitions of new
+// and changed VMs. A report only triggers the fetch; the fetched definition decides what is recorded.
 func (pr *protector) step(s *ledger.State) {
 	for _, id := range pr.vmIDs {
 		pr.unprotect(s, s.VMs[id])

@@ -28,8 +28,9 @@ func (pr *protector) dropManaged(s *ledger.State) {
 	if pr.cfg.ManagerOf == nil {
 		return
 	}
-	// A VM that waits for a start may be in no report, because its host is dead. Its manager is read from the
-	// definition in the ledger instead.
+	// A VM that waits for a start may be in no report, because its host is dead. Its manager is read from
+	// the definition in the ledger instead. That is done only for VMs whose needs were never listed
+	// (NeedsEpoch is 0), as in the records of older versions.
 	read := pr.managers
 	pr.managers = map[string]haven.Manager{}
 	for _, id := range pr.vmIDs {
@@ -46,8 +47,9 @@ func (pr *protector) dropManaged(s *ledger.State) {
 	}
 }
 
-// dropGuest ends the protection of one such VM, as soon as the ledger allows that. A pending start order only
-// delays this, because hosts refuse to start a cloud manager's VM, which ends the order.
+// dropGuest ends the protection of a cloud manager's VM. It does nothing while the owner's boot has ended,
+// or a migration or a start order is unfinished; a later step tries again. Such an order does not last,
+// because hosts refuse to start a cloud manager's VM.
 func (pr *protector) dropGuest(s *ledger.State, vm *ledger.VM, manager haven.Manager) {
 	host := vm.Owner
 	if vm.Phase == ledger.PhaseFreed {

@@ -14,8 +14,8 @@ import (
 // learn that they must not (P1), and a CLI command that waits for the migration sees the result.
 const keepTrackedFor = 15 * time.Second
 
-// WhyNotTrackable returns why an unprotected VM cannot become a passenger, or "". A passenger, or tracked VM, is
-// recorded in the ledger only so that Haven can migrate it for planned work.
+// WhyNotTrackable returns why an unprotected VM cannot be tracked, or "". A tracked VM is recorded in
+// the ledger only so that Haven can migrate it for planned work.
 func WhyNotTrackable(s *ledger.State, info haven.VMInfo) string {
 	switch {
 	case info.Manager != "":

@@ -20,8 +20,8 @@ const (
 	availablePercent = 10
 )
 
-// Balance returns the input for planning a rebalance: the outlook, plus the hosts' load and which VMs may move.
-// The outlook must have been made from the same s and in.
+// Balance returns the input for planning a rebalance: o, plus the hosts' load and which VMs may move.
+// o must have been built from the same s and in.
 func (o PlanningInput) Balance(s *ledger.State, in Input, cfg Config, failures int) vmrestart.Balance {
 	b := vmrestart.Balance{Limits: o.Limits, Failures: failures}
 	for _, h := range o.Hosts {

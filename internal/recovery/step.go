@@ -20,7 +20,7 @@ type stepContext struct {
 	out     Output
 	hostIDs []haven.HostID // in the ledger, sorted
 	vmIDs   []haven.VMID   // in the ledger, sorted
-	lacking []haven.HostID // hosts that do not meet the needs of some VM
+	lacking []haven.HostID // hosts that do not meet the needs of some VM, or have a storage fault
 	awaited map[Timer]bool // the timers in out.Timers, with Until left zero
 
 	// These last from step to step.

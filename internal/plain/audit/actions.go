@@ -20,7 +20,7 @@ func with(format, value string) string {
 	return fmt.Sprintf(format, value)
 }
 
-// ledgerAction is for entries without a request.
+// ledgerAction describes an entry that the ledger wrote itself, and that therefore has no API request.
 func ledgerAction(kind, host string) action {
 	switch kind {
 	case "cap-reset":

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// AllowStart and a UUID make the What of an override of the start guard.
+// AllowStart is the prefix of Entry.What for an override of the start guard. The VM's UUID follows.
 const AllowStart = "havend --allow-start "
 
 // Entry is what the ledger stores about one action.

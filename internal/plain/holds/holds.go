@@ -23,9 +23,10 @@ type Row struct {
 	Manual Manual
 }
 
-// Before describes a hold that a failure would lead to. It is empty if Title and Advice will do.
+// Before has the texts with which the readiness check warns that a future failure would lead to this hold.
+// It is empty if the row's Title and Advice serve that purpose too.
 type Before struct {
-	// Cause is that of the readiness problem.
+	// Cause is the code of the readiness problem, a client.Cause.
 	Cause        string
 	Problem, Fix string
 }

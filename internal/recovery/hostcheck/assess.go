@@ -244,7 +244,7 @@ func notOffered(needs haven.VMNeeds, offers haven.HostOffers) (all []haven.NeedC
 	return all
 }
 
-// Restrict limits each VM of an outlook to the hosts that are known to meet its needs, so that
+// Restrict limits each VM in the planner's input to the hosts that are known to meet its needs, so that
 // a plan never names a host on which the start would fail.
 func Restrict(o *recovery.PlanningInput, s *ledger.State, all map[haven.VMID]Assessment) {
 	for i := range o.VMs {

@@ -239,8 +239,8 @@ func running(down []Affected) string {
 	return fmt.Sprintf("%d VMs run again", n)
 }
 
-// results returns one sentence for each VM that says whether and where it restarted. VMs beyond the limit named
-// are only counted. Each sentence begins with a space.
+// results returns one sentence for each VM that says whether and where it restarted. VMs beyond the
+// first maxNamed are only counted. Each sentence begins with a space.
 func results(down []Affected) string {
 	var b strings.Builder
 	for _, a := range down[:min(len(down), maxNamed)] {

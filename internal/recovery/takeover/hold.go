@@ -44,8 +44,8 @@ func (m *Machine) noteHold(id haven.IncidentID, reason, format string, args ...a
 	}
 }
 
-// recordHold writes the hold that wait has noted to the incident. A timeline entry and a notice are added only if
-// the reason has changed.
+// recordHold writes the hold from noteHold to the incident. A timeline entry and a notice are added
+// only if the reason has changed.
 func (m *Machine) recordHold(in *ledger.Incident) {
 	hold, tr := m.waits[in.ID], m.track(Key{Host: in.Host, Guest: "hold/" + string(in.ID)})
 	note := ledger.NoteIncident{ID: in.ID, Hold: &hold, Entry: m.entry("")}

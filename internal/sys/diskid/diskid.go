@@ -47,7 +47,7 @@ func Same(a, b string, oneHost bool) bool {
 // shared reports whether a disk is on storage that several hosts can reach.
 func shared(id string) bool { return strings.HasPrefix(id, remoteFormat) || fileid.Shared(id) }
 
-// keys returns index keys. Identities of the same disk have one in common.
+// keys returns the keys under which an identity is indexed. Identities of the same disk share at least one key.
 func keys(id string) []string {
 	if name, _, ok := parseRemote(id); ok {
 		return []string{remoteFormat + name}

@@ -12,19 +12,21 @@ import (
 // Writer is a VM that writes to a disk.
 type Writer struct {
 	haven.DiskWriter
-	Host  haven.HostID // that identified the disk
+	Host  haven.HostID // the host that determined the disk's identity
 	Since time.Time    // when it entered the index
 }
 
-// Index finds the writers of a disk without looking at other disks. Writers are replaced by
-// source, such as the host that reports them. The zero value is an empty index.
+// Index finds the VMs that write to a disk, without scanning all disks. Each entry comes from a source
+// of type S, such as the host that reported it, and Set replaces all entries of one source at once.
+// The zero value is an empty index.
 type Index[S comparable] struct {
 	sources map[S][]*Writer
 	buckets map[bucket][]*Writer
 }
 
-// bucket keeps local disks apart from shared ones, and from those of other hosts: on a thousand
-// cloned hosts they have the same paths and inode numbers, and need no comparison.
+// bucket is the map key for writers that may have the same disk. It keeps a host's local disks apart
+// from shared disks and from other hosts' local disks. On cloned hosts, local disks have the same paths
+// and inode numbers, and would otherwise all be compared with each other.
 type bucket struct {
 	key   string
 	local bool

@@ -13,7 +13,7 @@ import (
 
 const (
 	deviceFormat = "b1"
-	maxDisks     = 4  // in an identity; one in common is enough
+	maxDisks     = 4  // the most disks in an identity; two identities need only one in common to match
 	maxLayers    = 16 // of stacked devices
 )
 
