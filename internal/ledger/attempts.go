@@ -118,7 +118,7 @@ func (vm *VM) addAttempt(a Attempt) {
 	vm.Attempts = all
 }
 
-// holdAfterAttempt holds a VM after a start that did not succeed, until one does.
+// holdAfterAttempt puts a VM on hold after a failed or refused start. was is its previous hold.
 func (s *State) holdAfterAttempt(vm *VM, was haven.Hold, a Attempt) {
 	hold := haven.Hold{Reason: haven.HoldStartFailed, Since: a.At, Detail: s.text(textStartFailed, a.Status, a.Host, a.Detail)}
 	if a.Locked {

@@ -9,8 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Cut records that a host may be cut off from its storage. It is committed before any command is
-// sent, and outlasts boots and incidents: the storage knows a host by its address or key.
+// Cut records a storage cut: Haven has, or may have, revoked a host's access to its storage. Restoring
+// that access is called readmitting the host. The record is committed before any command is sent.
+// It outlasts boots and incidents, because the storage knows a host by its address or key.
 type Cut struct {
 	N        int              `json:"n"` // counts the cuts of the host, from 1
 	Incident haven.IncidentID `json:"incident,omitempty"`
@@ -106,8 +107,8 @@ func (BeginReadmit) since() int   { return CutLevel }
 func (EndCut) kind() string       { return "end-cut" }
 func (EndCut) since() int         { return CutLevel }
 
-// nextCut replaces a host's cut. It keeps the devices of the previous one, which may still be off.
-// unknownPast says that the host may be cut off already, by a cut that is not on record.
+// nextCut replaces a host's cut. It keeps the previous cut's devices, which may still block the host.
+// unknownPast means that the host may be cut off already, by a cut that is not on record.
 func (h *Host) nextCut(incident haven.IncidentID, names []string, at time.Time, unknownPast bool) {
 	hides := unknownPast || h.MayHaveForgottenCopies()
 	if h.Cut != nil {

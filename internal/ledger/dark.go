@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// DarkLevel is the level from which an order or a move may go ahead without an answer from a
-// dark host.
+// DarkLevel is the level from which a VM may get a new owner although an unresponsive ("dark") host
+// has not confirmed that it does not have the VM.
 const DarkLevel = 3
 
 // SilentLevel is the level from which a VM may start on its last host without an answer from a host
@@ -46,8 +46,9 @@ func (s *State) MustAnswer(vm *VM, h *Host) string {
 }
 
 // MayPassAgentless reports whether a VM may start on target although h is alive and does not report.
-// The start guard keeps h from starting the VM, but lets a migration in (P1). For a migration whose
-// ends are known, [State.MustAnswer] makes those answer.
+// The start guard keeps h from starting the VM, but does not block an incoming migration (P1). A VM
+// that was migrating to an unknown target is therefore excluded. If the source and the target are
+// known, [State.MustAnswer] requires their confirmations.
 func (s *State) MayPassAgentless(vm *VM, target haven.HostID, h *Host) bool {
 	return s.Level >= SilentLevel && target == vm.LastHost && h.Guarded() && !vm.MigratesByHand()
 }

@@ -11,8 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain/audit"
 )
 
-// FailbackLevel is the level from which the ledger records the VMs that a failure displaced, and
-// policies have the field failback.
+// FailbackLevel is the level that introduced failback: migrating a VM back after a host failure has
+// displaced it to another host. From this level, the ledger records displaced VMs, and policies have
+// the field failback.
 const FailbackLevel = 3
 
 const failbackField = "failback"

@@ -7,7 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// No recovery decision depends on anything in this file.
+// This file records the times of outages, and which notifications were sent about them, so that a new
+// master does not repeat those. No recovery decision depends on it.
 const (
 	// FailuresLevel is the level from which the ledger dates outages, and records outages of the whole
 	// cluster and which messages were sent.
@@ -17,7 +18,8 @@ const (
 	maxSentAlarms     = 256
 )
 
-// Due says which messages about a failure are still to be sent. It only ever decreases.
+// Due says which notifications about a failure are still to be sent: one reports its beginning, and
+// another its end. The value only ever decreases.
 type Due uint8
 
 // The values of Due.
@@ -54,7 +56,7 @@ type SentAlarm struct {
 	At time.Time `json:"at"`
 }
 
-// UpdateOutage changes the outage of a VM that was noticed at a given time.
+// UpdateOutage corrects the times of a VM's outage, or lowers its Due. Noticed identifies the outage.
 type UpdateOutage struct {
 	VM      haven.VMID `json:"vm"`
 	Noticed time.Time  `json:"noticed"`
@@ -71,7 +73,7 @@ type RecordClusterOutage struct {
 	Outage ClusterOutage `json:"outage"`
 }
 
-// RecordSent records messages: those about an incident or cluster outage, or alarms.
+// RecordSent records that notifications were sent about an incident, a cluster outage or alarms.
 type RecordSent struct {
 	Incident haven.IncidentID `json:"incident,omitempty"`
 	Due      Due              `json:"due,omitempty"`

@@ -7,8 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// FirmwareLevel is the level from which the ledger keeps the needs of VMs and copies of
-// their firmware state.
+// FirmwareLevel is the level from which the ledger keeps what each VM requires of a host, and a copy
+// of its firmware state: its UEFI variables and TPM state.
 const FirmwareLevel = 3
 
 const (

@@ -18,14 +18,15 @@ const (
 // FirmwareCause says why an earlier state was kept.
 type FirmwareCause string
 
-// Routine causes. A state gives way to newer ones of the same cause, or when the ledger is full.
+// Routine causes. Such a state is dropped for newer states with the same cause, or when the ledger is full.
 const (
 	FirmwareChanged FirmwareCause = "changed"
 	FirmwareStopped FirmwareCause = "stopped"
 	FirmwareBackup  FirmwareCause = "backup" // it is the copy in a restored backup
 )
 
-// Causes that pin a state, because the next one may not derive from it.
+// Causes that pin a state, because its replacement may not derive from it. A pinned state is kept
+// even when the ledger is full.
 const (
 	FirmwareManualStart  FirmwareCause = "manual-start"
 	FirmwareNewTPM       FirmwareCause = "new-tpm"

@@ -21,7 +21,7 @@ type Guest struct {
 	Disks []GuestDisk `json:"disks,omitempty"`
 }
 
-// GuestDisk is a place that a guest writes to. The fields are those of diskwatch.Disk.
+// GuestDisk is a disk that a guest writes to. The fields are those of diskwatch.Disk.
 type GuestDisk struct {
 	Path  string `json:"path,omitempty"`
 	Layer bool   `json:"layer,omitempty"`

@@ -93,7 +93,8 @@ func (c SaveHistory) events(s *State) []Event {
 	return one(Event{Kind: "vm-needs-full-backup", At: c.At, Host: c.Host, VM: c.VM, Text: vm.Name + " lost its backup checkpoints, so its next backup must be full"})
 }
 
-// movedTo notes that the VM runs on host. Any other host may now drop or outdate its metadata.
+// movedTo records that the VM runs on host. A different Holder is cleared, because its metadata may
+// now be deleted or become outdated.
 func (h *HistoryCopy) movedTo(host haven.HostID) {
 	if h.Holder != host {
 		h.Holder, h.Boot = "", ""

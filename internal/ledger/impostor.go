@@ -52,7 +52,8 @@ func (c RefuseBoot) events(s *State) []Event {
 	return one(Event{Kind: "host-impostor", At: c.At, Host: c.Host, Text: fmt.Sprintf("%s: another machine uses this name and was refused: %s", c.Host, c.Why)})
 }
 
-// Refused reports whether the boot is on record as an impostor, and as a concurrent one if i is.
+// Refused reports whether i.Boot is recorded as an impostor. If i.Concurrent is set, it must be set in
+// the record too.
 func (h *Host) Refused(i Impostor) bool {
 	return slices.ContainsFunc(h.Impostors, func(o Impostor) bool { return o.Boot == i.Boot && (o.Concurrent || !i.Concurrent) })
 }
@@ -63,7 +64,7 @@ func (h *Host) forgetImpostor(boot haven.BootID) {
 	}
 }
 
-// Contests reports whether a boot would end a registered boot that nothing else has ended. h may be nil.
+// Contests reports whether registering boot would replace a boot of h that may still be running. h may be nil.
 func (s *State) Contests(h *Host, boot haven.BootID) bool {
 	return h != nil && h.Boot != "" && h.Unregistered(boot) && !h.ConfirmedOff() && !s.released(h)
 }

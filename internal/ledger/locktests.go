@@ -16,8 +16,9 @@ const UnsafeServersLevel = 5
 // maxLockTestsBytes limits the texts in one host's results.
 const maxLockTestsBytes = 48 << 10
 
-// LockTests are a host's latest tests of lock release. They are in the ledger because they are needed
-// after the host has died, perhaps together with the master.
+// LockTests are a host's latest tests of lock release, by which Haven makes the storage drop a dead
+// host's locks. The results are in the ledger because they are needed after the host has died,
+// perhaps together with the master.
 type LockTests struct {
 	// Boot is the one in which the tests ran.
 	Boot haven.BootID `json:"boot"`

@@ -56,7 +56,7 @@ type Migration struct {
 	Request  Errand       `json:"errand"`
 	// Returns is set if the VM is to migrate back once the source is available again.
 	Returns bool `json:"returns,omitempty"`
-	// Tries counts the migrations with this cause.
+	// Tries counts the attempts for this Request.
 	Tries   int        `json:"tries,omitempty"`
 	BegunAt time.Time  `json:"begun_at"`
 	EndedAt time.Time  `json:"ended_at,omitzero"`

@@ -7,7 +7,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// PlatformLevel is the level from which cloud managers are asked to recover their guests.
+// PlatformLevel is the level from which cloud managers are asked to recover their guests. In this file,
+// "platform" and "manager" both mean the cloud manager, and a call is a request to its API.
 const PlatformLevel = 3
 
 // Limits of one host's record.
@@ -90,7 +91,7 @@ type GuestRestart struct {
 	Call PlatformCall `json:"call"`
 }
 
-// PlatformCall is one changing request to a cloud manager. It is recorded before it is sent (P7).
+// PlatformCall is one request that changes a cloud manager's state. It is recorded before it is sent (P7).
 type PlatformCall struct {
 	N       uint64        `json:"n"` // counts the calls about one host and its guests
 	Step    string        `json:"step"`

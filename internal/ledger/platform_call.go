@@ -110,8 +110,8 @@ func (c BeginPlatformCall) Forbids(s *State) error {
 	return s.checkCurrentBoot(c.Host, c.Boot)
 }
 
-// mayRecover refuses a second recovery call while the first may be in effect. Only an accepted
-// call of another step may be followed, as a stop is by a start.
+// mayRecover rejects a second recovery call for a guest while the first may be in effect. The exception
+// is a call for a different step after an accepted call, such as a start after a stop.
 func (c BeginPlatformCall) mayRecover(t *Takeover) error {
 	g := t.Guest(c.Guest)
 	switch {
@@ -154,7 +154,7 @@ func (c BeginPlatformCall) apply(s *State, at Position) error {
 		h.Platform.Call = call
 	case PurposeRestart:
 		p := h.platform()
-		// Calls that never left must not push out those that count towards the limit of restarts.
+		// Dropped calls must not evict those that count towards the limit of restarts.
 		p.Restarts = slices.DeleteFunc(p.Restarts, func(r GuestRestart) bool { return r.VM == c.VM && r.Call.State == CallDropped })
 		p.Restarts = keepLast(append(p.Restarts, GuestRestart{VM: c.VM, Call: call}), MaxGuestRestarts)
 	}

@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// ListGuests begins the takeover of an incident, or adds the guests that it does not have yet.
+// ListGuests begins a takeover, in which a cloud manager recovers the guests of an incident's host.
+// If the takeover has begun already, it adds the guests that are not recorded yet.
 type ListGuests struct {
 	ID      haven.IncidentID `json:"id"`
 	Manager haven.Manager    `json:"manager"`

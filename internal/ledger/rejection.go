@@ -11,7 +11,7 @@ import (
 // unchanged. A command that was applied before is not rejected.
 var ErrRejected = errors.New(oldRejected)
 
-// rejection is an ErrRejected with its reason.
+// rejection is an ErrRejected with its reason. old is the same reason as older versions word it.
 type rejection struct{ reason, old string }
 
 func (r rejection) Error() string { return ErrRejected.Error() + ": " + r.reason }
@@ -20,7 +20,8 @@ func (rejection) Unwrap() error   { return ErrRejected }
 // reject returns a rejection. Lower ledger levels store its text, so use reworded to change it.
 func reject(format string, args ...any) error { return reworded(format, format, args...) }
 
-// reworded returns a rejection whose format was old below plainLevel.
+// reworded returns a rejection whose wording has changed. old is the earlier format, which the audit log
+// still stores below plainLevel, so that agents of all versions have the same state.
 func reworded(old, format string, args ...any) error {
 	return rejection{reason: fmt.Sprintf(format, args...), old: fmt.Sprintf(old, args...)}
 }

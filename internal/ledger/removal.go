@@ -110,14 +110,14 @@ func (s *State) Drained(h *Host) bool {
 	return h != nil && h.Removal != nil && !h.Excluded() && s.CheckEmpty(h, h.Removal.Stopped) == nil
 }
 
-// FreeSlot is the slot of a removed host.
+// FreeSlot is the heartbeat slot of a removed host, which another host may reuse.
 type FreeSlot struct {
 	Host haven.HostID `json:"host"`
 	Slot uint16       `json:"slot"`
 }
 
-// reuseSlot returns a slot that a removed host had, or 0. A host that returns gets its own, because
-// a store keeps it where its old records are.
+// reuseSlot takes a heartbeat slot from FreeSlots, or returns 0. A returning host gets its previous slot,
+// because a store keeps using the slot that has the host's old records.
 func (s *State) reuseSlot(host haven.HostID) uint16 {
 	if len(s.FreeSlots) == 0 {
 		return 0

@@ -12,12 +12,12 @@ const RevisionLevel = 4
 
 // VMRevision is what is known about changes to a VM since its definition was recorded.
 type VMRevision struct {
-	// Host has the persistent definition that wins if it changes: the VM's last host, or the one that
-	// an operator named.
+	// Host is the host whose persistent definition replaces the ledger's if it changes: the VM's last
+	// host, or a host that an operator named.
 	Host haven.HostID `json:"host,omitempty"`
 	// Seen is the latest observation of the running VM.
 	Seen SeenDisks `json:"seen,omitzero"`
-	// Outdated is set if the definition has other disks than those.
+	// Outdated is set if the definition's disks differ from those in Seen.
 	Outdated bool `json:"outdated,omitempty"`
 	// Superseded is a target's report of an image that is newer than a disk of the definition.
 	Superseded string `json:"superseded,omitempty"`
@@ -131,8 +131,8 @@ func checkDefinition(id haven.VMID, d Definition, f haven.VMFacts) error {
 	return nil
 }
 
-// sourceRead records that the definition was just fetched from the owner. A heartbeat that was
-// written after it was read still counts.
+// sourceRead records that the definition was just fetched from the owner. It keeps the disks in
+// Revision.Seen if they come from a heartbeat that is newer than the definition.
 func (s *State) sourceRead(vm *VM) {
 	source := vm.Facts.Source
 	if s.Level < RevisionLevel || source.DiskSum == 0 {

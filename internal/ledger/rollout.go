@@ -8,10 +8,11 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// RolloutLevel is the level from which the ledger records rolls and cluster shutdowns.
+// RolloutLevel is the level from which the ledger records cluster shutdowns and rolls. A roll updates
+// or reboots the hosts one at a time.
 const RolloutLevel = 4
 
-// RollState says whether a roll goes on.
+// RollState is the overall state of a roll.
 type RollState string
 
 // The states of a roll.

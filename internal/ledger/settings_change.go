@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// ChangeSettings makes a new version of the settings, if Base is still the current one.
+// ChangeSettings creates a new version of the settings, if Base is still the current version.
 //
-// The other commands of its log entry share its fate. If it does not fit, none of them is applied.
-// If one before it is rejected, so are all that follow. Audit entries are exempt.
+// It is linked to the other commands of its log entry, except audit entries. If the change is invalid,
+// none of them is applied. Once any command is rejected, so are all that follow it.
 type ChangeSettings struct {
 	Base Stamp `json:"base"`
 	// As is set for settings that hosts already have in their caches. They keep that stamp.

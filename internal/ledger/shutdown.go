@@ -78,7 +78,8 @@ func (s *State) RunningBoots() map[haven.HostID]haven.BootID {
 	return boots
 }
 
-// maintenance leaves unprotected VMs alone, so that they keep their autostart.
+// maintenance returns the Maintenance that the shutdown sets on hosts. It excludes unprotected VMs, so
+// that they keep their autostart.
 func (d *Shutdown) maintenance() *Maintenance {
 	return &Maintenance{By: d.By, At: d.At, Reason: "cluster shutdown", VMs: MaintenanceShutdown, For: forShutdown}
 }

@@ -6,15 +6,16 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// StaleLevel is the level from which the ledger records where VMs left their definitions.
+// StaleLevel is the level from which the ledger records stale definitions: those that remain in a
+// host's libvirt after their VM has moved to another host.
 const StaleLevel = 3
 
-// ClearStale records that a host no longer has the definition that a VM left there. One that
-// appears there later is an operator's. Without a VM it ends [Host.Unswept].
+// ClearStale records that a host no longer has a VM's stale definition. A definition that appears there
+// later was made by an operator. If VM is empty, the command clears [Host.Unswept] instead.
 type ClearStale struct {
 	VM   haven.VMID   `json:"vm"`
 	Host haven.HostID `json:"host"`
-	// Epoch is the VM's, which may have been on that host again since.
+	// Epoch must be the VM's current epoch. Otherwise the VM may have been on that host again since.
 	Epoch haven.Epoch `json:"epoch"`
 }
 
@@ -48,8 +49,8 @@ func without(hosts []haven.HostID, id haven.HostID) []haven.HostID {
 	return nil
 }
 
-// LeftDefinition reports whether a definition of the VM on a host other than its owner is one
-// that the VM left there. Below StaleLevel the ledger cannot tell, and takes it for one.
+// LeftDefinition reports whether the VM's definition on a host other than its owner is stale, rather
+// than an operator's. Where the ledger has no record, as below StaleLevel, it returns true.
 func (s *State) LeftDefinition(vm *VM, host haven.HostID) bool {
 	h := s.Hosts[host]
 	return s.Level < StaleLevel || h != nil && h.Unswept || slices.Contains(vm.StaleOn, host)

@@ -17,8 +17,8 @@ type FencedVM struct {
 	Epoch haven.Epoch `json:"epoch"`
 }
 
-// FreeFenced frees VMs that one boot of a host can no longer write to (P2). The host is not proved
-// dead: it may still run them, so they become its [Host.StaleCopies].
+// FreeFenced frees VMs whose disks one boot of a host can no longer write to (P2). The host is not
+// confirmed off and may still run them, so they become its [Host.StaleCopies].
 type FreeFenced struct {
 	ID    haven.IncidentID `json:"id"`
 	Proof haven.Proof      `json:"proof"`

@@ -262,7 +262,7 @@ type VM struct {
 	LastHost haven.HostID `json:"last_host,omitempty" level:"3"`
 	// StaleOn are the hosts on which it may have left its definition when it went elsewhere.
 	StaleOn []haven.HostID `json:"stale_on,omitempty" level:"3"`
-	// NeedsEpoch is the epoch in which the VM's needs were listed; 0 when they were not.
+	// NeedsEpoch is the epoch in which Facts.Needs, the VM's requirements of a host, was read; 0 if it was not.
 	NeedsEpoch haven.Epoch `json:"needs_epoch,omitempty" level:"3"`
 	// Firmware is the copy of its UEFI variables and TPM state. FirmwareLossAccepted lets the
 	// next start use an outdated copy, or blank state.

@@ -17,8 +17,8 @@ func PathLost(err error) bool {
 
 type bulkKey struct{}
 
-// WithBulk marks a dial as one for a long transfer. That may fill its path so that probes are lost,
-// and cannot be resumed on another, so it is never closed with ErrPathLost.
+// WithBulk marks a dial as being for a long transfer. Its connection is never closed with ErrPathLost:
+// the transfer may saturate the path so that probes are lost, and cannot be resumed on another path.
 func WithBulk(ctx context.Context) context.Context { return context.WithValue(ctx, bulkKey{}, true) }
 
 // IsBulk reports whether ctx comes from WithBulk.

@@ -71,7 +71,8 @@ type Event struct {
 	Resolves Severity `json:"-"`
 }
 
-// Audience selects targets by their setting "events".
+// Audience selects the targets of an event by their setting "events", which asks either for all events
+// or for brief messages only.
 type Audience int
 
 // The audiences.

@@ -25,14 +25,15 @@ const Path = "/etc/libvirt/hooks/qemu.d/haven"
 // ExitRefused is the only exit status for which packaging/libvirt-hook refuses a start.
 const ExitRefused = 10
 
-// An incoming migration calls "migrate", and then "prepare" like any start. One that fails between
-// the two calls nothing more.
+// For an incoming migration, libvirt calls the hook with "migrate", which announces it, and then with
+// "prepare", as for any start. If the migration fails in between, there is no further call. The age of
+// the announcement therefore decides whether a "prepare" is, or only may be, part of a migration.
 const (
 	incomingFor      = 2 * time.Second
 	maybeIncomingFor = time.Minute
 )
 
-// Hook has the places that the hook uses.
+// Hook is the libvirt hook, configured with the paths that it uses.
 type Hook struct {
 	DataDir string
 	// ConfigFile has a copy of the guard's state beside it. It may be empty.
@@ -78,7 +79,7 @@ func (h Hook) Run(ctx context.Context, operation string, xml []byte) error {
 	return nil
 }
 
-// check decides on a start.
+// check decides whether a VM may start. It asks the agent, and falls back on the guard's saved state.
 func (h Hook) check(ctx context.Context, s Start) answer {
 	age, announced := h.takeAnnouncement(s)
 	if announced && age < incomingFor {

@@ -25,7 +25,7 @@ const (
 	maxAtOnce = 64
 )
 
-// Start is a start that libvirt is about to make.
+// Start describes a VM that libvirt is about to start. The hook sends it to the agent for approval.
 type Start struct {
 	VM        haven.VMID `json:"vm"`
 	Name      string     `json:"name"`

@@ -4,7 +4,8 @@ import "github.com/haven-ha/haven/internal/sys/mountpoint"
 
 const fragileMountRisk = "If this host boots before the storage server, as after a blackout, VMs cannot start here until somebody mounts it."
 
-// checkFragileMounts uses the stores and disks of all hosts, because any host may have to start those VMs.
+// checkFragileMounts warns about network mounts that stay unmounted if the host boots before their server.
+// It considers the stores and disks of all hosts, because any host may have to start those VMs.
 func checkFragileMounts(b *reportBuilder, s *Collected) {
 	used := usedMountPoints(s.Facts...)
 	for i := range s.Facts {

@@ -38,8 +38,8 @@ type LockPlace struct {
 	Step, BuiltIn ReleasePrediction `json:"-"`
 }
 
-// ReleasePrediction says whether a way of releasing locks is expected to work. The zero value means that
-// it was not tested.
+// ReleasePrediction says whether a method of lock release is expected to work. A lock release makes the
+// storage drop a dead host's locks before they expire. The zero value means that it was not tested.
 type ReleasePrediction struct {
 	Verified, Failed, Shared, MayWork, DependsOnMaster, UnsafeServer bool
 	Why, Advice                                                      string

@@ -41,7 +41,8 @@ type Kdump struct {
 	Remote bool `json:"remote"`
 }
 
-// checkSELinux uses the disks of all hosts, because an affected host can run no VM that has one.
+// checkSELinux reports the NFS mounts on which SELinux denies QEMU access. It looks on all hosts for
+// disks on such a mount, because the affected host itself cannot be running a VM that uses it.
 func checkSELinux(b *reportBuilder, s *Collected) {
 	hasDisks := map[string]bool{}
 	for i := range s.Facts {

@@ -11,7 +11,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// The states of a span.
+// An incident's chart has rows, called lanes, which are divided into spans of time.
+// These are the states of a span.
 const (
 	up      = "up"
 	down    = "down"

@@ -23,7 +23,7 @@ const (
 	maxLag = uint64(4 * ProbeWindow / ProbeInterval)
 )
 
-// Round is one round of questions and answers.
+// Round holds the results of the master asking the hosts once about their guest networks.
 type Round struct {
 	Now      time.Time
 	Networks []haven.GuestNetwork
@@ -71,8 +71,9 @@ func (s State) Next(r Round) State {
 	return next
 }
 
-// byCarrier evaluates the links. It omits hosts on which the network is not meant to have an uplink. A
-// host that once had a network card there is meant to, however many other hosts have lost theirs.
+// byCarrier returns each host's status from the state of its links. It omits hosts on which the network
+// is not meant to have an uplink. A host that once had a network card on this network is expected to
+// have an uplink, even if most other hosts have lost theirs.
 func byCarrier(seen map[haven.HostID]Observation, users map[haven.HostID]bool, last map[haven.HostID]Status) map[haven.HostID]Status {
 	count, physical := map[Carrier]int{}, 0
 	for _, o := range seen {

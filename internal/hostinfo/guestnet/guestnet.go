@@ -46,7 +46,8 @@ type Observation struct {
 	Probe *Probe `json:"probe,omitempty"`
 }
 
-// The timing of the probe.
+// The timing of the probe, in which some hosts broadcast frames on a guest network, and each host
+// reports whose frames it receives ("hears").
 const (
 	ProbeInterval = time.Second
 	// ProbeWindow is how long a frame counts as heard.

@@ -205,9 +205,10 @@ func (t *Tracker) RunningSince(host haven.HostID, id haven.BootID, vm haven.VMID
 	return time.Time{}
 }
 
-// VM returns when a VM stopped in a boot, by the source that saw it last. Sources that were not heard
-// since a given time are ignored: they missed what happened later. Heartbeats also list VMs that are
-// only starting, or paused in a migration, so reports that have long lacked the VM overrule them.
+// VM returns the period in which a VM stopped in a boot, according to the source that listed it last.
+// Sources whose latest list is older than since are ignored, because they missed what happened later.
+// Heartbeats also list VMs that are only starting, or are paused in a migration. If the reports
+// stopped listing the VM more than Interval earlier, they therefore take precedence.
 func (t *Tracker) VM(host haven.HostID, id haven.BootID, vm haven.VMID, since time.Time) (last Period) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Counts of Config.Interval.
+// Timeouts, in multiples of Config.Interval.
 const (
 	// stallAfter is the wait for an answer on a connection before its host's paths are checked, and for a
 	// dial before the next address is tried.
@@ -73,7 +73,8 @@ func (s *Stack) Check(ctx context.Context, first netip.Addr) (failed []netip.Add
 	return nil, false
 }
 
-// startCheck returns the check of a host that is under way, or starts one if there is a use for it.
+// startCheck returns the check of a host that is in progress, or starts one. It returns nil if the
+// host has only one address, or the stack is closed.
 func (s *Stack) startCheck(first netip.Addr) *check {
 	s.mu.Lock()
 	defer s.mu.Unlock()

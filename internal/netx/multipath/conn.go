@@ -14,7 +14,7 @@ import (
 // maxRechecks bounds the further checks for one write while its host is silent on all paths.
 const maxRechecks = 8
 
-// conn is a connection that this host has made. A write that gets no answer starts a check.
+// conn is an outgoing connection. If a write gets no answer, it starts a check of all paths to its host.
 type conn struct {
 	net.Conn
 	stack     *Stack

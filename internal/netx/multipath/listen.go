@@ -86,7 +86,7 @@ type listener struct {
 	accepted chan attempt
 }
 
-// Listen opens a listener; at this host's first address, on all its addresses.
+// Listen opens a listener. If addr is on this host's first address, it listens on all its addresses.
 func (s *Stack) Listen(network, addr string) (net.Listener, error) {
 	l := &listener{s.newPort(addr), make(chan attempt)}
 	if l.port == nil {

@@ -37,7 +37,7 @@ type datagram struct {
 	err  error
 }
 
-// ListenPacket opens a datagram socket; at this host's first address, on all its addresses.
+// ListenPacket opens a datagram socket. If addr is on this host's first address, it listens on all its addresses.
 func (s *Stack) ListenPacket(network, addr string) (net.PacketConn, error) {
 	c := &packetConn{port: s.newPort(addr), in: make(chan datagram, maxQueued), seed: maphash.MakeSeed()}
 	if c.port == nil {
@@ -96,8 +96,8 @@ func (c *packetConn) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-// WriteTo fails only if no path takes the datagram. A host with several addresses gets it from another
-// port, so a datagram must say where its answer goes.
+// WriteTo sends a datagram to every address of a host, and fails only if all sends fail. For a host with
+// several addresses the source port is not this socket's, so the datagram must contain its reply address.
 func (c *packetConn) WriteTo(b []byte, addr net.Addr) (int, error) {
 	udp, ok := addr.(*net.UDPAddr)
 	if !ok {

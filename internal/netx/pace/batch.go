@@ -5,8 +5,8 @@ import (
 	"sync"
 )
 
-// Batched prepares a connection for a paced one with TLS in between. TLS writes each 16 KiB record
-// separately, and this joins those of one paced write into one system call.
+// Batched wraps a raw connection that will carry a paced TLS connection. TLS writes each 16 KiB record
+// separately, and the wrapper joins the records of one paced write into one system call.
 func Batched(c net.Conn) net.Conn {
 	if queueOf(c) == nil {
 		return c

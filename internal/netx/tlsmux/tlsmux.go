@@ -67,10 +67,9 @@ type Config struct {
 	// HandshakeTimeout bounds one handshake: 5 s. It is far more than any
 	// host in one data centre needs, and short enough to free the slot.
 	HandshakeTimeout time.Duration
-	// MaxHandshakes and MaxHandshakesPerIP bound how many are under way at
-	// once: 64 and 8. An address that has its 8 is given no more; a host opens
-	// fewer to another at the same moment. When there are 64, the oldest of the
-	// address that has the most makes room, so that a few unknown clients keep no host out.
+	// MaxHandshakes (64) and MaxHandshakesPerIP (8) limit the concurrent handshakes. An address at its
+	// limit is refused; a host needs fewer. At the total limit, the oldest handshake of the busiest
+	// address is closed, so that a few unknown clients cannot keep a host out.
 	MaxHandshakes      int
 	MaxHandshakesPerIP int
 	// MaxConns bounds all open connections: 1024, and hostConns for each of Hosts.
@@ -172,9 +171,8 @@ func (m *Mux) MembershipQueries() *Stream {
 	return &Stream{mux: m, proto: ProtoMembership, queue: m.asks}
 }
 
-// Run accepts connections until ctx ends or the listener fails permanently. It
-// returns when all its goroutines have ended; connections that were handed
-// over live on and belong to whom they were given to.
+// Run accepts connections until ctx ends or the listener fails permanently. It returns when all its
+// goroutines have ended. Connections that were handed over stay open, and their receivers must close them.
 func (m *Mux) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -201,7 +199,7 @@ func (m *Mux) Run(ctx context.Context) error {
 			if errors.Is(err, net.ErrClosed) {
 				return fmt.Errorf("accept on %s: %w", m.Addr(), err)
 			}
-			// Out of file descriptors, most likely: it passes.
+			// The likely cause is a temporary lack of file descriptors.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			m.cfg.Log.Warn("cannot accept a connection", "err", err, "retry_after", delay)
 			if !sleep.For(ctx, delay) {
@@ -455,7 +453,7 @@ var ErrUnsupportedProtocol = errors.New("the host does not know this protocol")
 // Dial connects to a host's end of the stream at addr and makes sure that it is that host.
 // See ErrUnsupportedProtocol.
 func (s *Stream) Dial(ctx context.Context, host haven.HostID, addr string) (net.Conn, error) {
-	// With nothing in common the handshake would fail, and the host would log a refusal.
+	// Offer HTTP/2 too. Without a common protocol the handshake would fail, and an older agent would log a refusal.
 	conn, err := dial(ctx, s.mux.cfg.Stack, s.mux.cfg.Credentials, host, addr, []string{s.proto, protoH2})
 	if err != nil {
 		return nil, err
