@@ -59,7 +59,7 @@ const (
 	DropLog     = "log"     // lines of memberlist's log
 )
 
-// MaxKeys bounds the gossip keys: one in use, one coming, one going.
+// MaxKeys bounds the gossip keys: the current key, the next and the previous.
 const MaxKeys = 3
 
 // Timing has the times of the gossip protocol. The defaults are memberlist's LAN
@@ -257,6 +257,6 @@ func checkKeys(keys []Key) ([]Key, error) {
 	return out, nil
 }
 
-// stretchFrom is the number of hosts above which full exchanges become rarer in proportion, so
-// that they cost a host no more than they do there.
+// stretchFrom is the cluster size above which the interval between full state exchanges grows
+// with the number of hosts. This keeps their cost per host constant.
 const stretchFrom = 256

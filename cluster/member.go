@@ -19,7 +19,8 @@ const (
 	StateLeft    State = "left"    // it announced its leave, and is gone
 )
 
-// Stranger is the reason why a member does not count as a configured host.
+// Stranger is the reason why a gossip member is an unknown member: its name or its address does
+// not match a configured host.
 type Stranger string
 
 // The reasons for an unknown member.

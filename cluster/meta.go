@@ -218,9 +218,9 @@ func isPlainText(s string) bool {
 	return true
 }
 
-// A notice is a member's message, sent straight to every other, that it is about to
-// leave. Gossip alone may bring the leave to a member before the reason, and a
-// reason that comes second is dropped with the old incarnation.
+// A notice tells another member directly that the sender is about to leave, and why. Gossip alone
+// may deliver the leave before the metadata with the reason, and memberlist then drops that
+// metadata as outdated. The encoding is:
 //
 //	'L' 1 | version 1 | leave 1 | session 8 | host: length 1, bytes
 type notice struct {

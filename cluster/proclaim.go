@@ -11,8 +11,9 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// masterAnnouncement is a new master's direct message to a host. Gossip takes seconds to reach a thousand
-// hosts, but the master suspects any that has not reported within one.
+// masterAnnouncement is a new master's direct message to a host. Gossip would be too slow: it
+// takes seconds to reach a thousand hosts, but the master suspects a host that has not reported
+// within one second.
 type masterAnnouncement struct {
 	master haven.HostID
 	term   haven.Term
@@ -20,7 +21,7 @@ type masterAnnouncement struct {
 
 const (
 	announcementKind = 'M'
-	// announcementTTL is how long one counts. By then gossip has the same or newer information.
+	// announcementTTL is how long an announcement is used. By then gossip has the same or newer information.
 	announcementTTL = 30 * time.Second
 )
 

@@ -70,7 +70,8 @@ func joinGap(hosts int) time.Duration {
 	return max(25*time.Millisecond, time.Duration(hosts)*400*time.Microsecond)
 }
 
-// missingAfter waits, and ends the join of a host that was heard of meanwhile.
+// missingAfter waits, and reports whether the host still needs to be joined. If not, it removes
+// the host from c.joining.
 func (c *Cluster) missingAfter(id haven.HostID, wait time.Duration) bool {
 	open := sleep.For(c.transport.ctx, wait)
 	c.mu.Lock()

@@ -160,7 +160,7 @@ func (t *table) reindex(now time.Time, id haven.HostID) {
 	t.informed = listed(t.informed, id, m.Trusted() && (m.Meta.Voter || m.Meta.Master != ""))
 }
 
-// listed returns a sorted list with a host in it, or without.
+// listed adds id to a sorted list if in is true, and otherwise removes it.
 func listed(list []haven.HostID, id haven.HostID, in bool) []haven.HostID {
 	switch i, was := slices.BinarySearch(list, id); {
 	case in && !was:
@@ -214,7 +214,8 @@ func (t *table) notice(now time.Time, n notice) []Event {
 	return t.event(now, EventUpdated, id, "it is about to leave")
 }
 
-// conflict takes a refused claim to a member's name from another address.
+// conflict handles an agent that claims a member's name from another address. memberlist has
+// already refused the claim.
 func (t *table) conflict(now time.Time, name string, addr netip.AddrPort, raw []byte) []Event {
 	id := haven.HostID(name)
 	e := t.members[id]

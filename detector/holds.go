@@ -162,7 +162,8 @@ func (m *Machine) clusterHolds(out *Output, now ...Hold) {
 	out.Holds = append(out.Holds, reported...)
 }
 
-// newHold returns a hold with its cause, its limit and what ends it.
+// newHold returns a hold. The texts is, may and release describe its cause, the limit that
+// applies, and what ends it.
 func newHold(reason, is, may, release string) Hold {
 	return Hold{Reason: reason, Is: is, May: may, Release: release, Detail: is}
 }

@@ -235,18 +235,19 @@ type Beat struct {
 	Interval   time.Duration     `json:"interval,omitzero"`
 	Isolated   haven.Tri         `json:"isolated,omitzero"`
 	SeesOthers haven.Tri         `json:"sees_others,omitzero"` // it sees a master or other hosts
-	Left       haven.LeaveReason `json:"left,omitzero"`        // the clean-stop flag
+	Left       haven.LeaveReason `json:"left,omitzero"`        // why the writer stopped, if it stopped on purpose
 }
 
-// changedAfter reports whether even a punctual reader would have seen the change after t. A change that
-// only may be later is enough to delay an action, but not to contradict a proof or a BMC.
+// changedAfter reports whether the change is later than t even after subtracting the reader's
+// delay (Late). Only such a change can contradict a proof or a BMC. A change that is merely
+// possibly later can only delay an action.
 func (b *Beat) changedAfter(t time.Duration) bool {
 	at := b.earliestChange()
 	return at.ok && at.at > t
 }
 
-// earliestChange returns the earliest ChangedAt that a punctual reader could have reported. It is unset if
-// the change is undated and the reader's delay is unknown.
+// earliestChange returns ChangedAt minus the reader's delay. The result is unset if the change
+// may be much older than ChangedAt (Undated) and the delay is unknown.
 func (b *Beat) earliestChange() moment {
 	return moment{b.Late > 0 || !b.Undated, b.ChangedAt - max(0, b.Late)}
 }

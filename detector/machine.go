@@ -44,8 +44,9 @@ func New(cfg Config) (*Machine, error) {
 // Config returns the settings that m uses.
 func (m *Machine) Config() Config { return m.cfg }
 
-// SetConfig makes m use cfg from the next Step on, and keeps what it remembers. If cfg is invalid,
-// nothing changes. Shorter times apply to suspicions that are open, so the caller holds them back.
+// SetConfig makes m use cfg from the next Step on, and keeps its state. If cfg is invalid, nothing
+// changes. Shorter timeouts would also apply to hosts that are already suspected, so the caller
+// must postpone such a change.
 func (m *Machine) SetConfig(cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err

@@ -21,7 +21,8 @@ type Snapshot struct {
 	Hosts        []HostSnapshot           `json:"hosts,omitempty"` // in order of their names
 }
 
-// MassSnapshot is the state of the mass-failure limit. Closed means that it has tripped.
+// MassSnapshot is the state of the mass-failure limit. Closed means that the limit has tripped.
+// Calm is since when the number of hosts in trouble has been within the limit again.
 type MassSnapshot struct {
 	Closed bool           `json:"closed,omitempty"`
 	Shown  bool           `json:"shown,omitempty"` // it has blocked fencing
@@ -31,38 +32,38 @@ type MassSnapshot struct {
 // HostSnapshot is a Machine's state of one host. An unset instant is nil.
 type HostSnapshot struct {
 	Host           haven.HostID      `json:"host"`
-	Writer         bool              `json:"writer,omitempty"`
-	First          time.Duration     `json:"first"`
-	Net            *time.Duration    `json:"net,omitempty"`
-	Helper         *time.Duration    `json:"helper,omitempty"`
-	Life           *time.Duration    `json:"life,omitempty"`
-	Sure           *time.Duration    `json:"sure,omitempty"`
+	Writer         bool              `json:"writer,omitempty"` // it is expected to write storage heartbeats
+	First          time.Duration     `json:"first"`            // when it was first evaluated
+	Net            *time.Duration    `json:"net,omitempty"`    // last sign of life of its agent on the network
+	Helper         *time.Duration    `json:"helper,omitempty"` // last sign of life of its helper or kernel
+	Life           *time.Duration    `json:"life,omitempty"`   // last sign of life on any path
+	Sure           *time.Duration    `json:"sure,omitempty"`   // the same, with heartbeats at their earliest possible time
 	Boot           haven.BootID      `json:"boot,omitempty"`
 	BootAt         *time.Duration    `json:"boot_at,omitempty"`
 	ProvedAt       *time.Duration    `json:"proved_at,omitempty"`
 	Expected       bool              `json:"expected,omitempty"`
-	Due            time.Duration     `json:"due,omitempty"`
-	Alive          *time.Duration    `json:"alive,omitempty"`
+	Due            time.Duration     `json:"due,omitempty"`   // since when its reports have been expected
+	Alive          *time.Duration    `json:"alive,omitempty"` // since when its agent has been up on the network
 	Suspected      bool              `json:"suspected,omitempty"`
 	SuspectedSince time.Duration     `json:"suspected_since,omitempty"`
 	Rounds         int               `json:"rounds,omitempty"`
 	RoundStart     time.Duration     `json:"round_start,omitempty"`
 	CountStart     time.Duration     `json:"count_start,omitempty"`
-	Left           haven.LeaveReason `json:"left,omitempty"`
+	Left           haven.LeaveReason `json:"left,omitempty"` // the reason that its agent gave for stopping
 	LeftAt         time.Duration     `json:"left_at,omitempty"`
-	Up             *time.Duration    `json:"up,omitempty"`
+	Up             *time.Duration    `json:"up,omitempty"` // since when its helper has run in an unregistered boot
 	Verdict        haven.Verdict     `json:"verdict,omitempty"`
 	Since          time.Duration     `json:"since,omitempty"`
 	Hold           Hold              `json:"hold,omitzero"`
 	Failed         bool              `json:"failed,omitempty"` // found failed, with no sign of life since
 	Wrote          bool              `json:"wrote,omitempty"`  // found unreachable, and not idle since
 	Quarantine     Hold              `json:"quarantine,omitzero"`
-	Calm           *time.Duration    `json:"calm,omitempty"`
-	Falls          []time.Duration   `json:"falls,omitempty"`
-	Fallen         int               `json:"fallen,omitempty"`
+	Calm           *time.Duration    `json:"calm,omitempty"`   // since when it has been healthy without a break
+	Falls          []time.Duration   `json:"falls,omitempty"`  // times of its latest dropouts
+	Fallen         int               `json:"fallen,omitempty"` // total number of dropouts
 	Probed         *time.Duration    `json:"probed,omitempty"`
-	Alone          bool              `json:"alone,omitempty"`
-	Read           *time.Duration    `json:"read,omitempty"`
+	Alone          bool              `json:"alone,omitempty"` // no neighbour was available for the last probes
+	Read           *time.Duration    `json:"read,omitempty"`  // when a power reading was last requested
 	OffAt          *time.Duration    `json:"off_at,omitempty"`
 }
 

@@ -19,7 +19,7 @@ type Member struct {
 	Alive   bool
 }
 
-// Keeper supplies the information from which the leader chooses voters; see RunKeeper.
+// Keeper holds the inputs of RunKeeper, the leader's loop that adds and removes Raft voters.
 type Keeper struct {
 	Configured func() []haven.HostID // all configured hosts; it must not block
 	Members    func() []Member       // it must not block

@@ -2,10 +2,12 @@ package election
 
 import "github.com/hashicorp/raft"
 
-// matchSnapshot lets entries follow this server's snapshot although its log already goes beyond it.
-// The library looks for the previous entry only in the log, where an installed snapshot leaves none.
-// A leader that missed the answer to the first entries after a snapshot would then be refused, and
-// would send that snapshot again and again. The entries are still compared with the log one by one.
+// matchSnapshot adjusts an AppendEntries request whose previous entry is the last one in this
+// server's snapshot, so that Raft accepts it even if the local log is already longer.
+//
+// hashicorp/raft then looks for the previous entry only in the log, and installing a snapshot does
+// not put it there. A leader that lost the response to the first entries after a snapshot would be
+// refused, and would resend that snapshot forever. The entries are still compared with the log.
 func (n *Node) matchSnapshot(command any) {
 	q, ok := command.(*raft.AppendEntriesRequest)
 	if ok && n.snapshot.is(q.PrevLogEntry, q.PrevLogTerm) && n.raft.AppliedIndex() >= q.PrevLogEntry {

@@ -30,7 +30,9 @@ type StoreDevice interface {
 	Close() error
 }
 
-// Store is shared storage that can be the third voter of two hosts.
+// Store is shared storage that can be the third Raft voter in a cluster of two hosts. The data
+// that makes it a voter is called its vote. A vote has two seats: one record for each host's
+// server, which only that server writes. See package storevote.
 type Store struct {
 	Name string
 	// Place is its location, the same on both hosts. A copy of the store in another place has no vote.
@@ -111,7 +113,8 @@ func (v *storeVoter) withLock(timeout time.Duration, f func(context.Context) err
 	return f(ctx)
 }
 
-// use runs an operation that ends with a read of the other record, and returns both records.
+// use opens this server's seat, runs f on it under the lock, and returns both servers' records.
+// f must end with a read of the other server's record.
 func (v *storeVoter) use(id ServerID, f func(context.Context, *storevote.Seat) error) (state storevote.State, err error) {
 	err = v.withLock(v.n.cfg.RPCTimeout, func(ctx context.Context) error {
 		err := v.open(ctx, id)
@@ -157,7 +160,8 @@ func (v *storeVoter) open(ctx context.Context, id ServerID) error {
 	return errStoreUnknown
 }
 
-// outdated reports whether the open seat could not be opened again.
+// outdated reports whether the store or the key of the open seat is no longer configured, so
+// that the seat could not be opened again.
 func (v *storeVoter) outdated() bool {
 	return !slices.ContainsFunc(v.n.cfg.Stores(), func(s Store) bool { return s.Name == v.store.Name && s.Place == v.store.Place }) ||
 		!slices.ContainsFunc(v.n.cfg.StoreKeys(), func(key []byte) bool { return bytes.Equal(key, v.seat.Key()) })

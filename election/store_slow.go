@@ -67,8 +67,9 @@ func (v *storeVoter) hostsAnswer() (bool, Leadership) {
 	return time.Since(followed) < v.n.cfg.Lease/3, lead
 }
 
-// leadsOnSlowStore reports whether this server leads only with the vote of a slow store. Raft's heartbeats
-// would outlast the lease there, and keep the store busy. So watch writes the pulses, and Verify reads for itself.
+// leadsOnSlowStore reports whether this server's majority depends on the vote of a slow store.
+// Sending Raft's heartbeats there would take longer than the lease, and keep the store busy.
+// Instead, watch does the liveness writes, and Node.Verify reads the store itself.
 func (v *storeVoter) leadsOnSlowStore() bool {
 	if v.slowCommit() == 0 || v.standsAside() {
 		return false

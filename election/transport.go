@@ -10,16 +10,18 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// transport is Raft's network transport with four additions: it remembers who
-// acknowledged this leader's term, and when; it keeps a server without a log
-// from voting outside the bootstrap that it promised to join; it finds stray servers; and it
-// answers for the store (store_calls.go).
+// transport is Raft's network transport with four additions:
+//
+//   - It records which servers acknowledged this leader's term, and when.
+//   - It keeps a server without a log from voting outside the bootstrap that it promised to join.
+//   - It detects stray servers, whose restored snapshot was never committed (stray.go).
+//   - It answers Raft's calls to a store that acts as a voter (store_calls.go).
 type transport struct {
 	*raft.NetworkTransport
 	contacts *contacts
 	rpcs     chan raft.RPC
 	strays   chan uint64   // the last index of a server that answered errStray
-	passing  chan struct{} // its holder may send to rpcs
+	passing  chan struct{} // a lock that must be held to send to rpcs
 	store    *storeVoter   // set once started is closed
 	started  chan struct{}
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// Safety margins of a watchdog proof.
+// Safety margins of a watchdog proof. Such a proof shows that a host has been silent for so long
+// that its hardware watchdog must have reset it; see ByTime. The watchdog's bound is the longest
+// time from the host's last sign of life to that reset.
 const (
 	// The wait exceeds the watchdog's bound by 2 s, and by 2 % for two clocks that may each be off by 1 %.
 	timeMargin       = 2 * time.Second

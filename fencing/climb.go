@@ -13,7 +13,8 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// ClimbPolicy limits the joint check of a fencing level, in which all its devices are read at once.
+// ClimbPolicy configures an escalation through a host's fencing levels (see Climb). It limits
+// the joint check, in which all devices of a level are read at once to confirm that all are off.
 type ClimbPolicy struct {
 	// Window is the maximum time from the start of a check's first reading to the end of its last. Only
 	// readings within it count as simultaneous.
@@ -73,7 +74,7 @@ const (
 	ClimbVoid   ClimbEventKind = "void"   // other evidence contradicts the proof just returned: Err
 )
 
-// Word is the result of one device.
+// Word is one fence device's result for one action of an escalation: a power-off run or a reading.
 type Word struct {
 	// Run is the result of ClimbFence.
 	Run Outcome

@@ -9,9 +9,9 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// complete fences through a device whose off command waits until the host must be down,
-// as fence_sbd does. Such a device says off as soon as the command was begun, so only
-// the command's success counts.
+// complete fences through a device whose off command blocks until the host must be down, as
+// fence_sbd does. Such a device reports off as soon as the command starts, so its status is not
+// read. The result is a proof only if the command succeeds.
 func (r Rung) complete(ctx context.Context, permit Permit) Word {
 	send := func() error { return sendOff(ctx, r.Driver, r.Completion, permit, r.Log).Err }
 	begun, err := time.Now(), send()

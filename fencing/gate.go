@@ -33,8 +33,8 @@ type lane struct {
 // NewGate makes a gate.
 func NewGate() *Gate { return &Gate{lanes: map[string]*lane{}} }
 
-// Fence wraps a device's driver for fencing. Two drivers with the same key
-// share one lane; the key is the device's address.
+// Fence wraps a device's driver for fencing. The key is the device's address. Drivers with the
+// same key share one lane, which is the queue of calls for that device.
 func (g *Gate) Fence(key string, d Driver) Driver { return &gated{g: g, key: key, d: d, fence: true} }
 
 // Read wraps a device's driver for reading only: Set always fails with ErrUnsupported. Readings fail with

@@ -71,7 +71,7 @@ func (p Policy) Validate() error {
 	return nil
 }
 
-// Do names what a run wants done next.
+// Do is the kind of action that a Run requests from its caller.
 type Do string
 
 // The effects of a run.
@@ -82,7 +82,7 @@ const (
 	DoStop Do = "stop" // finished; see Effect.Outcome
 )
 
-// Effect is what a run wants done next.
+// Effect is the next action that the caller of Run.Step must carry out.
 type Effect struct {
 	Do      Do
 	Until   time.Time
@@ -149,10 +149,11 @@ const (
 	pollSlowBy = 4 // polls slow down to a quarter of the time since the last command
 )
 
-// Run is one attempt to prove one host off through one device: a pure machine,
-// fed by Step. It reads first: a host that is off already needs no command. A
-// device that does not answer gets none either; its next session is a reading.
-// It never takes an error, a timeout or an accepted command for "off".
+// Run is one attempt to power off a host through one device and to confirm that it is off. It is
+// a pure state machine, driven by Step.
+//
+// It reads the power state first, and sends no command if the host is already off or the device
+// does not answer. An error, a timeout or an accepted command never counts as "off".
 type Run struct {
 	policy Policy
 	start  time.Time

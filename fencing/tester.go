@@ -149,8 +149,8 @@ type TestResult struct {
 	Key     string
 	Reading Reading
 	Err     error // of the reading
-	// Weak is any other known reason why the device would not switch power. Examined is set if this test
-	// checked for one.
+	// Weak is why the device would not switch power although it can be read, such as a missing
+	// privilege. Examined is set if this test checked for such a problem; see Examiner.
 	Weak     error
 	Examined bool
 }

@@ -30,8 +30,9 @@ func (d *Driver) timeout(a Action) time.Duration {
 	return d.cfg.Timeout
 }
 
-// liftAgentTimeout moves the agent's own limit beyond ours. When power_timeout passes,
-// 30 s by default, fence_sbd kills sbd, finds the message in the slot and reports success.
+// liftAgentTimeout sets the fence agent's power_timeout above the driver's own timeout. When
+// power_timeout expires (30 s by default), fence_sbd kills sbd, finds its message in the host's
+// slot on the SBD disk, and reports success too early.
 func (d *Driver) liftAgentTimeout(options map[string]string) {
 	maps.DeleteFunc(options, func(name, _ string) bool { return strings.ReplaceAll(name, "-", "_") == "power_timeout" })
 	options["power_timeout"] = strconv.Itoa(int((max(d.cfg.OffTimeout, d.cfg.Timeout) + time.Minute).Seconds()))
@@ -62,9 +63,10 @@ func (d *Driver) completeOff(ctx context.Context, permit fencing.Permit) error {
 	return nil
 }
 
-// clearEarlierOff deals with an off that was begun before and may not have completed, by a
-// master that died, for example. A fence agent that finds the status off succeeds at once.
-// The slot of sbd is cleared; with any other agent, on might start the host.
+// clearEarlierOff handles an earlier off command that may not have completed, for example because
+// its master died. A fence agent that finds the status off would succeed without waiting. For sbd,
+// the "on" action clears the old message. With any other agent "on" might start the host, so
+// clearEarlierOff returns an error instead.
 func (d *Driver) clearEarlierOff(ctx context.Context, permit fencing.Permit) error {
 	if d.cfg.Words[Status] == "" || d.cfg.Style != StyleAgent && !d.cfg.SBD {
 		return nil

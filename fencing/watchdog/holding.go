@@ -5,7 +5,9 @@ import (
 	"time"
 )
 
-// holding is a Keeper's state about the holder, which keeps the device open while no agent runs.
+// holding is what a Keeper knows about the holder. The holder is a separate process
+// (haven-watchdog.service) that keeps the watchdog device open while no agent runs. The action
+// Hold passes the device to it, and Release makes it close the device.
 type holding struct {
 	// shared is set while the holder may have the device: a request that failed may still have
 	// arrived. The device cannot be stopped then, because only the last close stops it.

@@ -58,8 +58,9 @@ const (
 	MinTimeout = 2 * time.Second
 )
 
-// Keeper decides about one host's watchdog in one boot. It belongs to one
-// goroutine.
+// Keeper decides when to arm, pet and disarm one host's watchdog during one boot. It also decides
+// the declaration: the reset deadline and the heartbeat stores that the host registers in the
+// ledger (a haven.Watchdog). It is not safe for concurrent use.
 type Keeper struct {
 	want    *Terms // nil: none is configured
 	record  Record // as it should be in the file

@@ -22,7 +22,8 @@ const (
 	ReadTimer Action = "read-timer"
 )
 
-// Heard is the answer of a master to one of this host's reports.
+// Heard is a master's answer to one of this host's reports. The report carries the host's
+// declaration, the reset deadline that it guarantees, and the answer has the one in the ledger.
 type Heard struct {
 	// Sent is a time before the report was built, by the boot-time clock. Asked is the watchdog
 	// declaration that the report carried.

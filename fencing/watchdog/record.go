@@ -43,7 +43,8 @@ type Record struct {
 	Timeout time.Duration `json:"timeout_ns,omitempty"`
 	Asked   time.Duration `json:"asked_ns,omitempty"`
 	Life    time.Duration `json:"life_ns,omitempty"`
-	// Declared is the latest declaration. Standing has all that the ledger may hold.
+	// Declared is the reset guarantee that this host last asked the master to register. Standing has
+	// every guarantee that the ledger may still hold; the host must keep all of them.
 	Declared haven.Watchdog   `json:"declared,omitzero"`
 	Standing []haven.Watchdog `json:"standing,omitempty"`
 }

@@ -118,8 +118,8 @@ type shared struct {
 	ledger   *ledger.Store
 	ev       *evidence.Store
 	watch    *inventory.Watcher
-	writers  *inventory.Writers // nil on a witness
-	backing  *inventory.Writers // nil on a witness
+	writers  *inventory.Writers // tracks the disks that this host's VMs write to; nil on a witness
+	backing  *inventory.Writers // tracks the backing files of those disks; nil on a witness
 	executor *vmrestart.Executor
 
 	net       *multipath.Stack // for all traffic between agents

@@ -21,7 +21,8 @@ func (nd *Node) LedgerIndex() (index uint64) {
 	return index
 }
 
-// LatestChecksum returns the latest checksum of this agent's ledger, for its report.
+// LatestChecksum returns the newest checksum of this agent's ledger, with the log index at which
+// it was computed, for the agent's report.
 func (nd *Node) LatestChecksum() peer.LedgerMark {
 	marks := nd.d.Ledger.Marks()
 	if len(marks) == 0 {
@@ -126,7 +127,8 @@ func (nd *Node) VerifyLeadership(ctx context.Context, m *Leadership) (err error)
 	}
 }
 
-// Outcome is the result of a commit or of a verified read of the ledger.
+// Outcome is the result of a commit or of a leadership check, as passed to the test hook
+// Deps.Asked. The hook lets tests record when each such request starts and how it ends.
 type Outcome struct {
 	// Index is the index of the committed entry, or of the last entry read.
 	Index      uint64
@@ -136,7 +138,7 @@ type Outcome struct {
 	Err error
 }
 
-// applyEntry commits one log entry.
+// applyEntry commits one log entry, and reports its start and result to the test hook, if any.
 func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied, error) {
 	if nd.d.Asked == nil {
 		return nd.Election.Apply(ctx, entry)
@@ -148,7 +150,8 @@ func (nd *Node) applyEntry(ctx context.Context, entry []byte) (election.Applied,
 	return answer, err
 }
 
-// reportRead passes the ledger position after a leadership check to the Asked hook.
+// reportRead passes the result of a leadership check, and the ledger's position after it, to the
+// test hook's callback.
 func (nd *Node) reportRead(answered func(Outcome), err error) {
 	o := Outcome{Err: err}
 	nd.d.Ledger.View(func(s *ledger.State, at ledger.Position) { o.Generation, o.Index = s.Generation, at.Index })

@@ -28,8 +28,8 @@ import (
 type Deps struct {
 	// Applied is a test hook that is called for each applied log entry. Optional.
 	Applied func(at ledger.Position, entry []byte, results []error)
-	// Asked is a test hook that is called before each commit, and with nil before each leadership check.
-	// Optional.
+	// Asked is an optional test hook. It is called before each commit, and with nil before each
+	// leadership check. The function that it returns is called with the result.
 	Asked      func(entry []byte) (answered func(Outcome))
 	Boot       haven.BootID
 	Config     *config.Live

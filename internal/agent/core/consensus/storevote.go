@@ -9,7 +9,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// This does not compile unless a store has the blocks that a vote needs.
+// In a cluster of two hosts, a store is the third Raft voter, and keeps its vote in reserved blocks.
+// These constants fail to compile unless storagebeat reserves the blocks that election needs.
 const (
 	_ = uint(storagebeat.VoteBlocks - election.StoreBlocks)
 	_ = -uint(storagebeat.VoteBlockSize - election.StoreBlockSize)

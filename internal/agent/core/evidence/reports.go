@@ -27,9 +27,10 @@ type HostReport struct {
 	LastListed []haven.VMInfo
 }
 
-// AddReport stores a host's report. A report may refer to an earlier inventory and earlier capabilities by
-// their fingerprints; known is true if the store has both. news is true if the report needs the master's
-// attention, and false if it only shows that the host is still alive.
+// AddReport stores a host's report. A report may omit an unchanged inventory or unchanged
+// capabilities, and carry only their fingerprints. The first result is true if the store has the
+// data for both fingerprints. The second is true if the report needs the master's attention, and
+// false if it only shows that the host is still alive.
 func (e *Store) AddReport(r *peer.Report, at time.Time) (known, news bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

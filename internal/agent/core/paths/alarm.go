@@ -15,7 +15,8 @@ import (
 // maxNamed is how many hosts or addresses a message lists.
 const maxNamed = 5
 
-// reports has, for each lost path, the hosts that report it.
+// reports maps each lost path to the hosts that report it. A lost path is an address at which a
+// host does not answer, although it answers at another.
 type reports map[peer.LostPath][]haven.HostID
 
 // gather returns the lost paths between hosts that report to this master. more is true if it left out a path

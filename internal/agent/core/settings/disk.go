@@ -13,7 +13,7 @@ const diskTimeout = 2 * time.Second
 
 var errDiskHangs = errors.New("the file system does not answer")
 
-// disk runs calls that may hang, one at a time, so that a hung file system blocks one goroutine.
+// disk runs file operations one at a time, so that a hung file system blocks at most one goroutine.
 type disk struct {
 	turn  chan struct{}
 	hangs atomic.Bool // the running call has exceeded diskTimeout

@@ -85,7 +85,8 @@ func (st *Store) Run(ctx context.Context) {
 }
 
 // wants reports whether a version should replace the one in force. A host never goes back to an
-// older one. Between two with the same stamp, the master decides.
+// older version. If two versions have the same stamp (generation and version number) but differ
+// in content, the master's version wins.
 func (st *Store) wants(id peer.SettingsID, fromMaster bool) bool {
 	own := st.running.Load().identity()
 	return id.Version != 0 && id != own && (id.After(own.Stamp) || fromMaster && id.Stamp == own.Stamp)
@@ -158,7 +159,7 @@ func (st *Store) ServeFetch(_ context.Context, _ haven.HostID, has peer.Settings
 	return d.message(nil), nil
 }
 
-// step is the message that leads from one version to another.
+// step is a cached message with the differences between two versions of the settings.
 type step struct {
 	from    peer.SettingsID
 	message peer.Settings
