@@ -83,7 +83,8 @@ BMC's key.`,
 	return cmd
 }
 
-// send asks for the invitation. Each call has its own timeout, so a question between two may take long.
+// send requests the invitation. Each call has its own timeout, so the time that the operator spends at a
+// prompt between two calls does not count.
 func (in *inviteFlags) send(ctx context.Context) (json.RawMessage, error) {
 	s, err := in.dial(ctx)
 	if err != nil {

@@ -70,7 +70,7 @@ func normalizeAddresses(texts []string) error {
 	return nil
 }
 
-// proposePaths prints the command that makes this host's other networks spare paths.
+// proposePaths prints the command that adds this host's addresses on other networks to other_addresses.
 func (a *app) proposePaths(r setup.Result) {
 	var found []string
 	for _, addr := range r.ProposedAddresses {

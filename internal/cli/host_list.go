@@ -44,7 +44,7 @@ func (a *app) showHostList(hosts []client.Host) {
 	a.show(t)
 }
 
-// vmList is 'haven vms' among the other commands for VMs.
+// vmList returns 'haven vm list', an alias of 'haven vms'.
 func (a *app) vmList() *cobra.Command {
 	cmd := a.vms()
 	cmd.Use, cmd.Example = "list [VM]", "  haven vm list\n  haven vm list --wide"

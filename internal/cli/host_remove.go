@@ -107,8 +107,8 @@ func hasSettings(s *session) bool {
 	return err == nil && settings.Source == client.SourceLedger
 }
 
-// removalGaps is how many questions in a row may go unanswered while a removal is followed. The
-// master changes if it is the one removed.
+// removalGaps is how many polls in a row may go unanswered while a removal is followed. Some do when the
+// master itself is removed, until a new one is elected.
 const removalGaps = 30
 
 // followRemoval shows what a removal waits for, line by line, until it has ended.
@@ -137,7 +137,7 @@ func (a *app) followRemoval(ctx context.Context, to *target, host string) error 
 	}
 }
 
-// removal asks for the state of a removal, in a conversation of its own.
+// removal fetches the state of a host's removal over a new connection.
 func (t *target) removal(ctx context.Context, host string) (client.Removal, error) {
 	s, err := t.dial(ctx)
 	if err != nil {

@@ -39,7 +39,8 @@ func (f watchdogFlag) Set(text string) error {
 	return nil
 }
 
-// noInitArgs refuses arguments. The value of --watchdog is optional, so after a space it arrives as one.
+// noInitArgs refuses arguments. It explains the mistake in "--watchdog patient", where the flag's optional
+// value is parsed as an argument.
 func noInitArgs(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 || !cmd.Flags().Changed("watchdog") {
 		return cobra.NoArgs(cmd, args)

@@ -8,7 +8,7 @@ import (
 	"github.com/haven-ha/haven/internal/plain"
 )
 
-// showLocks states the wait for the failed hosts' locks, for each mount.
+// showLocks prints, for each mount, how long VMs would wait for the failed hosts' disk locks to end.
 func (a *app) showLocks(waits []client.LockWait) {
 	for _, w := range waits {
 		a.field("Locks", fmt.Sprintf("%s of %s on %s.", plain.Count(len(w.VMs), "VM"), w.Host, w.Sentence))
@@ -18,7 +18,7 @@ func (a *app) showLocks(waits []client.LockWait) {
 	}
 }
 
-// plusUnknownWait returns what must follow a time that leaves out a wait for locks.
+// plusUnknownWait returns a suffix for a time estimate if a wait for locks has an unknown length, or else "".
 func plusUnknownWait(waits []client.LockWait) string {
 	if slices.ContainsFunc(waits, func(w client.LockWait) bool { return w.End == client.LockEndUnknown }) {
 		return ", plus an unknown wait for locks"

@@ -101,8 +101,9 @@ func (q *lockRequest) addresses(args []string, getenv func(string) string) ([]ne
 	return clientAddresses(args, q.allow, getenv, q.dryRun, "no locks were released")
 }
 
-// clientAddresses parses addresses and checks them against --allow. Unless the
-// request is harmless, it refuses the address of the SSH client. outcome ends each error.
+// clientAddresses parses addresses and checks them against --allow. It refuses the SSH caller's own address,
+// unless harmless is set because the request takes no locks or access away. outcome is appended to the
+// error about an address.
 func clientAddresses(args, allow []string, getenv func(string) string, harmless bool, outcome string) ([]netip.Addr, error) {
 	allowed, err := parseNetworks(allow)
 	if err != nil {

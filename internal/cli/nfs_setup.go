@@ -80,7 +80,7 @@ func (a *app) showNFS(found client.NFSFencing) {
 	}
 }
 
-// nfsEnableCommand returns the third command, with those of its arguments that are known.
+// nfsEnableCommand returns the 'haven nfs enable' command line, without the arguments that are empty.
 func nfsEnableCommand(server, fingerprint string) string {
 	command := "haven nfs enable"
 	if server != "" {

@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// questions asks for missing values, if that is allowed. After the first error it does nothing.
+// questions prompts on the terminal for missing values, if allowed is set. It keeps the first error in err,
+// and asks nothing after that.
 type questions struct {
 	ctx     context.Context
 	a       *app
@@ -33,7 +34,8 @@ func (q *questions) need(value *string, question, missing string) {
 	}
 }
 
-// password asks once: the BMC test finds a typing error before anything is written.
+// password prompts for a password. It needs no second entry, because the BMC test finds a typing error
+// before anything is written.
 func (q *questions) password(question, missing string) config.Secret {
 	var text string
 	switch {

@@ -132,7 +132,8 @@ func (r *bugReport) collect(ctx context.Context, to *target, names []string) err
 	return nil
 }
 
-// collectAlone has havend collect this host's part. noAgent is why the agent could not.
+// collectAlone runs havend as a child process to collect this host's part when no agent answers.
+// noAgent is the error of the request to the agent.
 func (r *bugReport) collectAlone(ctx context.Context, a *app, noAgent error) error {
 	part, err := askProgram[client.BugReportPart](ctx, a, reportAloneTimeout, handover.ReportArg, a.configPath)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/haven-ha/haven/internal/daemon/handover"
 )
 
-// resetFlags always mean this host and its own agent, whatever HAVEN_SERVER says.
+// resetFlags holds the flags of 'haven reset'. The command always uses the local agent, and ignores HAVEN_SERVER.
 type resetFlags struct {
 	*actFlags
 	removal     client.Act

@@ -132,7 +132,8 @@ func (a *app) rollControl(line, short string, follows bool, long string) *cobra.
 	return cmd
 }
 
-// askRoll sends a request that is answered with a roll, follows that if asked to, and shows it.
+// askRoll sends a request about a roll and prints the roll's state. With follow, it first waits until the
+// roll ends or pauses.
 func (a *app) askRoll(ctx context.Context, to *target, path string, body any, follow bool) error {
 	r, err := exchange[client.Roll](ctx, to, path, body)
 	if err != nil {
@@ -229,8 +230,8 @@ func exchange[T any](ctx context.Context, to *target, path string, body any) (an
 	return decode[T](doc)
 }
 
-// followWork polls the state of planned work, and prints each new line until it ends. It gives up
-// when there has been no answer for the time gap: the work restarts agents and changes the master.
+// followWork polls the state of planned work and prints each new progress line, until lineOf returns false.
+// It tolerates an unreachable agent or master for up to gap, because the work restarts agents and changes the master.
 func followWork[T any](ctx context.Context, to *target, path string, state T, gap time.Duration, lineOf func(T) (string, bool)) (T, error) {
 	for last, answered := "", time.Now(); ; {
 		line, goesOn := lineOf(state)

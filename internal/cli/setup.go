@@ -28,7 +28,7 @@ const (
 	virtqemudSocket = "/run/libvirt/virtqemud-sock"
 )
 
-// setupFlags are what init and join have in common.
+// setupFlags holds the flags that init and join share.
 type setupFlags struct {
 	a       *app
 	host    setup.Host
@@ -49,7 +49,7 @@ func (a *app) setupFlags(cmd *cobra.Command) *setupFlags {
 	return s
 }
 
-// machine checks the flags and describes this machine.
+// machine validates the flags, and returns the setup.Host for this machine and the value of --address.
 func (s *setupFlags) machine(ctx context.Context) (h *setup.Host, address netip.Addr, err error) {
 	a, h := s.a, &s.host
 	if address, err = s.validate(); err != nil {
@@ -120,7 +120,8 @@ func (a *app) getLocal(ctx context.Context, path string, out any) error {
 	return json.Unmarshal(doc, out)
 }
 
-// setupFailed prints errors that have several lines.
+// setupFailed prints the details of failed checks or invalid settings, and returns a one-line error.
+// It returns other errors unchanged.
 func (a *app) setupFailed(err error) error {
 	if checks, ok := errors.AsType[*setup.CheckError](err); ok {
 		for _, f := range checks.Failures {

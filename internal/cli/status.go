@@ -75,7 +75,7 @@ func (a *app) showStatus(st client.Status, verbose bool) {
 		a.printf("\n")
 	}
 	if left > 0 {
-		st.Capacity = nil // It is about a further failure too.
+		st.Capacity = nil // Like the omitted problems, capacity concerns only a further failure.
 	}
 	a.showFacts(st, verbose)
 	switch {
@@ -152,8 +152,8 @@ func (a *app) showFacts(st client.Status, verbose bool) {
 	a.field("Agent", fmt.Sprintf("%s, version %s", st.Self, st.Version))
 }
 
-// problemsToShow leaves out the readiness problems that a summary explains, and counts them. During
-// an incident that is all of them, because their fixes would compete with the next step.
+// problemsToShow returns the readiness problems to print, and how many were omitted because a summary explains
+// them. During an incident all are omitted, because their fixes would compete with the incident's next step.
 func problemsToShow(st client.Status, verbose bool) (shown []client.ReadinessProblem, left int) {
 	if st.Readiness == nil {
 		return nil, 0

@@ -19,7 +19,7 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// storeHost returns this machine, as far as work on stores needs it.
+// storeHost returns a setup.Host with only the fields that its store methods need.
 func (a *app) storeHost() *setup.Host {
 	return &setup.Host{StoreChild: a.StoreChild, Progress: a.progress}
 }
@@ -56,8 +56,8 @@ store init' has made for this cluster.`,
 	return cmd
 }
 
-// addStore has the master check the change before it touches the storage. Unless the operator has
-// named the store, it gets another name if its own is taken.
+// addStore creates a store and adds it to the settings. The master validates the change before the storage
+// is touched. If the store's name is taken, a free one is chosen, unless the operator gave the name.
 func (f *changeFlags) addStore(ctx context.Context, s config.Store, named bool) error {
 	base, err := f.changeable(ctx)
 	if err != nil {
@@ -136,7 +136,7 @@ func (f *changeFlags) changeStores(ctx context.Context, act client.SettingsAct, 
 	return nil
 }
 
-// awaitSettled waits until the master no longer waits for a host, at most for the timeout.
+// awaitSettled waits, at most for --timeout, until the master reports that a change of stores is in force on all hosts.
 func (t *target) awaitSettled(ctx context.Context) error {
 	for limit := time.After(t.timeout); ; {
 		view, err := t.settingsOf(ctx, "")

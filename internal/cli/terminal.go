@@ -11,7 +11,7 @@ import (
 	"golang.org/x/term"
 )
 
-// Terminal asks a person.
+// Terminal prompts the user for input.
 type Terminal interface {
 	// Line shows a prompt and returns the answer without its line break.
 	Line(ctx context.Context, prompt string) (string, error)
@@ -75,7 +75,8 @@ func (t tty) Password(ctx context.Context, prompt string) (string, error) {
 	return answer, err
 }
 
-// ask gives a read up at an interrupt. Its goroutine then ends with the process.
+// ask prints the prompt and returns the line from read. If ctx ends first, the blocked read is abandoned, and
+// its goroutine ends with the process.
 func (t tty) ask(ctx context.Context, prompt string, read func() ([]byte, error)) (string, error) {
 	type answer struct {
 		line []byte

@@ -79,7 +79,7 @@ func (a *app) waitMoved(ctx context.Context, to *target, name string, last time.
 	for {
 		vm, err := to.oneVM(ctx, name)
 		if err != nil {
-			return err // each question may take --timeout
+			return err // --timeout applies to each request, not to the whole wait.
 		}
 		m, line := vm.Migration, "queued for migration"
 		if m != nil && (m.Result == "" || !m.BegunAt.Equal(last)) {

@@ -87,7 +87,8 @@ func (b *vmBatch) awaitRecords(ctx context.Context) {
 	}
 }
 
-// awaitOff is one step of --wait.
+// awaitOff handles one poll of --wait, and reports whether the VM is off. It repeats the shutdown request
+// at growing intervals.
 func (b *vmBatch) awaitOff(ctx context.Context, j *vmJob, vm client.VM, forced bool) (done bool, err error) {
 	waited, name := b.a.Now().Sub(j.requested), plain.ShellQuote(j.name)
 	switch {

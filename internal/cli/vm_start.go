@@ -52,7 +52,8 @@ others go on, and the command fails at the end.`,
 // reportLag is how long a VM that libvirt has started may still be listed as off.
 const reportLag = 15 * time.Second
 
-// awaitStart is one step of --wait. It goes on after a failed attempt, because Haven tries again.
+// awaitStart handles one poll of --wait, and reports whether the VM runs. A failed start attempt is not an
+// error, because Haven tries again.
 func (b *vmBatch) awaitStart(_ context.Context, j *vmJob, vm client.VM) (done bool, err error) {
 	if !isOff(vm) || vm.Starting || j.offSince.IsZero() {
 		j.offSince = b.a.Now()

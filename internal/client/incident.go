@@ -97,12 +97,12 @@ type IncidentVM struct {
 	Explanation string            `json:"explanation,omitempty"`
 	// Manager is set for a cloud manager's guest. Phase is then its result, or waiting or recovering.
 	Manager haven.Manager `json:"manager,omitempty"`
-	// DownSince is its last sign of life. If AtLeast is set, that is unknown and may be earlier.
+	// DownSince is the VM's last sign of life. If AtLeast is set, the true time is unknown and may be earlier.
 	DownSince time.Time `json:"down_since,omitzero"`
 	AtLeast   bool      `json:"at_least,omitempty"`
-	// AwaitsProof is set while it stays with the host because that is not confirmed off.
+	// AwaitsProof is set while the VM cannot restart because its host is not confirmed off.
 	AwaitsProof bool `json:"awaits_proof,omitempty"`
-	// Crashes are those since the incident began, during its first hour.
+	// Crashes counts the VM's unexpected stops since the incident began, during the incident's first hour.
 	Crashes *Crashes `json:"crashes,omitempty"`
 	// Target is where this incident's latest order starts it. Superseded is set if Phase, Owner and
 	// Hold are the result of later events.

@@ -25,10 +25,10 @@ type LockWait struct {
 	End  LockEnd `json:"end"`
 	// Wait is the longest wait that is expected, when End is lease or release.
 	Wait Millis `json:"wait_ms,omitempty"`
-	// UnreleasedEnd and UnreleasedWait apply if no release runs. They are known only to the master.
+	// UnreleasedEnd and UnreleasedWait replace End and Wait if Haven does not release the locks. Only the master knows them.
 	UnreleasedEnd  LockEnd `json:"-"`
 	UnreleasedWait Millis  `json:"-"`
-	// DependsOnMaster qualifies the End never: a release would work if the right host became the master.
+	// DependsOnMaster is set with LockEndNever if the locks could be released, but only if the right host became the master.
 	DependsOnMaster bool `json:"-"`
 	// Sentence states the wait and its cause; Advice says how to shorten it.
 	Sentence string `json:"sentence"`

@@ -9,7 +9,8 @@ import (
 // PathMap is where the whole cluster is read in one compact answer.
 const PathMap = "/v1/map"
 
-// Map is every host with its paths and VMs. It has no ages, so it changes only when the cluster does.
+// Map lists every host with its VMs and its paths, the ways in which the host is observed or fenced.
+// It contains no elapsed times, so it changes only when the cluster does.
 type Map struct {
 	Master haven.HostID `json:"master,omitempty"`
 	// Stale means that the master was not reached, so the answer may be old.
@@ -103,9 +104,9 @@ type MapVM struct {
 	Unprotected bool          `json:"unprotected,omitempty"`
 	Manager     haven.Manager `json:"manager,omitempty"`
 	Hold        string        `json:"hold,omitempty"` // the reason only
-	// NetworkProblem is that of its VM view.
+	// NetworkProblem is as in [VM].
 	NetworkProblem string `json:"network_problem,omitempty"`
-	// StorageProblem is that of its VM view.
+	// StorageProblem is as in [VM].
 	StorageProblem string `json:"storage_problem,omitempty"`
 	// Why explains Hold.
 	Why string `json:"why,omitempty"`

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// noRoute begins the detail of the answer to an unknown path. Released agents have no field that tells
-// it from a missing host or VM, so it must not be reworded.
+// noRoute is the prefix of an agent's error detail for an unknown path. With older agents, only this text
+// distinguishes that error from a missing host or VM, so it must not be reworded.
 const noRoute = "there is no route /"
 
-// ExplainOlder rewords the answer of an agent that does not know the route or a field of a request which
-// this version made. The status stays the same, and so does any other error.
+// ExplainOlder turns an error about an unknown route or request field into advice to finish the upgrade.
+// It keeps the HTTP status, and returns other errors unchanged.
 func ExplainOlder(err error, agent string) error {
 	answer, ok := errors.AsType[*Error](err)
 	if !ok {

@@ -108,6 +108,6 @@ type Decision struct {
 	To       haven.Verdict    `json:"to"`
 	Why      string           `json:"why,omitempty"`
 	Evidence []haven.Evidence `json:"evidence,omitempty"`
-	LeftOut  int              `json:"left_out,omitempty"`
+	LeftOut  int              `json:"left_out,omitempty"` // number of earlier changes that were not recorded
 	WhyText  string           `json:"why_text,omitempty"` // repeats Why
 }

@@ -9,7 +9,7 @@ import (
 
 // Readiness says whether VMs would be restarted if a host failed now.
 type Readiness struct {
-	// State is about a host that hangs. A total power loss that needs a person is only a warning.
+	// State is the readiness for a host that hangs. If a total power loss would need an operator, that is only a warning.
 	State ReadinessState `json:"state"`
 	// Summary is the answer in one sentence, with the most serious problem.
 	Summary string `json:"summary"`

@@ -16,8 +16,7 @@ type RevokeCertificateAct struct {
 
 // Revoked is the result of a revocation.
 type Revoked struct {
-	// Ended and Remaining are the tokens that came from what was revoked: those that were revoked with
-	// it, and those that still work.
+	// Ended lists the derived tokens that were revoked too, and Remaining those that still work.
 	Ended     Descendants `json:"ended,omitzero"`
 	Remaining Descendants `json:"remaining,omitzero"`
 	// Pending are the hosts that have not confirmed the revocation of a certificate.
@@ -26,7 +25,7 @@ type Revoked struct {
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// Descendants are bearer tokens, and the hosts of join tokens.
+// Descendants lists the tokens that derive from a revoked credential. Join tokens are listed by the invited host.
 type Descendants struct {
 	Tokens      []Token        `json:"tokens,omitempty"`
 	Invitations []haven.HostID `json:"invitations,omitempty"`

@@ -27,7 +27,7 @@ type Member struct {
 	Address  string            `json:"address"`
 	State    string            `json:"state"` // alive, dead, left, unknown
 	Since    Millis            `json:"since_ms"`
-	Left     haven.LeaveReason `json:"left,omitempty"`
+	Left     haven.LeaveReason `json:"left,omitempty"` // the reason that its agent announced for leaving
 	Role     haven.Role        `json:"role"`
 	Zone     string            `json:"zone,omitempty"`
 	Master   bool              `json:"master"`
@@ -67,7 +67,7 @@ type Host struct {
 	Verdict     haven.Verdict    `json:"verdict"`
 	VerdictAge  Millis           `json:"verdict_age_ms"`
 	Explanation string           `json:"explanation"`
-	Missing     []string         `json:"missing,omitempty"`
+	Missing     []string         `json:"missing,omitempty"` // the evidence that the detector still waits for
 	Hold        haven.Hold       `json:"hold,omitzero"`
 	Evidence    []haven.Evidence `json:"evidence,omitempty"`
 	Network     PathView         `json:"network"`
@@ -80,16 +80,16 @@ type Host struct {
 	// PowerGUID is the GUID of the host's first fence device, recorded while the host was alive. Later
 	// masters use it to recognise the device.
 	PowerGUID string            `json:"power_guid,omitempty"`
-	Left      haven.LeaveReason `json:"left,omitempty"`
+	Left      haven.LeaveReason `json:"left,omitempty"` // the reason that its agent announced for leaving
 	Incident  haven.IncidentID  `json:"incident,omitempty"`
 	Proof     *haven.Proof      `json:"proof,omitempty"`
 	VMs       int               `json:"vms"` // protected VMs that it owns
 	Load      haven.HostLoad    `json:"load"`
 	// GuestNetworks has the state of the networks that protected VMs use.
 	GuestNetworks []GuestNetwork `json:"guest_networks,omitempty"`
-	// Networks are those that VMs can use there; nil when the host did not report them.
+	// Networks lists the networks that VMs can use on the host. It is nil if the host did not report them.
 	Networks    []string     `json:"networks,omitzero"`
-	Refuses     string       `json:"refuses,omitempty"`
+	Refuses     string       `json:"refuses,omitempty"` // why the host accepts no new VMs, if so
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	// Removing is set while it is being removed.
 	Removing bool `json:"removing,omitempty"`
@@ -129,6 +129,7 @@ type Host struct {
 }
 
 // HostWatchdog is the ledger's record of a host's armed watchdog, and the state of the master's countdown.
+// The watchdog resets the host once liveness events stop: reports that the master acknowledged, and written heartbeats.
 type HostWatchdog struct {
 	// Bound is the maximum time from the host's last liveness event to its reset; see [haven.Watchdog].
 	Bound Millis `json:"bound_ms"`
@@ -184,7 +185,7 @@ type VM struct {
 	// manager's name for it, and Domain libvirt's.
 	RecoveredBy haven.Manager `json:"recovered_by,omitempty"`
 	Domain      string        `json:"domain,omitempty"`
-	// NotProtected is why it is not protected, in one word. With Protected, its protection is ending.
+	// NotProtected is a code for why the VM is not protected. If Protected is also set, its protection is ending.
 	NotProtected string         `json:"not_protected,omitempty"`
 	Priority     haven.Priority `json:"priority,omitempty"`
 	// Obstacles are the reasons why the VM can run only on its current host.
@@ -193,7 +194,7 @@ type VM struct {
 	// hosts lack. Only the master knows these, and only for protected VMs that are to run.
 	Failover         FailoverState     `json:"failover,omitempty"`
 	FailoverProblems []FailoverProblem `json:"failover_problems,omitempty"`
-	// Readiness is the whole answer: it also considers fencing, the quorum and capacity.
+	// Readiness says whether the VM would be restarted. Unlike Failover, it also considers fencing, the quorum and capacity.
 	Readiness *VMReadiness `json:"readiness,omitempty"`
 	// NetworkProblem is set while one of its networks is down on its host. NetworkResponse says
 	// whether Haven moves it.
@@ -205,8 +206,8 @@ type VM struct {
 	StorageRemedy  string `json:"storage_remedy,omitempty"`
 	// FirmwareSaved is when its UEFI variables and TPM state were last replicated.
 	FirmwareSaved time.Time `json:"firmware_saved,omitzero"`
-	// FirmwareStates are the earlier ones, oldest first. FirmwareWarning is set after one was
-	// replaced unexpectedly, and during FirmwareRestore.
+	// FirmwareStates lists the earlier UEFI and TPM states, oldest first. FirmwareWarning is set after a state
+	// was replaced unexpectedly, and during FirmwareRestore.
 	FirmwareStates  []FirmwareState  `json:"firmware_states,omitempty"`
 	FirmwareWarning string           `json:"firmware_warning,omitempty"`
 	FirmwareRestore *FirmwareRestore `json:"firmware_restore,omitempty"`
@@ -220,16 +221,16 @@ type VM struct {
 	MigrationTargets []MigrationTargets `json:"migration_targets,omitempty"`
 	// Remediations lists the remediations of the VM while it was paused or hung, newest first.
 	Remediations []Treatment `json:"treated,omitempty"`
-	// Crashes are those of the last hour, and CrashesText describes them.
+	// Crashes counts the VM's unexpected stops in the last hour, and CrashesText describes them.
 	Crashes     *Crashes `json:"crashes,omitempty"`
 	CrashesText string   `json:"crashes_text,omitempty"`
-	// LeftSaved is set while it stays off because its host went down when it was saved.
+	// LeftSaved is set while the VM stays off because its memory was saved to disk when its host went down.
 	LeftSaved *LeftSaved `json:"left_saved,omitempty"`
 	// HoldText is Hold in plain words.
 	HoldText string `json:"hold_text,omitempty"`
 }
 
-// Treatment is one remediation of a paused or hung VM.
+// Treatment records one remediation: an attempt by Haven to resume, reset or stop a paused or hung VM.
 type Treatment struct {
 	At     time.Time    `json:"at"`
 	Host   haven.HostID `json:"host"`
@@ -257,7 +258,7 @@ type Raft struct {
 	Store *StoreVote `json:"store,omitempty"`
 }
 
-// StoreVote is the third vote of two hosts, as one of them sees it.
+// StoreVote describes the store that casts the third vote in a cluster of two hosts, as one host sees it.
 type StoreVote struct {
 	// Store is empty if none votes.
 	Store string `json:"store,omitempty"`
@@ -295,7 +296,7 @@ type Status struct {
 	Holds    []haven.Hold `json:"holds,omitempty"`
 	// Readiness says whether a failover would work; nil from an older agent.
 	Readiness *Readiness `json:"readiness,omitempty"`
-	// Held is everything that is held: in the cluster, incidents and VMs.
+	// Held lists all holds: those on the cluster, on incidents, on hosts and on VMs.
 	Held      []Held `json:"held,omitempty"`
 	Hosts     int    `json:"hosts"`
 	HostsUp   int    `json:"hosts_up"`
@@ -356,10 +357,10 @@ type SelfView struct {
 type WatchdogView struct {
 	State    string         `json:"state"` // off, armed, silent, disarming, left-armed
 	Device   string         `json:"device,omitempty"`
-	Declared haven.Watchdog `json:"declared,omitzero"`
+	Declared haven.Watchdog `json:"declared,omitzero"` // the reset deadline that the agent announces
 	// Agreed is set if the master's last response confirmed Declared.
 	Agreed  bool   `json:"agreed,omitempty"`
-	LifeAge Millis `json:"life_age_ms,omitempty"`
+	LifeAge Millis `json:"life_age_ms,omitempty"` // time since the last acknowledged report or written heartbeat
 	// ResetsIn is the time until the reset. It is set while liveness events have stopped.
 	ResetsIn Millis `json:"resets_in_ms,omitempty"`
 	Why      string `json:"why,omitempty"` // what is wrong

@@ -16,7 +16,8 @@ type Crashes struct {
 	Host  haven.HostID `json:"host"` // of the last
 }
 
-// LeftSaved describes a VM that was saved, as for a cold backup, when its host went down.
+// LeftSaved describes a VM that stays off because its memory was saved to disk, as for a cold backup,
+// when its host went down.
 type LeftSaved struct {
 	Since    time.Time        `json:"since"`
 	Incident haven.IncidentID `json:"incident,omitempty"`

@@ -6,8 +6,8 @@ import "time"
 type Kdump struct {
 	Enabled bool
 	Port    int
-	// Wait is how long a power-off waits for a first message, and Max how long while messages arrive.
-	// Both count from when the host fell silent.
+	// Wait is how long a power-off is postponed for the crash kernel's first message. Max is the limit while
+	// messages keep arriving. Both count from when the host fell silent.
 	Wait, Max time.Duration
 	// TrustNetwork takes the message of fence_kdump_send as a proof.
 	TrustNetwork bool

@@ -64,7 +64,7 @@ func (l *Live) Settle(paceID string) {
 	}
 }
 
-// Join adds another agent's transition to this one's. An agent that restarted has forgotten its own.
+// Join merges another agent's transition into the local one, because an agent forgets its transition when it restarts.
 func (l *Live) Join(other Transition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

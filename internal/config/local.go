@@ -7,7 +7,8 @@ import (
 
 const maxPeers = 64
 
-// IsLocal reports whether a canonical key belongs to each host's own file, and never to Settings.
+// IsLocal reports whether a key belongs to each host's own file, and never to Settings. The key must be
+// canonical, that is, spelled as [Settings.Key] returns it.
 func IsLocal(key string) bool {
 	switch top, _, _ := strings.Cut(key, "."); top {
 	case "data_dir", "log", "libvirt", "recorder", "allowed_programs", "peers":

@@ -35,12 +35,12 @@ func (c Command) OffLimit() time.Duration {
 	return cmp.Or(c.OffTimeout, defaultOffTimeout)
 }
 
-// Unfences reports whether the host itself must run the on command, at boot.
+// Unfences reports whether the host itself must run the device's "on" action at boot, to regain access to its storage.
 func (c Command) Unfences() bool {
 	return c.OnAtBoot || slices.Contains([]string{"fence_scsi", "fence_mpath"}, filepath.Base(c.Program))
 }
 
-// Chassis reports whether the status is the power state of the host itself.
+// Chassis reports whether the device's status action returns the power state of the host itself, and not of an outlet.
 func (c Command) Chassis() bool {
 	bmcs := []string{
 		"fence_ipmilan", "fence_redfish", "fence_idrac", "fence_drac", "fence_ilo", "fence_imm", "fence_amt", "fence_rsa", "fence_rsb", "fence_alom",

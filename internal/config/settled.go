@@ -6,7 +6,8 @@ import (
 	"path/filepath"
 )
 
-// The helper does not hear from the master, so the agent writes a file to signal that a [Transition] has ended.
+// Settings are settled once the [Transition] to their timing and stores has ended. The helper does not hear
+// that from the master, so the agent records it in a file in the data directory.
 
 // SettledMark identifies these settings in that file. It includes the version, because a rollback
 // repeats an earlier PaceID.

@@ -166,7 +166,8 @@ func overrides(table, own []export, addr netip.Addr) ([]export, error) {
 	return all, nil
 }
 
-// override decides for the entries of one path that apply to addr, or may apply.
+// override returns the read-only entry that denies addr on one path, if one is needed. entries are that path's
+// entries that may apply to addr. It fails if such an entry would not reliably stop the writes.
 func override(entries []export, addr netip.Addr) (e export, needed bool, err error) {
 	slices.SortStableFunc(entries, func(a, b export) int { return int(a.match(addr) - b.match(addr)) })
 	inNetwork := slices.ContainsFunc(entries, func(e export) bool { return e.match(addr) == byNetwork })

@@ -15,7 +15,7 @@ import (
 	"github.com/haven-ha/haven/internal/netx"
 )
 
-// Server says where the parts of an NFS server are.
+// Server holds the paths and addresses through which the kernel's NFS server is controlled.
 type Server struct {
 	Proc     string // mount point of procfs
 	StatdDir string // rpc.statd's state directory, which contains sm/
@@ -31,7 +31,8 @@ type Server struct {
 	TrueNASMarker string
 	// Only limits a denial to these exported paths. If it is empty, all are covered.
 	Only []string
-	// Mounted are directories that the host has mounted. It never counts as denied while Only leaves one writable.
+	// Mounted lists the server's directories that the host has mounted. The host never counts as denied
+	// while one of them is on a writable export that is not covered.
 	Mounted []string
 }
 

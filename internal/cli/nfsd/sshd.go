@@ -76,7 +76,7 @@ func (d SSHD) Check() error {
 	return fmt.Errorf("sshd would not let the hosts run Haven's command; set '%s' for root in /etc/ssh/sshd_config, and reload sshd", fix)
 }
 
-// Fingerprint returns that of the key which the agents see, or "" if no public key file is readable.
+// Fingerprint returns the fingerprint of the SSH host key that the agents see, or "" if no public key file is readable.
 func (d SSHD) Fingerprint() string {
 	var keys []string
 	for _, file := range d.values["hostkey"] {

@@ -66,8 +66,7 @@ func (f *findings) err() error {
 	return &CheckError{f.failures}
 }
 
-// examine looks at this machine as the agent would, with files that write puts into a
-// temporary directory.
+// examine has havend check this machine with a trial configuration, which write puts into a temporary directory.
 func (h *Host) examine(ctx context.Context, write func(layout) error) (doctor.Collected, error) {
 	dir, err := os.MkdirTemp(filepath.Dir(h.Config), tempPrefix)
 	if err != nil {

@@ -35,9 +35,9 @@ func (h *Host) retire(ctx context.Context, more ...string) error {
 	return err
 }
 
-// moveAside moves a cluster's files into new subdirectories, and returns those. The configuration,
-// which names the data directory, and the marker go last, so the next run finishes an interrupted one.
-// The last of more goes first.
+// moveAside moves a cluster's files, and the paths in more, into new subdirectories, which it returns.
+// The paths in more move first, in reverse order. The configuration, which names the data directory, and
+// removedFile move last, so that the next run can finish an interrupted one.
 func (h *Host) moveAside(more ...string) (dirs []string, err error) {
 	l := h.layout()
 	data, err := l.clusterData()

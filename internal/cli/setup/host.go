@@ -81,7 +81,7 @@ type Result struct {
 	ProposedAddresses []netip.Addr `json:"proposed_addresses,omitempty"`
 	// CAKey is the path of the root CA's key while it is on this host.
 	CAKey string `json:"ca_key,omitempty"`
-	// PowerLoss proposes a proof for the loss of a host together with its BMC.
+	// PowerLoss is advice on how the cluster could confirm a host off that loses power together with its BMC.
 	PowerLoss string   `json:"power_loss,omitempty"`
 	Warnings  []string `json:"warnings,omitempty"`
 	// NoNotifications means that no notification target is set.

@@ -29,7 +29,7 @@ func (h *Host) name(given string) (haven.HostID, error) {
 	return id, nil
 }
 
-// isCalled reports whether the services would take this entry of the host list for theirs.
+// isCalled reports whether id names this machine. Either name may be the short form of the other.
 func (h *Host) isCalled(id haven.HostID) bool {
 	own, other := strings.TrimSuffix(strings.ToLower(h.Hostname), ".")+".", string(id)+"."
 	return strings.HasPrefix(own, other) || strings.HasPrefix(other, own)
@@ -41,7 +41,7 @@ type Interface struct {
 	Addrs []netip.Addr
 }
 
-// Interfaces lists those of this machine.
+// Interfaces lists this machine's network interfaces that are up.
 func Interfaces() ([]Interface, error) {
 	all, err := net.Interfaces()
 	if err != nil {

@@ -140,8 +140,8 @@ func (h *Host) tryPlan(ctx context.Context, p Plan) (*newCluster, doctor.Collect
 	return c, seen, err
 }
 
-// commit makes the changes. Files that are there after an interrupted run are moved aside, since
-// the operator may have replaced them.
+// commit creates the stores and writes the new cluster's files. Files from an interrupted run are moved
+// aside, since the operator may have replaced them.
 func (h *Host) commit(ctx context.Context, c *newCluster, stores []config.Store, was pending, f *findings) error {
 	l := h.layout()
 	if l.removed() || was.Command != "" || h.running(ctx, agentUnit) {

@@ -131,7 +131,8 @@ func (j *joining) preview(ctx context.Context) (enroll.Preview, error) {
 	return j.cluster.Preview(ctx, j.applicant)
 }
 
-// enter checks this host and joins. former says that any files and services are those of an ended membership.
+// enter checks this host and joins. If former is set, it stops the services and moves aside the files of
+// any earlier membership before it uses the token.
 func (j *joining) enter(ctx context.Context, former bool) error {
 	if err := j.chooseKey(); err != nil {
 		return err
@@ -236,7 +237,7 @@ func (j *joining) finish(ctx context.Context, failure error) error {
 	return fmt.Errorf("%w. The join was undone; fix the cause and repeat this command", failure)
 }
 
-// withdraw returns nil if this run has left no trace in the cluster's host list.
+// withdraw asks the cluster to undo the join. It returns nil if this run has left no trace in the host list.
 func (j *joining) withdraw(ctx context.Context) error {
 	if err := j.connect(ctx); err != nil {
 		return err

@@ -175,7 +175,7 @@ func (r *resetting) survey(ctx context.Context) membership {
 	return m
 }
 
-// endMembership makes sure that no cluster counts on this host, and returns which VMs are its own.
+// endMembership makes sure that no cluster counts on this host, and returns which VMs get their libvirt autostart back.
 func (r *resetting) endMembership(ctx context.Context, m membership) (handover.Release, error) {
 	switch {
 	case m.alone():
@@ -240,8 +240,8 @@ func (r *resetting) leave(ctx context.Context, m membership) error {
 	})
 }
 
-// abandon ends a membership without the cluster. This host's VMs are its own only if no other agent
-// is left to restart them (P1).
+// abandon ends a membership without asking the cluster, for --force. This host's VMs get their autostart back
+// only if no other agent remains that could restart them (P1).
 func (r *resetting) abandon(ctx context.Context, m membership) (handover.Release, error) {
 	r.Progress("Looking for other agents of the cluster.")
 	release, text := handover.ReleaseNone, "Its cluster is not asked. If that runs and still lists this host, it may POWER IT OFF."
@@ -317,7 +317,7 @@ func (r *resetting) dropStores(ctx context.Context, m membership) {
 	}
 }
 
-// finish ends what outlives the agent, and reports what stays.
+// finish stops the service that holds the watchdog open, and reports the units and files that remain.
 func (r *resetting) finish(ctx context.Context) {
 	if r.Services != nil {
 		if err := errors.Join(r.Services.StopWatchdogHolder(ctx), os.RemoveAll(r.WatchdogFile)); err != nil {

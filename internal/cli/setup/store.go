@@ -98,7 +98,7 @@ func (h *Host) checkNewStore(ctx context.Context, f *findings, s config.Store, c
 	return false
 }
 
-// createStore never replaces data.
+// createStore creates and tests a store. It never replaces data.
 func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, cluster string) error {
 	err := h.withStore(s, "", func(c *storagebeat.Child) error {
 		if _, err := c.Init(ctx, storagebeat.InitOptions{Cluster: cluster}); err != nil {
@@ -113,7 +113,7 @@ func (h *Host) createStore(ctx context.Context, f *findings, s config.Store, clu
 	return notCreated(s, err)
 }
 
-// notCreated explains an error, if there is one.
+// notCreated adds context and advice to an error from creating a store. It returns nil for nil.
 func notCreated(s config.Store, err error) error {
 	if errors.Is(err, storagebeat.ErrNotEmpty) {
 		return fmt.Errorf("cannot create the store: %s holds other data, which is not overwritten; empty it or choose another place: %w", s.Place(), err)

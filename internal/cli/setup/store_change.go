@@ -129,7 +129,7 @@ func deleteAdvice(s config.Store, cluster string) string {
 // A writer is watched for this many of its intervals, and at most for maxWatch.
 const watchedIntervals, maxWatch = 3, time.Minute
 
-// activeWriter returns a host whose heartbeat changes, among the entries that count, or "".
+// activeWriter watches the heartbeats that counts selects, and returns a host whose heartbeat changes, or "".
 func (h *Host) activeWriter(ctx context.Context, s config.Store, counts func(storagebeat.Entry) bool) (host string, err error) {
 	err = h.withStore(s, "", func(c *storagebeat.Child) error {
 		seen := map[string]uint64{}

@@ -11,15 +11,15 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// Backup is the helper's part: it feeds the watchdog whenever the agent does not, so that a dead agent
-// resets nothing. It never arms or stops the device.
+// Backup runs in the helper and feeds the watchdog whenever the agent does not, so that a crashed agent does
+// not cause a reset of the host. It never arms or stops the device.
 type Backup struct {
-	// Feeder needs no State.
+	// Feeder does the feeding. The caller need not set its State.
 	Feeder Feeder
 	// Record returns the agent's record for this boot, and State the shared state or nil.
 	Record func() watchdog.Record
 	State  func() *State
-	// Pet gets the device from the holder, feeds it and closes it again.
+	// Pet gets the device from the service that holds it open, feeds it and closes it again.
 	Pet   func(device string) error
 	Reset func() error
 	Log   *slog.Logger
@@ -40,7 +40,7 @@ func (b *Backup) Wrote(store string, began time.Duration) {
 	b.wrote[store] = began
 }
 
-// Run feeds and, if need be, resets until ctx ends.
+// Run feeds the watchdog until ctx ends, and resets the host if the watchdog should have fired and has not.
 func (b *Backup) Run(ctx context.Context) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()

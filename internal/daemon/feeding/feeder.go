@@ -2,10 +2,12 @@ package feeding
 
 import "time"
 
-// pidBits is the size of Linux's largest process ID. The rest of the lock has the process's start time.
+// pidBits is the number of bits in a Linux process ID. The lock in State holds the feeding process's ID in
+// these low bits, and its start time in the others.
 const pidBits = 22
 
-// Feeder is one process's access to the device. One goroutine calls Feed.
+// Feeder feeds the watchdog for one process, the agent or the helper. A lock in the shared State lets only
+// one process feed at a time. Only one goroutine may call Feed.
 type Feeder struct {
 	State *State
 	Now   func() time.Duration
@@ -15,7 +17,7 @@ type Feeder struct {
 	Gone    func(pid int, started uint64) bool
 	Kill    func(pid int)
 
-	// blockedBy is the other process's turn that Feed last found under way, first at blockedAt.
+	// blockedBy is the other process's feed that last held the lock, and blockedAt is when the wait for it began.
 	blockedBy turn
 	blockedAt time.Duration
 }
@@ -40,8 +42,9 @@ func (f *Feeder) Feed(timeout time.Duration, feed func()) {
 	s.owner.Store(0)
 }
 
-// lock tries to take the turn. A stalled feed can arrive for as long as its process exists, so only
-// the end of that process frees the turn.
+// lock tries to take the shared lock. A stalled feed can still reach the device while its process exists, so
+// the lock is taken over only from a process that has exited. A process that holds the lock for a third of
+// the timeout is killed, if feeding is still allowed.
 func (f *Feeder) lock(timeout time.Duration) bool {
 	s, self := f.State, f.Started<<pidBits|uint64(f.PID)
 	other := turn{s.owner.Load(), s.fed.Load()}

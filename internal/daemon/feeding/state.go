@@ -1,5 +1,8 @@
-// Package feeding lets the agent and the helper feed one watchdog within one deadline, and has each of
-// them reset the host if the device does not. Decision 0019 has the argument.
+// Package feeding lets the agent and the helper take turns at feeding one watchdog device.
+//
+// Feeding continues only for a limited time after the last liveness event: a report that the master
+// acknowledged, or a heartbeat written to a store. If the device then fails to reset the host in time,
+// it is overdue, and either process resets the host itself. Decision 0019 explains why this is safe.
 package feeding
 
 import (
@@ -16,7 +19,8 @@ type State struct {
 	fed   atomic.Int64  // no earlier than the end of the last feed
 	life  atomic.Int64  // the last liveness event
 
-	// These are from [watchdog.Output].
+	// Both count from the last liveness event: silence is how long feeding may continue, and overdue is when the
+	// host must reset itself. They are 0 while the cluster does not rely on the device. See [watchdog.Output].
 	silence, overdue atomic.Int64
 
 	expired, suspended atomic.Bool
@@ -67,9 +71,9 @@ func (s *State) LastAlive() time.Duration { return time.Duration(s.life.Load()) 
 // Suspend stops or resumes the helper's feeding, for a host that obeys a poison pill.
 func (s *State) Suspend(on bool) { s.suspended.Store(on) }
 
-// resetAt returns when the device is overdue, unless the cluster does not rely on it.
+// resetAt returns when the host must reset itself. declared is false if the cluster does not rely on the device.
 func (s *State) resetAt() (at time.Duration, declared bool) {
-	overdue := time.Duration(s.overdue.Load()) // before the event, which Update stores first
+	overdue := time.Duration(s.overdue.Load()) // Loaded before the liveness event, because Update stores them in the opposite order.
 	return s.LastAlive() + overdue, overdue > 0
 }
 

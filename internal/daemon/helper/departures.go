@@ -12,8 +12,8 @@ type DepartureStore interface {
 	Save(all haven.Departures) error
 }
 
-// saveDepartures applies each change of the inventory to the record, until ctx ends. A running agent
-// has done so already. Without one, a VM that left before a reboot would be restarted (P1).
+// saveDepartures records which VMs migrated away, after each change of the inventory, until ctx ends. A running
+// agent does the same. While the agent is down, this keeps a VM that migrated before a reboot from being started twice (P1).
 func (b *Heartbeats) saveDepartures(ctx context.Context) {
 	var recorded haven.Inventory
 	for warned := false; b.Departures != nil; {

@@ -10,9 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/config"
 )
 
-// The guard must work while the data directory is damaged, read-only or not mounted: the agent cannot
-// run then, and other hosts rely on this one's guard (P1). So its state has a copy beside the
-// configuration file, and overrides can be kept in RunDir.
+// The start guard, Haven's libvirt hook, must work while the data directory is damaged, read-only or not mounted:
+// the agent cannot run then, and other hosts rely on this host to refuse unsafe starts (P1). So the guard's state
+// has a copy beside the configuration file, and an operator's overrides can be kept in RunDir.
 
 func (h Hook) copyDir() Dir { return Dir(config.GuardCopyPath(h.ConfigFile)) }
 
@@ -65,7 +65,7 @@ func (h Hook) takeOverride(id haven.VMID) bool {
 	return inData || inRun
 }
 
-// Drain passes each record to keep, and deletes those that it accepts.
+// Drain passes each pending audit record to keep, and deletes those for which keep returns nil.
 func (h Hook) Drain(keep func(Record) error) error {
 	err := Dir(h.RunDir).Drain(keep)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -15,10 +15,11 @@ import (
 	"github.com/haven-ha/haven/internal/sys/atomicfile"
 )
 
-// OverrideFor is how long an unused override is valid.
+// OverrideFor is how long an unused override is valid. An override is an operator's permission for one
+// start of a VM to bypass the start guard.
 const OverrideFor = 5 * time.Minute
 
-// Saved is what the agent saves for the hook.
+// Saved is the state that the agent saves so that the hook can reach it, or decide without it.
 type Saved struct {
 	Socket string           `json:"socket"`
 	Mode   config.GuardMode `json:"mode"`
@@ -29,13 +30,13 @@ type Saved struct {
 	Serial int64 `json:"serial,omitempty"`
 }
 
-// Refuses reports whether a VM is refused when there is no answer.
+// Refuses reports whether a VM's start is refused when the agent or the master does not answer.
 func (s Saved) Refuses(id haven.VMID) bool {
 	return s.Mode == config.GuardEnforce && slices.Contains(s.Protected, id)
 }
 
-// Record is an override or, without By, a start that could not be checked. It waits in a file
-// until the agent takes it for the audit log.
+// Record is a pending audit entry for an override or, if By is empty, for a start that could not be checked.
+// It waits in a file until the agent takes it for the audit log.
 type Record struct {
 	VM     haven.VMID `json:"vm"`
 	By     string     `json:"by,omitempty"`
@@ -103,7 +104,7 @@ func (d Dir) Load() (s Saved, err error) {
 	return s, nil
 }
 
-// Save replaces it.
+// Save replaces the saved state.
 func (d Dir) Save(s Saved) error { return d.write(savedName, s) }
 
 // allow stores an override, and its record for the audit log.
@@ -121,7 +122,7 @@ func (d Dir) takeOverride(id haven.VMID) bool {
 	return d.read(name, &r) == nil && os.Remove(d.path(name)) == nil && time.Since(r.At).Abs() < OverrideFor
 }
 
-// Drain passes each record to keep, and deletes those that it accepts.
+// Drain passes each pending audit record to keep, and deletes those for which keep returns nil.
 func (d Dir) Drain(keep func(Record) error) error {
 	files, err := os.ReadDir(string(d))
 	for _, f := range files {
