@@ -14,8 +14,8 @@ import (
 	"github.com/haven-ha/haven/internal/sys/sleep"
 )
 
-// shutdownGap is how long a cluster shutdown is followed without an answer. A UPS script must soon
-// know that it has to shut its host down itself.
+// shutdownGap is how long the command keeps polling a cluster shutdown while it gets no answer. It is
+// short, because a UPS script must then have time to shut its host down itself.
 const shutdownGap = 30 * time.Second
 
 func (a *app) cluster() *cobra.Command {

@@ -65,8 +65,8 @@ not installed, a warning says that the start-up was not tested.`,
 	return cmd
 }
 
-// inspect returns havend's report. Without one it checks what this tool can: the
-// configuration, the files that it names, and the certificates.
+// inspect checks the configuration, the files that it names and the certificates. If they pass, it
+// returns the report of "havend --check", or its own with a warning if havend cannot be run.
 func (a *app) inspect(ctx context.Context, path, host string) (config.Report, error) {
 	own, err := config.Inspect(path, checkCertificates, a.ConfigOptions...)
 	if err != nil || len(own.Problems) > 0 {

@@ -31,13 +31,14 @@ func (a *app) changeFlags(cmd *cobra.Command) *changeFlags {
 
 func (f *changeFlags) signedAct() client.Act { return f.signed(client.Act{Force: f.force}) }
 
-// draft is a change that is being prepared.
+// draft is a change of the cluster's settings that has not been submitted yet. base holds the current
+// settings, and next the changed ones.
 type draft struct {
 	base      client.Settings
 	host      haven.HostID // of --host
 	next      config.Settings
 	secrets   map[string]string
-	unsetting []string // secrets
+	unsetting []string // the names of the secrets to delete
 }
 
 // changeable returns the settings, unless the cluster keeps them in files.
@@ -49,7 +50,7 @@ func (f *changeFlags) changeable(ctx context.Context) (client.Settings, error) {
 	return view, err
 }
 
-// change has edit prepare a change of the current settings, and submits it.
+// change fetches the current settings, calls edit to modify them, and submits the difference.
 func (f *changeFlags) change(ctx context.Context, host string, edit func(*draft) error) error {
 	base, err := f.changeable(ctx)
 	if err != nil {

@@ -117,8 +117,8 @@ func (a *app) explainNames(c *cobra.Command, args []string, err error) error {
 	return err
 }
 
-// names returns what the cluster has of a kind: hosts, tokens, or VMs by name and UUID.
-// It returns nil if the agent does not answer.
+// names returns the names of the cluster's hosts, tokens or VMs, as noun selects. For VMs it also
+// returns their UUIDs. It returns nil if the agent does not answer.
 func (t *target) names(ctx context.Context, noun string) []string {
 	path := map[string]string{"host": "/v1/hosts", "VM": "/v1/vms", "token": client.PathTokens}[noun]
 	entries, err := fetch[[]struct{ Host, Name, VM string }](ctx, t, path)

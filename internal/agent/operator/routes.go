@@ -29,7 +29,8 @@ func (ap *API) Routes() []api.Route {
 	return api.Described(ap.d.Version, all)
 }
 
-// operatorRoutes returns the routes for views, incidents and actions.
+// operatorRoutes returns the read-only views of the cluster and its incidents, and the general
+// actions, such as arming and maintenance.
 func (ap *API) operatorRoutes() []api.Route {
 	return slices.Concat(ap.viewRoutes(), ap.incidentRoutes(), ap.actRoutes())
 }
@@ -301,7 +302,8 @@ func (ap *API) keyRoutes() []api.Route {
 	}
 }
 
-// operateRoutes returns the routes for power control.
+// operateRoutes returns the routes behind "haven fence": power control, readmission, the log of
+// those actions and the reset of the power-off limit.
 func (ap *API) operateRoutes() []api.Route {
 	return []api.Route{
 		{
@@ -317,7 +319,8 @@ func (ap *API) operateRoutes() []api.Route {
 	}
 }
 
-// policyRoutes returns the routes that read and set VM policies.
+// policyRoutes returns the routes for a single VM: its details, policy, start, shutdown and
+// firmware state.
 func (ap *API) policyRoutes() []api.Route {
 	return []api.Route{
 		viewOf("/v1/vms/{vm}", "Returns one VM, by name or UUID, with its policy.", client.VMDetail{}, ap.serveVM),

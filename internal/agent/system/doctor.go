@@ -43,7 +43,7 @@ func (r Real) CollectFacts(ctx context.Context, file string) doctor.Collected {
 	}
 	f = m.Facts
 	f.Host, f.Version = r.Host, r.Version
-	if r.Config = m.FileConfig; r.Config != nil { // m.Next is the configuration in the file, or nil if that is invalid.
+	if r.Config = m.FileConfig; r.Config != nil { // FileConfig is nil if the file is invalid.
 		r.addConfiguredFacts(ctx, &f, &s, m)
 	}
 	s.Facts = []doctor.Facts{f}

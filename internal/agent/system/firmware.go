@@ -14,7 +14,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/libvirt"
 )
 
-// realFirmware finds firmware state through libvirt.
+// realFirmware asks libvirt where a VM's firmware state is: its UEFI variables and TPM files.
 type realFirmware struct {
 	*firmware.Store
 	virt *libvirt.Client
@@ -25,8 +25,9 @@ func (f realFirmware) Locate(ctx context.Context, xml []byte) (firmware.Location
 	return firmware.Location{NVRAM: nvram, TPMDir: tpmDir}, err
 }
 
-// openVMParts sets up the parts that let a VM start on another host: the checks of its needs, its firmware
-// state, its snapshot metadata and the start itself. d.Hypervisor.Probe must be set.
+// openVMParts sets up the parts that let a VM start on another host: the checks of its needs (what
+// it requires of a host, such as disks and networks), its firmware state, its snapshot metadata and
+// the start itself. d.Hypervisor.Probe must be set.
 func (r Real) openVMParts(d *agent.Deps, hyp libvirt.Hypervisor, files firmware.Identifier) {
 	store := &firmware.Store{Files: files}
 	d.Hypervisor.Unmounted = mountpoint.NewFinder("/").Unmounted

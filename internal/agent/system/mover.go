@@ -33,14 +33,14 @@ type libvirtMover struct {
 	labelFile string // see socketLabelFile
 	log       *slog.Logger
 
-	clearMemoryDir sync.Once // of what an earlier run left
+	clearMemoryDir sync.Once // removes what an earlier agent process left in memoryDir
 	// tunnelled describes the last successful migration, if that needed the tunnel.
 	tunnelled atomic.Pointer[doctor.TunnelledMigration]
 }
 
 const socketSuffix = ".sock"
 
-// newMover removes the sockets that an earlier run left in dir.
+// newMover returns a libvirtMover, after removing the sockets that an earlier process left in dir.
 func newMover(c *libvirt.Client, socket, dir string, log *slog.Logger) (*libvirtMover, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), clearSockets(dir)); err != nil {
 		return nil, fmt.Errorf("prepare the directory for migration sockets: %w", err)

@@ -32,8 +32,9 @@ const (
 // memorySocketName matches a socket's path within memoryDir.
 var memorySocketName = regexp.MustCompile(`^[A-Z2-7]{8}/[^/.][^/]*$`)
 
-// migrateDirect migrates a VM with its memory on a connection of its own. tryTunnel is true if
-// that failed before any memory reached the target, in a way that libvirt's tunnel may not.
+// migrateDirect migrates a VM, and sends its memory over a separate connection instead of libvirt's
+// tunnel. tryTunnel is true if the attempt failed before any memory reached the target, and the
+// tunnel might still work.
 func (m *libvirtMover) migrateDirect(ctx context.Context, job transfer.Job) (tryTunnel bool, err error) {
 	name, err := m.MigrationSocketName(ctx, job.VM)
 	if err != nil {
@@ -59,7 +60,8 @@ func (m *libvirtMover) migrateDirect(ctx context.Context, job transfer.Job) (try
 		return errors.Is(err, transfer.ErrRefused), err
 	}
 
-	// During the switch-over, a QEMU that cannot send hears no abort. Only a closed socket frees it.
+	// During the switch-over, a QEMU that is blocked in sending ignores an abort. Only closing its
+	// socket unblocks it.
 	carrying, cut := context.WithCancel(ctx)
 	defer cut()
 	var carrier sync.WaitGroup
@@ -106,8 +108,8 @@ func (m *libvirtMover) ReceiveMemory(ctx context.Context, socket string) (dial t
 	return func(ctx context.Context) (net.Conn, error) { return dialQEMU(ctx, path, uid) }, release, err
 }
 
-// dialQEMU connects to a socket on which uid listens. That user could have replaced it with a link
-// to one of root's.
+// dialQEMU connects to a socket, and checks that the listener runs as uid. That user owns the
+// directory, and could have replaced the socket with a link to one of root's sockets.
 func dialQEMU(ctx context.Context, path string, uid int) (net.Conn, error) {
 	conn, err := netx.Real{}.DialContext(ctx, "unix", path)
 	if err != nil {

@@ -112,9 +112,10 @@ func chooseWatchdog(finder watchdog.Finder, left watchdog.Record, log *slog.Logg
 	return c.Device, nil
 }
 
-// goneBefore returns the test by which this process learns that an earlier agent can no longer pet
-// the watchdog. An agent that executed itself again, to rejoin the cluster, has the same PID and
-// start time as its predecessor. The exec ended that one's threads and closed its device.
+// goneBefore returns a function that reports whether an earlier agent process has ended, and so can
+// no longer pet the watchdog. pid and started identify this process. A predecessor with the same
+// values counts as ended: the agent re-executed itself to rejoin the cluster, and the exec ended the
+// old threads and closed the device.
 func goneBefore(pid int, started uint64) func(int, uint64) bool {
 	return func(earlier int, earlierStarted uint64) bool {
 		return earlier == pid && earlierStarted == started || watchdog.Gone(earlier, earlierStarted)

@@ -17,7 +17,8 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// Calls holds every call that an agent can make and must answer.
+// Calls holds every call that an agent can make and must answer. The fields are grouped by who
+// calls whom. Each request type describes its call.
 type Calls struct {
 	// Any agent to any other.
 	Hello        *Endpoint[None, Hello]

@@ -24,7 +24,7 @@ type HistoryAnswer struct {
 	LastHost haven.HostID `json:"last_host"`
 }
 
-// HistoryUpdate is the next revision of a copy.
+// HistoryUpdate asks the master to store a new revision of a VM's snapshot and checkpoint metadata.
 type HistoryUpdate struct {
 	VM   haven.VMID         `json:"vm"`
 	Copy ledger.HistoryCopy `json:"copy"`

@@ -4,7 +4,7 @@ import (
 	"github.com/haven-ha/haven/internal/client"
 )
 
-// KeyChange tells one agent to change its keys.
+// KeyChange asks one agent to carry out a step of a gossip key rotation: to add, use or remove a key.
 type KeyChange struct {
 	Do          string           `json:"do"`
 	Key         client.SecretKey `json:"key,omitempty"` // to install

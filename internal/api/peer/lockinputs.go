@@ -5,7 +5,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// LockInputs is what a host needs from the ledger to test the release of its locks.
+// LockInputs is the data from the ledger with which a host tests, in advance, whether its locks on
+// shared storage could be released after it fails.
 type LockInputs struct {
 	// Boot is the host's registered boot ID, or empty while no results can be recorded.
 	Boot     haven.BootID     `json:"boot,omitempty"`

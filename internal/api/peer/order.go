@@ -20,7 +20,8 @@ type ConfirmRequest struct {
 	State haven.StateID `json:"state"`
 }
 
-// ConfirmAnswer is given after the master verified that it leads.
+// ConfirmAnswer says whether an order or a migration is still valid. The master verifies its
+// leadership before it answers.
 type ConfirmAnswer struct {
 	Valid bool       `json:"stands"`
 	Why   string     `json:"why,omitempty"`

@@ -2,7 +2,8 @@ package peer
 
 import "github.com/haven-ha/haven/internal/config"
 
-// Pace identifies the timing and the stores that an agent runs, if its settings come from the ledger.
+// Pace identifies the timing settings and heartbeat stores that an agent uses, if its settings come
+// from the ledger. Hosts adopt a change one by one, and the master uses Pace to see when all have it.
 type Pace struct {
 	// ID is a digest of the configured values.
 	ID string `json:"id"`

@@ -10,15 +10,16 @@ type PillRequest struct {
 	Attempt  int              `json:"attempt"`
 }
 
-// PillAnswer is given after the master verified that it leads.
+// PillAnswer says whether the pill is still valid. The master verifies its leadership before it
+// answers.
 type PillAnswer struct {
 	Valid bool       `json:"stands"`
 	Why   string     `json:"why,omitempty"`
 	Term  haven.Term `json:"term"`
 }
 
-// LeavePillRequest asks an agent to write a pill to its stores, for a master that has or reaches
-// none.
+// LeavePillRequest asks an agent to write a poison pill for Host to the heartbeat stores, on behalf
+// of a master that cannot reach any store itself.
 type LeavePillRequest struct {
 	Host     haven.HostID     `json:"host"`
 	Boot     haven.BootID     `json:"boot"`

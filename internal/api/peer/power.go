@@ -14,7 +14,7 @@ type PowerRequest struct {
 	Target   string            `json:"target,omitempty"`
 	Identity bool              `json:"identity,omitempty"`
 	Action   haven.FenceAction `json:"action,omitempty"`  // off, on or blink
-	Light    *int              `json:"light_s,omitempty"` // of blink, as in Act
+	Light    *int              `json:"light_s,omitempty"` // how long to blink, in seconds; 0 turns the light off
 	// GUID is that of the device for which the action is meant, or empty for any.
 	GUID string `json:"guid,omitempty" level:"4"`
 	// Permit is checked at PathPermit just before a command is sent.
@@ -27,11 +27,11 @@ type PowerRequest struct {
 type PowerAnswer struct {
 	State haven.PowerState `json:"state,omitempty"`
 	GUID  string           `json:"guid,omitempty"`
-	// Restore is what the device does when lost power returns; see DeviceWord.
+	// Restore is the BMC's power restore policy: what the host does when mains power returns.
 	Restore string `json:"restore,omitempty"`
 	Failed  string `json:"failed,omitempty"` // auth, privilege, unreachable, busy, unsupported, rejected, not-permitted or other
 	Detail  string `json:"detail,omitempty"`
-	NewPin  string `json:"new_pin,omitempty"` // as in DeviceWord
+	NewPin  string `json:"new_pin,omitempty"` // the fingerprint of the BMC's key, if it is not the pinned one
 }
 
 // PermitRequest asks whether a power command may still be sent.

@@ -57,7 +57,8 @@ type Report struct {
 	Pace *Pace `json:"pace,omitempty"`
 	// Refuses is the reason why the agent accepts no orders now, or empty.
 	Refuses string `json:"refuses,omitempty"`
-	// Released are the VMs that the agent stopped for a configured response.
+	// Released are the VMs that the agent has stopped as its configured response to a failure, such as
+	// isolation, so that they can restart elsewhere.
 	Released []haven.VMID `json:"released,omitempty"`
 	// Departed are the VMs that migrated away, also in earlier boots. It is sent until the host is registered.
 	Departed haven.Departures `json:"departed,omitzero"`
@@ -97,7 +98,7 @@ type Report struct {
 	Unmounted []Unmounted `json:"unmounted,omitempty"`
 	// DataDisk is set while the host's data disk is nearly full or full.
 	DataDisk *DataDisk `json:"data_disk,omitempty"`
-	// Ledger is the latest mark of the agent's own copy of the ledger.
+	// Ledger is the latest checksum of the agent's own copy of the ledger.
 	Ledger LedgerMark `json:"ledger,omitzero"`
 	// DiskSums holds the disk checksums of the hosts in Ack.Watch, and this host's own if they are new.
 	DiskSums []DiskSums `json:"disk_sums,omitempty"`
@@ -151,7 +152,8 @@ type ObserverView struct {
 	Stores   []StoreView `json:"stores,omitempty"`
 }
 
-// StoreView is how one agent sees one store.
+// StoreView is the health of one heartbeat store as one agent sees it: whether the agent reads its
+// own heartbeat back, and whether the heartbeats of other hosts change.
 type StoreView struct {
 	Store   string    `json:"store"`
 	ID      string    `json:"id,omitempty"` // empty if it is unknown, or from an older agent
@@ -178,8 +180,8 @@ type HeartbeatView struct {
 	Helper     bool              `json:"helper,omitempty"` // written by the helper
 	Absent     bool              `json:"absent,omitempty"`
 	Moving     haven.Tri         `json:"moving"`
-	Still      bool              `json:"still,omitempty"`   // see storagebeat.View
-	Undated    bool              `json:"undated,omitempty"` // likewise
+	Still      bool              `json:"still,omitempty"`   // overdue, and this reader never saw it change
+	Undated    bool              `json:"undated,omitempty"` // see storagebeat.View
 	Late       client.Millis     `json:"late_ms,omitempty"` // likewise
 	Took       client.Millis     `json:"took_ms,omitempty"` // likewise; 0 from an older agent
 	ReadAge    client.Millis     `json:"read_age_ms"`

@@ -148,7 +148,8 @@ func (p *proposal) automatic() []ledger.RebalanceMove {
 	return moves
 }
 
-// id identifies the moves, whatever their reasons.
+// id returns a digest of the moves' VMs, sources and targets, or "" if there are no moves. An
+// operator passes it back to approve exactly this proposal.
 func (p *proposal) id() string {
 	if len(p.moves) == 0 {
 		return ""

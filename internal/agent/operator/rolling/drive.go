@@ -25,7 +25,8 @@ const (
 	maxFailure  = 500 // bytes of another host's error
 )
 
-// outcome is what the master's latest decision led to.
+// outcome is the result of the latest attempt at a step: what the step waits for, the state of its
+// program, and any failure of a call to a host.
 type outcome struct {
 	position string // see positionOf
 	waiting  string

@@ -16,7 +16,8 @@ import (
 	"github.com/haven-ha/haven/storagebeat"
 )
 
-// reading is a view of the cluster's state for answering one request. It is valid only inside read.
+// reading builds the views for one request from one state of the ledger, and caches the parts that
+// they share. It is valid only inside Views.read, which holds the ledger's lock.
 type reading struct {
 	vw     *Views
 	s      *ledger.State

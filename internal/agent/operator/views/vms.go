@@ -81,7 +81,7 @@ func (vw *Views) starting(s *ledger.State, v *client.VM) bool {
 	return rep != nil && time.Since(rep.At) <= vw.d.Hosts.ConnectedFor()
 }
 
-// whyDown says how a VM lost its host.
+// whyDown explains why a VM that waits for a restart is not running.
 func whyDown(f *ledger.Freed) string {
 	switch f.By {
 	case ledger.FreedByProof:

@@ -18,7 +18,7 @@ import (
 const (
 	IdleInterval    = 200 * time.Millisecond
 	SuspectInterval = 50 * time.Millisecond
-	// calmInterval applies while no verdict is near; see calm.
+	// calmInterval applies while no verdict is likely to change soon; see Loop.calm.
 	calmInterval = 3 * IdleInterval
 	// minInterval applies when many hosts fall silent one after another.
 	minInterval = 10 * time.Millisecond

@@ -37,8 +37,8 @@ func (n neighbour) rank() int {
 	return 0
 }
 
-// chooseNeighbours picks at most n candidates. It prefers sound ones, then zones with fewer observers
-// (the caller counts for ownZone), then those asked least recently.
+// chooseNeighbours picks at most n candidates. It prefers the lowest rank, then zones with fewer
+// observers (the caller counts as one in ownZone), then the candidates asked least recently.
 func chooseNeighbours(candidates []neighbour, ownZone string, n int) []haven.HostID {
 	left := slices.Clone(candidates)
 	taken := map[string]int{ownZone: 1}

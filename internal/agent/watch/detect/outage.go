@@ -10,8 +10,9 @@ import (
 	"github.com/haven-ha/haven/internal/agent/watch/detect/latehosts"
 )
 
-// markAwaited marks the hosts that have yet to return from an outage that this agent suffered too. Every
-// voter follows this, because any of them may be the master afterwards.
+// markAwaited sets Awaited for each host that has not yet returned from an outage that also
+// affected this agent. Such a host is not fenced for a while; see package latehosts. Every voter
+// tracks outages, because any of them may be the master afterwards.
 func (lp *Loop) markAwaited(in *detector.Input, now time.Time) {
 	at, own, last := lp.d.Clock.At(now), &in.Observers[0], lp.Latest()
 	step := latehosts.Input{Wait: lp.d.Config.Current().Detection.StartUpGrace, Active: lp.lastActive}

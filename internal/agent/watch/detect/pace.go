@@ -56,7 +56,8 @@ func (p *pace) readEvery(d time.Duration) {
 	}
 }
 
-// paceAfter returns the schedule, which is faster the nearer a verdict may be.
+// paceAfter returns when to evaluate and to read the stores next. Both happen more often while a
+// host's verdict may be about to change.
 func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 	p := pace{next: IdleInterval}
 	if j.bystander {
@@ -85,8 +86,8 @@ func (lp *Loop) paceAfter(j *Result, in *detector.Input) pace {
 	return p
 }
 
-// verdictNear reports whether a verdict about a host may be near. A host that has been isolated or
-// without its agent for longer than any verdict takes gets no faster schedule.
+// verdictNear reports whether a suspected host's verdict may be about to change. It is false once
+// the verdict has lasted longer than detection takes, as for a host that stays isolated.
 func (lp *Loop) verdictNear(now time.Time, h *detector.Judgement) bool {
 	return h.Suspected && lp.d.Clock.At(now)-max(h.Since, h.SuspectedSince) < lp.d.Config.Current().Detection.Silence*3/2
 }

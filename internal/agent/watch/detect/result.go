@@ -35,7 +35,7 @@ func ShowsLife(e haven.Evidence) bool {
 // Result is the outcome of one evaluation. It is read-only once published.
 type Result struct {
 	At        time.Time
-	bystander bool // this agent is a bystander: nothing acts on the result
+	bystander bool // this agent cannot become the next master, so nothing acts on the result
 	Output    detector.Output
 	Hosts     map[haven.HostID]int // index into Output.Hosts
 	// Boots holds each host's boot in the ledger at the time. A verdict is about one boot, and the
@@ -43,7 +43,8 @@ type Result struct {
 	Boots map[haven.HostID]haven.BootID
 	// VMLists holds the VMs that each host's heartbeats list.
 	VMLists map[haven.HostID]recovery.HeartbeatList
-	// Departed holds the outgoing migrations in the heartbeats of troubled hosts. Master only.
+	// Departed holds, for each suspected or unhealthy host, the VMs that migrated away according to its
+	// heartbeats. Master only.
 	Departed map[haven.HostID][]recovery.Departed
 	// Stored holds the last heartbeats of troubled hosts. Master only.
 	Stored map[haven.HostID]recovery.StoredHeartbeats
@@ -61,8 +62,8 @@ type Result struct {
 	Pair bool
 	// Index is a log index that the ledger had applied at the time.
 	Index uint64
-	// troubled lists the hosts that are suspected or not healthy. Watch holds those whose heartbeats
-	// each host should report; it is sent in the answer to each report.
+	// troubled lists the hosts that are suspected or not healthy. Watch maps each reader to the troubled
+	// hosts whose heartbeats it should report. The master sends that list in its answer to a report.
 	troubled []haven.HostID
 	Watch    map[haven.HostID][]haven.HostID
 }
@@ -114,9 +115,10 @@ func (j *Result) StillDead(now time.Time, fence recovery.Fence) error {
 	return nil
 }
 
-// AgainstPill returns why a host's poison pill should be withdrawn (it shows life, or a safety limit
-// applies), or "". Doubt is no reason: a host that is only suspected because a round of probes was
-// late is as silent as before.
+// AgainstPill returns why a host's poison pill (a reset request on shared storage) should be
+// withdrawn, or "". The reasons are that the host shows life, or that a safety limit applies. A
+// verdict that falls back to suspect only because probes were late is no reason: the host is still
+// silent.
 func (j *Result) AgainstPill(fence recovery.Fence) string {
 	h, ok := j.Host(fence.Host)
 	if !ok || j.Boots[fence.Host] != fence.Boot {

@@ -33,8 +33,9 @@ func storedBeats(now time.Time, snaps []storagebeat.Snapshot, host haven.HostID,
 	return all
 }
 
-// hasStopped reports whether a writer's record on a working store is missing or does not change. If
-// no other host writes either, as for the first hypervisor after an outage, that takes longer.
+// hasStopped reports whether a writer's record on a working store is missing, or is intact and no
+// longer changes. If no other host writes either, as when the first hypervisor returns after an
+// outage, the record must be unchanged for three times staleAfter.
 func hasStopped(v *storagebeat.View, staleAfter time.Duration) bool {
 	return v.Missing || v.Whole && (v.Moving == haven.No || v.Still || !v.Lively && v.Age >= 3*staleAfter)
 }

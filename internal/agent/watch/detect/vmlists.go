@@ -144,8 +144,8 @@ func (l *heartbeatLists) better(best recovery.HeartbeatList, key recordKey, v *s
 	if !v.Beat.Complete || seen.previous.IsZero() {
 		return best
 	}
-	// The list of an agent that is stopping its VMs outranks a fresher one from its helper, which does
-	// not know that.
+	// An agent sets Releasing while it is stopping its VMs. Its list is then preferred even to a newer
+	// one from the helper, which does not know about the stops.
 	releasing := v.Beat.Releasing && key.Writer == storagebeat.WriterAgent
 	if releasing == best.Releasing && !since.After(best.Since) || best.Releasing && !releasing {
 		return best

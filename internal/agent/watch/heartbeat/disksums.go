@@ -12,7 +12,9 @@ import (
 // stores itself.
 const maxReportedSums = 2048
 
-// DiskSums returns the newest disk checksums that the stores hold from each boot of a host.
+// DiskSums returns the newest disk checksums that the stores hold from each boot of a host. A
+// checksum covers a VM's list of disks, not their contents. It shows whether the ledger's definition
+// of the VM still names the right disks.
 func DiskSums(snaps []storagebeat.Snapshot, host haven.HostID) (all []peer.DiskSums) {
 	for i := range snaps {
 		h := snaps[i].Host(host)

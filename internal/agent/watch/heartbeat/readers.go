@@ -16,9 +16,9 @@ const (
 	successorsRead = 3
 )
 
-// Bystander reports whether no other host depends on this agent's detector: it is not a voter, so it
-// cannot be the next master. In a small cluster an agent that knows no master is no bystander, so that it
-// can answer operators.
+// Bystander reports whether this agent is a non-voter, which cannot become the next master and so
+// need not watch all hosts. In a small cluster it returns false while no master is known, because
+// the agent must then answer operators itself.
 func (hb *Stores) Bystander() bool {
 	if hb.d.Consensus.Election.Votes() {
 		return false

@@ -36,7 +36,7 @@ func unseal(keys [][]byte, n haven.GuestNetwork, frame []byte) (guestnet.Stamp, 
 	return stamp, slices.ContainsFunc(keys, func(key []byte) bool { return hmac.Equal(seal(key, n, stamp), frame[:probeBytes]) })
 }
 
-// The start of ARP packets for IPv4 over Ethernet.
+// The fixed headers of ARP packets for IPv4 over Ethernet.
 const (
 	arpRequest = "\x00\x01\x08\x00\x06\x04\x00\x01"
 	arpReply   = "\x00\x01\x08\x00\x06\x04\x00\x02"

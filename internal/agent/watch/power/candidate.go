@@ -16,8 +16,9 @@ import (
 // maxProblems bounds the devices that one refusal lists.
 const maxProblems = 5
 
-// CheckCuts returns an error if next removes or redirects a device through which a host is cut off
-// from its storage. That cut could then neither be kept up (P1) nor be undone.
+// CheckCuts returns an error if the proposed configuration, next, removes or redirects a device
+// through which a host is currently cut off from its storage. Haven could then neither keep the host
+// cut off (P1) nor restore its access.
 func (pw *Devices) CheckCuts(next *config.Config) (err error) {
 	cfg := pw.d.Config.Current()
 	pw.d.Ledger.View(func(s *ledger.State, _ ledger.Position) {

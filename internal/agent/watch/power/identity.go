@@ -8,8 +8,9 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// Doubts returns the devices that seem to belong to another host, by comparing device GUIDs with host
-// UUIDs and with each other. A GUID that an operator accepted is not doubted.
+// Doubts returns, by host, the fence devices that seem to belong to another host. Each such finding
+// is called a doubt, and blocks power commands. It compares device GUIDs with host UUIDs and with
+// each other. A GUID that an operator accepted is not doubted.
 func (pw *Devices) Doubts(s *ledger.State) map[haven.HostID][]ledger.DeviceDoubt {
 	var stations []fencing.Station
 	guids := map[string]fencing.GUID{}

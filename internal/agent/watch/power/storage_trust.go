@@ -9,9 +9,10 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// storageTrust decides whether the "off" of a device of fencing.storage is a proof. A device with a
-// wrong key or address may report "off" for ever, so it must have reported "on" for its host (P2).
-// The ledger records that. This agent's own findings come first, until the ledger agrees with them.
+// storageTrust decides whether the "off" of a device of fencing.storage proves that its host is cut
+// off. A device with a wrong key or address may always report "off", so it is trusted only after it
+// has reported "on" for its host (P2). The ledger records which devices are trusted. This agent's
+// own findings override the ledger until they are recorded there.
 type storageTrust struct {
 	mu    sync.Mutex
 	found map[string]bool // by device key

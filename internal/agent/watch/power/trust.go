@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven/internal/ledger"
 )
 
-// trustOf returns the trust in a device, or a blank one if it has just been removed. The caller holds p.mu.
+// trustOf returns a device's trust record, which decides whether its "off" counts as proof. For a
+// device that has just been removed it returns a blank record. The caller holds p.mu.
 func (p *Readings) trustOf(key string) *fencing.Trust {
 	if t := p.Trust[key]; t != nil {
 		return t
@@ -130,7 +131,8 @@ func (pw *Devices) firstDevice(host haven.HostID) (target string, guid fencing.G
 	return dev.target, pw.Readings.guid(keys[0])
 }
 
-// WrongTarget returns the target of a host's BMC if that shows another GUID than the recorded one, or "".
+// WrongTarget returns the target (see targetOf) of a host's BMC if the BMC reports a different GUID
+// from the one in the ledger. Otherwise it returns "".
 func (pw *Devices) WrongTarget(host haven.HostID, known ledger.PowerTrust) string {
 	recorded := fencing.GUID(known.GUID).Clean()
 	if target, guid := pw.firstDevice(host); guid != "" && recorded != "" && guid != recorded {

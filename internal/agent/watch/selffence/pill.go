@@ -64,7 +64,8 @@ func (gd *Guard) ObeysPills(id haven.HostID) bool {
 	return ok && h.Fencing.PoisonPill
 }
 
-// RunPills polls this host's mailboxes until ctx ends.
+// RunPills polls this host's mailboxes until ctx ends. A mailbox is the place on a heartbeat store
+// where the master can leave a poison pill, which asks the host to reset itself.
 func (gd *Guard) RunPills(ctx context.Context) {
 	w := pillWatch{guard: gd, machine: pill.New(pill.Config{Boot: gd.d.Boot, Gap: 2 * PillInterval})}
 	tick := time.NewTicker(PillInterval)

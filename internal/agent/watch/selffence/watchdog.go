@@ -122,7 +122,8 @@ func newWatchdog(d *Watchdog, host haven.HostID, boottime func() time.Duration, 
 	return k
 }
 
-// attach takes up the state that is shared with the helper, before any heartbeat declares a deadline.
+// attach sets up the state through which this agent and the helper process take turns to pet the
+// device. It must run before any heartbeat declares a watchdog deadline.
 func (k *Keeper) attach(out watchdog.Output) {
 	var state *feeding.State
 	if k.d.Share != nil {
