@@ -8,8 +8,8 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// Writer says which of a host's two processes writes a heartbeat. They write
-// separate records, so that a dead agent on a live host shows.
+// Writer identifies which of a host's two processes writes a heartbeat. Each has its own
+// record, so that a dead agent can be distinguished from a dead host.
 type Writer uint8
 
 // The writers of a host. The numbers are those in the record.
@@ -80,17 +80,17 @@ type Beat struct {
 	// Interval is the time the writer means to leave between two heartbeats.
 	Interval time.Duration `json:"interval_ns"`
 
-	Term        haven.Term   `json:"term"`             // the highest it has seen
-	Master      haven.HostID `json:"master,omitempty"` // which master it sees; empty when none
-	KnowsLedger bool         `json:"knows_ledger"`     // it is, or was, part of a cluster that has a ledger
-	Isolated    bool         `json:"isolated"`         // it sees nobody on the network
+	Term        haven.Term   `json:"term"`             // highest term that the writer has seen
+	Master      haven.HostID `json:"master,omitempty"` // the master that the writer knows; empty if none
+	KnowsLedger bool         `json:"knows_ledger"`     // the host is, or was, part of a cluster that has a ledger
+	Isolated    bool         `json:"isolated"`         // the host reaches no other host on the network
 	// Releasing means that the host is isolated and is stopping its VMs, as configured. A VM
 	// that is not in VMs has stopped, and the host will not restart it on its own.
 	Releasing bool `json:"releasing,omitempty"`
 	// Resetting is set if the host is obeying a poison pill. It proves nothing: the host was running when
 	// it wrote this, and the reset may fail.
 	Resetting bool              `json:"resetting,omitempty"`
-	Left      haven.LeaveReason `json:"left,omitempty"` // set in the last heartbeat before a stop on purpose
+	Left      haven.LeaveReason `json:"left,omitempty"` // why the writer stops on purpose; set only in its final heartbeat
 	// Watchdog is the timeout of the armed watchdog, or 0 when none is armed.
 	Watchdog time.Duration `json:"watchdog_ns,omitempty"`
 
@@ -98,9 +98,9 @@ type Beat struct {
 	// Otherwise a missing ID means nothing.
 	VMs      []haven.VMID `json:"vms"`
 	Complete bool         `json:"complete"`
-	// Departed are the VMs that were migrated away last.
+	// Departed identifies the VMs that most recently migrated away from this host.
 	Departed haven.Departures `json:"departed,omitzero"`
-	// MayDepart means that one of VMs may be leaving although Departed does not name it.
+	// MayDepart is set if a VM in VMs may be migrating away although Departed does not list it.
 	MayDepart bool `json:"may_depart,omitempty"`
 	// Disks has the disk checksums of VMs, as far as they fit. Its map is shared and must not be changed.
 	Disks haven.DiskSums `json:"disks,omitzero"`
@@ -126,7 +126,8 @@ type RawBeat struct {
 	Err  error  // the error from reading this record
 }
 
-// uuidParts are where the bytes of a UUID are in its text.
+// uuidParts describes the five groups of a UUID: the start and end of each in the 16 bytes,
+// and its offset in the text form.
 func uuidParts() [5][3]int {
 	return [5][3]int{{0, 4, 0}, {4, 6, 9}, {6, 8, 14}, {8, 10, 19}, {10, 16, 24}}
 }

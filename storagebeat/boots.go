@@ -6,18 +6,20 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// A host has one record for each writer. A new boot overwrites that of the old boot, and two machines
-// with the same name overwrite each other's.
+// A store has only one record for each host and writer, so the first heartbeat after a
+// reboot overwrites the last one of the previous boot. Two machines with the same host name
+// also overwrite each other's record. This file remembers the overwritten record, and
+// detects when its writer is still running.
 
-// formerRecord is the last record of a boot whose place another boot has taken. It is immutable.
+// formerRecord is the last heartbeat of a boot before another boot overwrote it. It is immutable.
 type formerRecord struct {
 	beat    Beat
 	read    time.Time // start of the read that first showed it
 	undated bool      // see View.Undated
 }
 
-// Former returns the last record of the boot that wrote here before that of Beat. Only Seen, Beat,
-// Age and Undated are set.
+// Former returns the last heartbeat of the boot that wrote this record before Beat.Boot did.
+// Only Seen, Beat, Age and Undated are set. The result is zero if no such boot was seen.
 func (v *View) Former() View {
 	if v.former == nil {
 		return View{}
@@ -41,8 +43,9 @@ func (v *View) OfBoot(boot haven.BootID) View {
 // writer was then running about Age ago.
 func (v *View) Writing() bool { return v.Seen && !v.Undated && v.Beat.Left == haven.LeaveNone }
 
-// resumes takes a record that seems superseded, and reports whether its boot is still writing. One
-// such record may be a late write, so that takes a second one with a higher sequence.
+// resumes notes b, a record that seems to come from a superseded boot, and reports whether
+// that boot is in fact still writing. A single record may be a delayed write, so the result
+// is true only for a further record with a higher sequence number.
 func (tr *track) resumes(b Beat, start time.Time) bool {
 	if b.Boot == tr.beat.Boot {
 		return false

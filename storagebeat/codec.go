@@ -242,7 +242,7 @@ func decode(r []byte, earlier *Beat) (Beat, error) {
 }
 
 // sameKnownFields reports whether r matches own, its re-encoded head, apart from the checksum
-// and what a newer version may have added. It runs forevery heartbeat read, so it copies nothing.
+// and what a newer version may have added. It runs for every heartbeat read, so it copies nothing.
 func sameKnownFields(own, r []byte) bool {
 	if binary.LittleEndian.Uint32(own[offFlags:]) != binary.LittleEndian.Uint32(r[offFlags:])&(flagEnd-1) {
 		return false

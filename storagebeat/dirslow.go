@@ -5,26 +5,29 @@ import (
 	"time"
 )
 
-// One operation on a directory is many requests: each element of a path may need one. If they took
-// turns on slow storage, heartbeats would time out long before guests notice anything. So independent
-// requests overlap there. On fast storage, that would only cost threads.
+// One operation on a directory store sends many requests to the file server, up to one for
+// each element of a path. If they ran one after another on slow storage, heartbeats would time
+// out long before guests notice anything. So independent requests run concurrently when the
+// storage is slow. On fast storage they run in sequence, which needs fewer threads.
 
-// slowStep is how long a read of the identity, or a write of a record, takes on slow storage.
+// slowStep is the duration of an identity read or a record write from which the storage counts as slow.
 const slowStep = 30 * time.Millisecond
 
-// dirSpeed is how long those steps last took.
+// dirSpeed holds the durations of the last identity read and the last record write.
 type dirSpeed struct {
 	adapts          bool // if not, the storage never counts as slow
 	identity, write time.Duration
 }
 
-// unknownSpeed counts as slow, because the previous process may have been ended for a timeout.
+// unknownSpeed returns the initial speed. It counts as slow, because the previous child
+// process may have been killed after a timeout.
 func unknownSpeed() dirSpeed { return dirSpeed{adapts: true, identity: slowStep} }
 
 func (s dirSpeed) slow() bool { return s.adapts && max(s.identity, s.write) >= slowStep }
 
-// identifyAnd checks which store this is, and then runs steps that write nothing and do not depend on
-// each other. On slow storage, all run at once. Their results are void after an error.
+// identifyAnd reads and verifies the store's identity, and runs steps, which must write
+// nothing and not depend on each other. On slow storage, all of this runs concurrently.
+// After an error, the caller must discard the results of the steps.
 func (d *dirStore) identifyAnd(steps ...func()) (Identity, error) {
 	overlap, before := d.speed.slow(), d.id
 	var running sync.WaitGroup

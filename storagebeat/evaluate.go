@@ -27,7 +27,8 @@ func (t *Tracker) snapshot(now time.Time, views []HostView) Snapshot {
 	return s
 }
 
-// all returns the hosts that are configured or were found, and are read, sorted.
+// all returns the sorted hosts of a snapshot: those that are configured or have a record,
+// except hosts whose records are currently not read.
 func (t *Tracker) all() []haven.HostID {
 	if t.names == nil {
 		t.names = make([]haven.HostID, 0, len(t.cfg.Hosts)+len(t.tracks))
@@ -54,8 +55,9 @@ func (t *Tracker) unreadable(now time.Time) string {
 	return ""
 }
 
-// validFor returns how long after its start the last reading is recent. While readings keep up, that
-// includes the time that the next one needs. Otherwise a slow store would drop out during each read.
+// validFor returns how long the last reading may be used, counted from its start. If reads
+// are slow but regular, it adds the duration of one read. Otherwise a slow store would count
+// as unreadable while each read is in progress.
 func (t *Tracker) validFor() time.Duration {
 	if took := t.end.Sub(t.start); t.steady && took > t.cfg.Interval/4 {
 		return min(t.cfg.maxGap()+took, t.cfg.StaleAfter)
@@ -63,7 +65,8 @@ func (t *Tracker) validFor() time.Duration {
 	return t.cfg.maxGap()
 }
 
-// view fills in the current state of one heartbeat. unreadable is the result of that method.
+// view fills v with the current state of one heartbeat. unreadable is why the store cannot
+// be evaluated now, or "".
 func (t *Tracker) view(now time.Time, unreadable string, k key, v *View) {
 	tr := t.tracks[k]
 	if tr == nil {
@@ -123,7 +126,7 @@ func (t *Tracker) stale(v *View) time.Duration {
 	return max(t.cfg.StaleAfter, 3*min(v.Beat.Interval, time.Hour))
 }
 
-// silentFor reports whether a heartbeat was unchanged for that long while others advanced.
+// silentFor reports whether a heartbeat was unchanged for the stale time while others advanced.
 func (t *Tracker) silentFor(v *View) bool {
 	stale := t.stale(v)
 	return v.Age >= stale && v.Silent >= stale-t.cfg.Interval/4

@@ -9,7 +9,8 @@ import (
 	haven "github.com/haven-ha/haven"
 )
 
-// Mailbox is what a Monitor last read of its own host's mailbox on one store.
+// Mailbox is the last known content of this host's mailbox on one store. A mailbox is the
+// record in which the master can place a poison pill, a request that the host reset itself.
 type Mailbox struct {
 	Store string    // the store's configured name
 	Read  time.Time // start of the last good read, corrected for suspend; zero if there was none

@@ -18,7 +18,7 @@ type MonitorConfig struct {
 	Store   string // the store's configured name, for people
 	Cluster string // the store must belong to this cluster
 
-	// Who writes. Incarnation must be larger than ever before for this State.
+	// These fields identify the writer. Incarnation must be larger than ever before for this State.
 	Self        haven.HostID
 	Writer      Writer
 	Boot        haven.BootID
@@ -89,7 +89,7 @@ type Monitor struct {
 	early   chan struct{}
 	timing  atomic.Pointer[Timing] // replaces the times in cfg
 
-	// Those below belong to Run.
+	// The fields of this group are used only by the goroutine of Run.
 	every      time.Duration // the interval that heartbeats declare
 	store      StoreID       // zero until the first read
 	own        Own
@@ -158,7 +158,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return nil
 }
 
-// wait waits for the next heartbeat, and reads in between when it is nudged.
+// wait blocks until the next heartbeat is due, and serves requests from ReadNow meanwhile.
 func (m *Monitor) wait(ctx, work context.Context, tick <-chan time.Time, due time.Time) {
 	for {
 		select {
@@ -230,7 +230,7 @@ func (m *Monitor) SnapshotOver(earlier []HostView) Snapshot {
 		h.ReadAge = max(h.ReadAge, m.cfg.Boottime()-m.readAt)
 	}
 	if m.cfg.WriteOnly {
-		h.Problem, h.Outage = "", "" // It did not look, so it saw nothing wrong.
+		h.Problem, h.Outage = "", "" // A write-only monitor does not evaluate the store.
 	}
 	if !m.io.wrote.IsZero() {
 		h.WriteAge, h.WriteLatency = now.Sub(m.io.wrote), m.io.took
@@ -291,7 +291,7 @@ func (m *Monitor) write(ctx context.Context, b Beat) {
 		m.own.Completed, m.own.Since = b.Sequence, start
 	}
 	if errors.Is(err, ErrForeign) || errors.Is(err, ErrNoIdentity) {
-		m.store = StoreID{} // It is not the store it was: ask again.
+		m.store = StoreID{} // The store is gone or was replaced, so read its identity again.
 	}
 	m.mu.Lock()
 	was := m.io.writeErr

@@ -2,15 +2,17 @@ package storagebeat
 
 import "sync"
 
-// Sequences keeps the monitors of one incarnation from writing a lower sequence than any of them has
-// used. Readers refuse a lower one, and two monitors may reach the same store: one after the other,
-// or side by side through two paths. The zero value is ready to use.
+// Sequences is a sequence number counter that all monitors of one process run share.
+// Readers reject a heartbeat whose number is lower than the last. That could happen with
+// separate counters, because two monitors may write to the same store: one after the other,
+// or concurrently through two paths. The zero value is ready to use.
 type Sequences struct {
 	mu      sync.Mutex
 	highest uint64
 }
 
-// after returns the next sequence of a monitor whose last one was last, or 0. The receiver may be nil.
+// after returns the number for a monitor's next heartbeat: more than last, and no less than
+// any number returned before. last is 0 for the first heartbeat. The receiver may be nil.
 func (s *Sequences) after(last uint64) uint64 {
 	if s == nil {
 		return last + 1

@@ -34,49 +34,58 @@ type HostView struct {
 	Helper View         `json:"helper"`
 }
 
-// View is one heartbeat as this reader sees it.
+// View is what this reader knows about the heartbeat of one writer (an agent or a helper).
+//
+// The writer rewrites its record every interval with a higher sequence number; the
+// heartbeat is then said to advance. Moving is the result of watching for that. The other
+// fields say what was read, when, and how reliable the times are. The "stale time" is
+// TrackerConfig.StaleAfter, or three of the writer's intervals if that is longer.
 type View struct {
 	// Moving is Yes if the sequence number was seen to change within the stale time, No if it was
 	// unchanged for that long while other hosts' heartbeats advanced, and otherwise Unknown.
 	Moving haven.Tri `json:"moving"`
-	// Still is set if the heartbeat has not changed since it was first read, for at least the stale time.
-	// Moving is Unknown then: the reader cannot know whether a writer should exist, and may have started
-	// after it died.
+	// Still is set if the heartbeat was never seen to advance, although it was watched for
+	// the stale time on a working store. A typical cause is a writer that died before this
+	// reader started. Moving stays Unknown, because the reader cannot know whether a writer
+	// should exist.
 	Still bool `json:"still,omitempty"`
-	// Undated is set if Beat may already have been stale when it was first read, because the record was
-	// not read in the stale time before. It may also have been new, which Moving and Age assume (P5), but
-	// it does not show that the writer is running.
+	// Undated is set if the true age of Beat is unknown: it was found by the first read of
+	// the record, or after a gap in the reads of more than TrackerConfig.StaleAfter. To be
+	// safe, Moving and Age treat it as just written (P5), but it is no evidence that the
+	// writer is running.
 	Undated bool `json:"undated,omitempty"`
-	// Late is by how much Age may be less than for a reader that reads every interval: Beat is younger
-	// than Age + Late + one interval. It is 0 while reads are on time.
+	// Late is how long the read that found Beat was overdue, or 0 if that read was on time.
+	// Beat may have been written during the delay, so its true age is up to
+	// Age + Late + one interval.
 	Late time.Duration `json:"late_ns,omitempty"`
 	// Took is the duration of the read that first showed Beat. Beat was written before that read ended.
 	Took time.Duration `json:"-"`
 	// Why explains Moving, for display.
 	Why string `json:"why"`
-	// Age is the time since the start of the read that last saw a new
-	// sequence: the host's last known sign of life here is at least this old.
-	// Without one it counts from the first read of the record. 0 when !Seen.
+	// Age is the time since the start of the read that first returned Beat.
+	// It is 0 unless Seen is set.
 	Age time.Duration `json:"age_ns"`
-	// Silent is the time for which it is certain that no new heartbeat arrived
-	// while the store took heartbeats from other hosts: it counts from the end of
-	// the read that last saw a new sequence to the start of the last one that
-	// saw another host's. Any doubt sets it back to 0.
+	// Silent is how long this heartbeat has certainly not advanced while the store was
+	// working. It runs from the end of the read that first returned Beat to the start of the
+	// last read in which another host's heartbeat advanced. A failed read, a gap in the
+	// reads or an invalid record resets it to 0.
 	Silent time.Duration `json:"silent_ns"`
-	// Lively is set if other hosts' heartbeats advance on this store now, so that silence is evidence.
+	// Lively describes the store, not this writer. It is set if another host's heartbeat has
+	// advanced there recently, so a failed store cannot explain this writer's silence.
 	Lively bool `json:"lively"`
-	// Seen means that a valid record was read; Beat is the newest one.
+	// Seen is set if any read so far has returned a valid record. Beat is the newest such record.
 	Seen bool `json:"seen"`
-	// Whole means that the last good read showed a valid record, and it is Beat.
+	// Whole is set if the store is readable and its latest read returned Beat intact. If only
+	// Seen is set, Beat is remembered from an earlier read.
 	Whole bool `json:"whole,omitempty"`
 	// Missing means that there is no record at all: this writer never wrote here.
 	Missing bool `json:"missing"`
 	Beat    Beat `json:"beat"`
-	// Left is the stop reason in the current heartbeat, if any. Such a heartbeat is not expected to
-	// advance.
+	// Left is the reason that the writer gave in its final heartbeat, if it stopped on
+	// purpose. Such a heartbeat is not expected to advance.
 	Left haven.LeaveReason `json:"left,omitempty"`
 
-	former    *formerRecord // see Former
+	former    *formerRecord // last record of the host's previous boot, or nil; see Former
 	formerAge time.Duration
 }
 
@@ -97,8 +106,8 @@ type Health struct {
 	// whose heartbeats once did and have stopped without an announcement.
 	OthersMoving  int `json:"others_moving"`
 	OthersStopped int `json:"others_stopped"`
-	// Alone is set if at most one other host is configured here. No third host can then show that the
-	// store works, so reading back the own heartbeat is enough.
+	// Alone is set if at most one other host is expected to write to this store. No third
+	// host can then show that the store works, so OwnReadBack is accepted instead.
 	Alone bool `json:"alone,omitempty"`
 
 	ReadAge      time.Duration `json:"read_age_ns"`      // since the start of the last good read, suspension included; 0 when none
@@ -111,8 +120,9 @@ type Health struct {
 	HungFor time.Duration `json:"hung_ns"`
 }
 
-// Trusted reports whether the reader may evaluate others by this store: it reads back its own heartbeat
-// and sees another host's advance (P6, observer rule).
+// Trusted reports whether this store works well enough to be evidence about other hosts.
+// The reader must get its own heartbeat back and, unless Alone is set, see another host's
+// heartbeat advance (P6, observer rule).
 func (h Health) Trusted() bool {
 	return h.Readable == haven.Yes && h.OwnReadBack == haven.Yes && (h.OthersMoving > 0 || h.Alone)
 }

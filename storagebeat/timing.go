@@ -30,7 +30,8 @@ func (m *Monitor) SetTiming(t Timing) error {
 	return nil
 }
 
-// setTiming changes the times. A heartbeat that is stale does not move again because of a longer limit.
+// setTiming changes the interval and the stale time. A heartbeat that is already stale is
+// marked, so that a longer stale time does not make it count as advancing again.
 func (t *Tracker) setTiming(now time.Time, interval, staleAfter time.Duration) {
 	for _, tr := range t.tracks {
 		tr.lapsed = tr.lapsed || tr.seen && now.Sub(tr.start) >= t.stale(&View{Beat: tr.beat})

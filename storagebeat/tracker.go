@@ -31,10 +31,10 @@ type TrackerConfig struct {
 	StaleAfter time.Duration
 }
 
-// Readings further apart than this do not show what happened between them, and
-// a heartbeat of another host that changed longer ago than this does not show that
-// the store works now. A healthy heartbeat read once an interval shows a change
-// after at most two, because the phases of writer and reader drift.
+// maxGap returns the longest normal time between two observations. Readings further apart
+// do not show what happened between them, and an older change of another host's heartbeat
+// does not show that the store works now. A healthy heartbeat can take two intervals to show
+// a change, because the phases of writer and reader drift.
 func (c TrackerConfig) maxGap() time.Duration { return c.Interval * 5 / 2 }
 
 // lateBy returns by how much the gap since the last read of a record exceeded one interval.
@@ -71,7 +71,7 @@ type key struct {
 	writer Writer
 }
 
-// track is all that is remembered of one heartbeat.
+// track is the Tracker's state for the heartbeat of one host and writer.
 type track struct {
 	seen    bool // a valid record was read; the next field has the newest
 	beat    Beat
@@ -82,7 +82,7 @@ type track struct {
 	undated bool          // see View.Undated
 	late    time.Duration // see View.Late
 	took    time.Duration // see View.Took
-	quiet   time.Time     // from when on silence counts
+	quiet   time.Time     // start of the period that View.Silent measures
 	problem error         // why the last good reading showed no valid record; nil when it did
 	past    []processRun  // process runs that ended
 	moving  string        // cached View.Why while it advances, which is read ten times a second
@@ -148,7 +148,7 @@ func (t *Tracker) SetHosts(hosts []haven.HostID) {
 	t.rank()
 }
 
-// rank finds the expected hosts that were seen to move last.
+// rank rebuilds latest, the two expected hosts whose heartbeats advanced most recently.
 func (t *Tracker) rank() {
 	t.latest = t.latest[:0]
 	for k, tr := range t.tracks {

@@ -10,18 +10,21 @@ import (
 	"github.com/haven-ha/haven/internal/sys/blockio"
 )
 
-// A store has VoteBlocks blocks of VoteBlockSize bytes for its vote in a cluster of two hosts. Their
-// content belongs to package election, and begins with "HAVEN".
+// In a cluster of two hosts, a store acts as the third voter in elections. It keeps that
+// voter's state, called its vote, in VoteBlocks blocks of VoteBlockSize bytes. Package
+// election defines their content, which begins with "HAVEN".
 const (
 	VoteBlocks    = 1280
 	VoteBlockSize = 4096
 )
 
-// votesName is their file among a directory's heartbeats. Older versions ignore it.
+// votesName is the file that holds the vote blocks of a directory store, beside the
+// heartbeats. Older versions ignore it.
 const votesName = "votes"
 
-// A lookup of that file takes more requests than a commit. So one that takes slowLookup is trusted for
-// lookupValidFor, much as an NFS client trusts its cache of names. The blocks are never cached.
+// Looking up the vote file takes more requests to the server than a commit does. So the
+// result of a lookup that took slowLookup or longer is reused for lookupValidFor, much as an
+// NFS client caches names. The blocks are never cached.
 const (
 	slowLookup     = 100 * time.Millisecond
 	lookupValidFor = 5 * time.Second
@@ -107,8 +110,9 @@ func (d *dirStore) WriteBlocks(ctx context.Context, first int, data []byte) erro
 	})
 }
 
-// useVotes keeps the file open for writing on both hosts. An NFS server then gives neither a
-// delegation, which would block the survivor until the dead host's lease ends.
+// useVotes calls use with the vote file, which it keeps open for writing. Because both hosts
+// do so, an NFS server gives neither a delegation. A dead host's delegation would block the
+// survivor until its lease ends.
 func (d *dirStore) useVotes(first int, mode blockio.Mode, use func(file) error) error {
 	return retryStale(func() error {
 		now := time.Now()

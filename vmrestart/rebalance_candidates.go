@@ -16,7 +16,8 @@ const (
 	nearHosts = 3
 )
 
-// focus returns the failures by which moves are rated: those that are closest to being survived.
+// focus selects the host failures that are simulated to rate a move, because simulating all
+// would be too slow. It prefers failures of single hosts, and then those that lack the least memory.
 func (s *balanceSearch) focus(plan failoverPlan) []failureLoss {
 	if s.goal != survival {
 		return nil

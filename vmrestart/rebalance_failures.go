@@ -7,9 +7,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// failoverPlan is the outcome of all failures that are planned for.
+// failoverPlan is the result of simulating each failure in balancer.failures. A failure is a
+// set of hosts that fail at once. A loss is a failure after which some VMs find no host.
 type failoverPlan struct {
-	losses []failureLoss // by the number of the failure
+	losses []failureLoss // sorted by index in balancer.failures
 }
 
 // failureLoss is the outcome of one failure.
@@ -20,7 +21,8 @@ type failureLoss struct {
 	deficit deficit
 }
 
-// listFailures lists each host, and the sets of r hosts that Survives would try.
+// listFailures fills in the failures to simulate: each single host, and the sets of r hosts
+// that Survives would try. It marks those after which the whole cluster lacks memory.
 func (b *balancer) listFailures(r int) {
 	order, used := make([]int, len(b.hosts)), make([]int64, len(b.hosts))
 	var spare int64 // the most memory that could be free for restarts
@@ -126,8 +128,9 @@ func (p failoverPlan) loss(failure int) failureLoss {
 	return failureLoss{}
 }
 
-// noMoreLeft reports whether, for every priority, no more VMs of it or above find no host. It
-// looks at the failures of single hosts, or at the others.
+// noMoreLeft reports whether after is no worse than before: for each priority, the number of
+// unplaced VMs with at least that priority has not grown. It compares failures of one host
+// if single is set, and otherwise failures of several.
 func (b *balancer) noMoreLeft(before, after failoverPlan, single bool) bool {
 	ranks := func(p failoverPlan) (all []int) {
 		for _, l := range p.losses {
@@ -149,7 +152,7 @@ func (b *balancer) noMoreLeft(before, after failoverPlan, single bool) bool {
 	return true
 }
 
-// fail returns the outcome of one failure, which is that of PlanFailure.
+// fail simulates the failure with index f, with the same result as PlanFailure.
 func (b *balancer) fail(f int) failureLoss {
 	var down []int
 	for _, h := range b.failures[f] {

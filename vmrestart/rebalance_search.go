@@ -8,7 +8,8 @@ import (
 const (
 	// The beam grows by this factor with each pass, up to maxWidth.
 	widthFactor, maxWidth = 4, 4096
-	// patience is how many moves in a row may go into one problem. Rules have no distance that would guide a long search.
+	// patience is how many moves in a row the search tries without progress. The limit is
+	// lower for placement rules, which have no deficit.distance to guide a long search.
 	patience, rulePatience = 12, 3
 	// maxTrials bounds the moves that are kept for one depth, and so the memory.
 	maxTrials = 50_000
@@ -16,7 +17,7 @@ const (
 	trialSteps = 50
 )
 
-// trial is the cluster after a list of moves.
+// trial is a node of the search tree: one simulated move, made after those of its ancestors.
 type trial struct {
 	parent       *trial // nil before the first move
 	vm, from, to int

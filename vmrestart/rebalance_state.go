@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// goal is a MoveGoal, with strict and preferred rules apart.
+// goal is what one search for moves tries to improve. It is like MoveGoal, but has separate
+// values for strict and preferred rules.
 type goal int
 
 const (
@@ -19,8 +20,8 @@ const (
 	goals // their number
 )
 
-// balancer is a cluster in which moves can be tried and taken back. VMs, hosts and groups have the
-// numbers that they have in p.
+// balancer is a model of the cluster in which migrations can be tried and undone. It refers
+// to VMs (v), hosts (h) and groups by their indexes in the planner p.
 type balancer struct {
 	p     *planner
 	hosts []BalanceHost
@@ -32,7 +33,7 @@ type balancer struct {
 	freeMiB []int64 // each host's; negative if it is overcommitted
 	fixed   []bool
 	rank    []int
-	options [][]int // for each VM, the hosts that are worth a look
+	options [][]int // for each VM, its candidate hosts
 	members [][]int // of each group
 
 	failures [][]int // the sets of hosts whose failure is planned for
@@ -40,7 +41,7 @@ type balancer struct {
 	tooFull  []bool  // failures after which the cluster as a whole lacks memory
 	down     [][]int // scratch space: the members of each group on the failed hosts
 
-	spent int // steps
+	spent int // work done so far; see goalSteps
 }
 
 func newBalancer(c Balance) *balancer {
@@ -120,8 +121,9 @@ func (b *balancer) tooBusy(v, h int) bool {
 	return host.Measured && (host.MilliCPU+b.vms[v].MilliCPU >= host.CPUs*10*targetPercent || host.SpareMiB < int64(b.p.need[v]))
 }
 
-// deficit measures the problems of one goal. Only a lower count is progress; the distance to the
-// next lower count guides the search.
+// deficit measures how far the cluster is from one goal. count is the weighted number of
+// problems, and only a lower count is progress. distance, such as the missing memory,
+// estimates what it takes to lower the count, and guides the search.
 type deficit struct{ count, distance int64 }
 
 func (t deficit) plus(o deficit) deficit { return deficit{t.count + o.count, t.distance + o.distance} }

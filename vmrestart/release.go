@@ -8,9 +8,10 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Release records on disk that Haven is about to stop a VM as the configured response to a host's
-// problem, so that the stop is not mistaken for the user's. It fails while an order for the VM is in
-// progress.
+// Release marks a VM as released: Haven itself is about to stop it, as the configured
+// response to a problem of this host, such as isolation. The mark is written to disk, so that
+// the stop is not mistaken for the user's. Release does not stop the VM, and fails while an
+// order for the VM is in progress.
 func (e *Executor) Release(id haven.VMID) error {
 	return e.changeReleased(func(st *JournalState) (bool, error) {
 		if r, ok := st.VMs[id]; ok && !r.Status.Final() && r.Order.TargetBoot == e.cfg.Boot {

@@ -230,8 +230,8 @@ func (s *store) device(ctx context.Context, write bool) (*blockio.Device, error)
 	return *kept, nil
 }
 
-// identify reads and validates the header. It runs forevery operation, to detect a
-// device that has been replaced.
+// identify reads and validates the header. It runs for every operation, to detect a device
+// that has been replaced.
 func (s *store) identify(d *blockio.Device, write bool) (header, error) {
 	h, err := readHeader(d)
 	if err != nil {

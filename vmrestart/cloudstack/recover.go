@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/internal/rest"
 )
 
-// The ledger stores these names.
+// The steps of a recovery through CloudStack. The ledger stores these names, so they must not change.
 const (
 	stepReconnect      vmrestart.Step = "reconnect" // drops the agent's connection without an investigation
 	stepDegrade        vmrestart.Step = "declare-degraded"
@@ -25,8 +25,9 @@ const (
 // It then stops the VM by force, even if it has been started since. The API does not show this work.
 const investigationTime = 30 * time.Second
 
-// Progress reads the jobs and then the VM, so that the VM's state is not older than the
-// end of a job.
+// Progress returns the state and next step of the recovery of g from the failed host from.
+// known is the job that the last Send returned, if any. The jobs are read before the VM, so
+// that the VM's state includes the effect of every finished job.
 func (c *Client) Progress(ctx context.Context, g vmrestart.Guest, from, known string) (vmrestart.Progress, error) {
 	h, err := c.host(ctx, from)
 	if err != nil {
@@ -164,7 +165,8 @@ func (c *Client) checkNext(ctx context.Context, call vmrestart.Call) error {
 	return err
 }
 
-// checkRestart waits for CloudStack to notice a crash, which it does at the agent's next report.
+// checkRestart returns an error until CloudStack has the VM as Stopped. CloudStack notices
+// a crash at its agent's next report.
 func (c *Client) checkRestart(ctx context.Context, g vmrestart.Guest) error {
 	v, exists, err := c.vm(ctx, g)
 	switch {

@@ -8,7 +8,9 @@ import (
 	"strings"
 )
 
-// Adaptation is what the caller of StartAdapted wants changed for one boot.
+// Adaptation lists the changes that the caller of StartAdapted asks for. To adapt a definition
+// is to change, for one boot only, settings that do not fit this host, such as a missing CD
+// image or a console port that is in use.
 type Adaptation struct {
 	// EmptyDrives names CD and floppy images that this host lacks, or for which it has
 	// another file: by path, or as "pool/volume". Their drives start empty.

@@ -15,8 +15,9 @@ import (
 	"github.com/haven-ha/haven/vmrestart"
 )
 
-// HistoryStamp returns the stamp of the VM with this name. It only looks at libvirt's local files,
-// because libvirt has no events for snapshots and checkpoints.
+// HistoryStamp returns modification times that change with the named VM's snapshots,
+// checkpoints or QEMU process. It reads them from libvirt's local files, because libvirt has
+// no events for snapshots and checkpoints.
 func (c *Client) HistoryStamp(name string) vmrestart.HistoryStamp {
 	var stamp vmrestart.HistoryStamp
 	if info, err := os.Stat(filepath.Join(c.opts.StateDir, name+".pid")); err == nil {

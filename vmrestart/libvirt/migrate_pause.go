@@ -12,9 +12,12 @@ const (
 	procIterationEv = 359
 )
 
-// pauseWatch finds out whether a user has paused a VM that migrates. libvirt gives that pause the
-// same state, reason and event as the one for the switch-over. But after QEMU has paused a guest
-// itself, it begins exactly one more pass. After a user's pause it needs another to decide on that.
+// pauseWatch finds out whether a user paused a VM during its migration, in which case the
+// target must not resume it.
+//
+// libvirt reports a user's pause with the same state, reason and event as QEMU's own pause for
+// the switch-over. They differ in the number of memory passes that follow: exactly one after
+// QEMU's pause, but at least two after a user's, because QEMU needs one to decide to switch over.
 // A stall at the switch-over adds no pass: QEMU's timer for periodic passes stops with the guest.
 type pauseWatch struct {
 	mu     sync.Mutex
@@ -57,7 +60,7 @@ func (w *pauseWatch) record(procedure uint32, body []byte) {
 	}
 }
 
-// byUser is valid once the migration has completed.
+// byUser reports whether a user paused the VM. The result is valid once the migration has completed.
 func (w *pauseWatch) byUser() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 // maxBackingDepth is the longest backing chain that libvirt accepts.
 const maxBackingDepth = 200
 
-// disks lists every layer of every disk.
+// disks adds the needs of all disks, including those of each image (layer) in their backing chains.
 func (l *needList) disks(ctx context.Context) error {
 	for i := range l.def.Devices.Disks {
 		if err := l.disk(ctx, &l.def.Devices.Disks[i]); err != nil {

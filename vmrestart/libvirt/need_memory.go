@@ -22,7 +22,8 @@ func amountKiB(n uint, unit string) uint64 {
 	return kib
 }
 
-// hugePages lists how much memory the VM takes from each size of huge page.
+// hugePages adds one need (a requirement on the host) for each huge page size that the VM
+// uses, with the amount of memory that it takes in pages of that size.
 func (l *needList) hugePages() {
 	d := l.def
 	if d.MemoryBacking == nil || d.MemoryBacking.MemoryHugePages == nil {
@@ -101,6 +102,9 @@ func hugePageSizes(procRoot string) (standard uint64, mounted []uint64, err erro
 	return standard, mounted, err
 }
 
+// checkHugePages checks that this host has enough free huge pages for a NeedHugePages. home is
+// true on the VM's own host. A need that cannot be parsed is assumed to come from a newer
+// version of Haven, and its result is Unknown.
 func (c *Client) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 	want, _ := url.ParseQuery(need.Value)
 	size, sizeErr := strconv.ParseUint(need.Name, 10, 64)
@@ -129,7 +133,7 @@ func (c *Client) checkHugePages(need haven.Need, home bool) haven.NeedCheck {
 		return n
 	}
 	free := count("free_hugepages") - count("resv_hugepages")
-	if home { // The VM may hold them itself.
+	if home { // On the VM's own host, the pages in use may be the VM's.
 		free = count("nr_hugepages")
 	}
 	free += max(count("nr_overcommit_hugepages")-count("surplus_hugepages"), 0)

@@ -77,8 +77,9 @@ func absolutePath(path string) string {
 	return "/" + path
 }
 
-// checkSame checks a need whose Name is a path and whose Value is an identity. For a disk
-// in the directory of a netfs pool, "?" and a description of the pool follow the identity.
+// checkSame checks that this host has the same file as the VM's host. The need's Name is the
+// path, and its Value the identity from package fileid. For a disk in the directory of a netfs
+// pool, "?" and a description of the pool follow the identity. home is true on the VM's own host.
 func (n Needs) checkSame(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
 	id, pool, pooled := strings.Cut(need.Value, "?")
 	f := sameFile{noun: "disk", path: need.Name, id: id, optional: need.Kind == NeedOptionalDisk}

@@ -60,7 +60,8 @@ func secretUsageType(name string) lv.SecretUsageType {
 	}[name]
 }
 
-// checkSecret never asks for the secret's value.
+// checkSecret checks that this host's libvirt has a secret, with the right usage type and
+// a value. It never reads the value.
 func (c *Client) checkSecret(ctx context.Context, need haven.Need) haven.NeedCheck {
 	what := "libvirt secret " + need.Name
 	usageType, usage, byUsage := strings.Cut(need.Name, ":")

@@ -16,6 +16,9 @@ import (
 	"github.com/haven-ha/haven/internal/sys/localnet"
 )
 
+// This file finds the network addresses in a definition that lead to the VM's own host, such
+// as a disk server on localhost. Another host can run the VM only if it provides them too.
+
 // endpoint is a network address in a definition. ports is as the Value of a NeedAddress.
 type endpoint struct{ host, ports string }
 
@@ -140,7 +143,9 @@ func (l *needList) ownAddresses() error {
 	return nil
 }
 
-// checkAddress passes on the VM's own host, where a server may stop listening once the VM has connected.
+// checkAddress checks that the address of a NeedAddress leads to this host, and that a server
+// listens on its port, if it has one. It always passes on the VM's own host (home), where a
+// server may stop listening once the VM has connected.
 func (c *Client) checkAddress(need haven.Need, home bool) haven.NeedCheck {
 	if home {
 		return needMet()
@@ -181,7 +186,7 @@ func checkLocalExport(need haven.Need, home bool) haven.NeedCheck {
 		"use a server that all hosts reach; if every host serves this same disk, give the export a name")
 }
 
-// checkSocket also notices the file that a server has left behind.
+// checkSocket checks that a Unix socket exists, and is not just a file that a stopped server left behind.
 func (n Needs) checkSocket(ctx context.Context, need haven.Need) haven.NeedCheck {
 	result := n.checkFile(ctx, need)
 	if result.Met != haven.Yes || n.declaredShared(need.Name) {

@@ -11,8 +11,9 @@ import (
 	"libvirt.org/go/libvirtxml"
 )
 
-// emulatorSupport is what domain capabilities report, under the keys of wantedSupport. A key
-// that this libvirt does not report is absent, and nothing is refused for it.
+// emulatorSupport lists the features that a QEMU supports, according to libvirt's domain
+// capabilities. values maps a category, such as "video", to its supported values. A category
+// that this libvirt does not report is absent, and then rules out no VM.
 type emulatorSupport struct {
 	values map[string][]string
 	vcpus  uint

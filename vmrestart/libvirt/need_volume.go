@@ -160,7 +160,9 @@ func (l *needList) addVolume(ctx context.Context, kind haven.NeedKind, v Volume)
 	return nil
 }
 
-// checkVolume relies on the start to activate and refresh the pool.
+// checkVolume checks that this host has the same storage pool volume as the VM's host. An
+// inactive pool can pass, because a start activates and refreshes it. home is true on the
+// VM's own host.
 func (n Needs) checkVolume(ctx context.Context, need haven.Need, home bool) haven.NeedCheck {
 	pool, name, _ := strings.Cut(need.Name, "/")
 	want, err := url.ParseQuery(need.Value)

@@ -7,9 +7,10 @@ import (
 	"strings"
 )
 
-// The recorded definition of a VM with live changes ends with a comment that holds its persistent
-// definition in base64. libvirt drops the comment, so an older agent or "virsh define" can use the
-// record as it is, and no outdated comment comes back in a later record.
+// A running VM can differ from its persistent definition, for example by a hot-plugged disk.
+// Haven then records both in one text: the XML to boot, followed by an XML comment that holds
+// the persistent definition in base64. libvirt drops the comment, so an older agent or
+// "virsh define" can use the record as it is, and no outdated comment comes back in a later record.
 const (
 	persistentPrefix = "<!-- haven:persistent "
 	persistentSuffix = " -->\n"
@@ -18,8 +19,9 @@ const (
 // maxPersistent keeps a record with both definitions below the ledger's limit of 1 MiB.
 const maxPersistent = 256 << 10
 
-// WithPersistent returns a definition that boots as xml does, and from which a start restores the
-// persistent definition stored. It returns xml itself if the start would store just that.
+// WithPersistent appends stored, the persistent definition, as a comment to xml, the definition
+// to boot. It returns xml unchanged if a start would store the same definition without the
+// comment, or if stored is too large or cannot be parsed.
 func WithPersistent(xml, stored []byte) []byte {
 	if len(stored) > maxPersistent {
 		return xml

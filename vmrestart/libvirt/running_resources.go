@@ -10,10 +10,15 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// resourceList is an adaptHost that has everything, and records what a definition asks of it.
-// A start would adapt these things; the target of a migration must have them.
+// This file lists and checks the host resources that a VM needs on the target of a live
+// migration: listen addresses, TCP ports, tap device names, and pinned CPUs and NUMA nodes.
+// A restart can change these settings to fit the host (see adapt), but a migration cannot.
+
+// resourceList collects a VM's host resources as needs. It is passed to adapt in place of a
+// real host: it records each resource that adapt asks about, and answers that it is available.
 type resourceList struct{ needs []haven.Need }
 
+// add records a need once. It always returns true, which adapt reads as "available".
 func (r *resourceList) add(kind haven.NeedKind, name, value string) bool {
 	if need := (haven.Need{Kind: kind, Name: name, Value: value}); !slices.Contains(r.needs, need) {
 		r.needs = append(r.needs, need)
@@ -45,7 +50,8 @@ func (*resourceList) volumePath(_, _ string) string { return "" }
 // afterEdit ends the remedy for something that cannot be changed while the VM runs.
 const afterEdit = " with 'virsh edit', then shut the VM down and start it"
 
-// checkResource checks a need that a resourceList has recorded.
+// checkResource checks whether this host, as the target of a migration, has a resource that
+// a resourceList has recorded.
 func (c *Client) checkResource(need haven.Need) haven.NeedCheck {
 	host := &startHost{c: c}
 	switch {
@@ -68,7 +74,8 @@ func (c *Client) checkResource(need haven.Need) haven.NeedCheck {
 	return needMet()
 }
 
-// portInUse reads the kernel's sockets. Binding the port could be in the way of a QEMU that starts.
+// portInUse reports whether a socket listens on a TCP port. It reads the kernel's socket
+// table, because a test bind could make a starting QEMU fail.
 func (c *Client) portInUse(address, port string) bool {
 	if addr, err := netip.ParseAddr(address); err != nil || addr.IsUnspecified() {
 		address = loopback

@@ -13,13 +13,14 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Writes is what a definition says about the storage to which a VM writes. It decides whether a
-// storage cut is a proof, so whatever is unclear counts as a target that nothing covers.
+// Writes lists the storage to which a VM writes, according to its definition. Cutting a host
+// off from storage proves that its VMs are harmless only if the cut covers all of these
+// targets. So anything unclear becomes a WriteTarget with Other set, which no cut covers.
 type Writes struct {
 	targets []haven.WriteTarget
 	volumes []Volume // writable; only the VM's host knows where they are
-	// named holds the paths of disks that the definition names, and readOnly those, and the
-	// names of volumes, to which the VM does not write.
+	// named holds the top image of every disk. readOnly holds the images and volume names
+	// that the VM only reads, including backing images.
 	named, readOnly []string
 }
 

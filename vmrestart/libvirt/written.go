@@ -8,7 +8,8 @@ import (
 	"github.com/haven-ha/haven"
 )
 
-// Written is a disk image that a running VM may write to.
+// Written is a disk image that a running VM may write to. Other hosts can watch its
+// modification time for a sign that the VM is alive.
 type Written struct {
 	// Path is the file or block device on the host, if any.
 	Path string

@@ -14,7 +14,8 @@ import (
 
 const roleFix = "give the user, or its application credential, the admin role in its project"
 
-// Check logs in again, since a cached token would hide a password that has changed.
+// Check reports a missing admin role, unknown hosts, unfinished cleanups, and hosts that
+// Masakari also recovers. It logs in again, because a cached token would hide a changed password.
 func (c *Client) Check(ctx context.Context, hosts []string) ([]vmrestart.PlatformProblem, error) {
 	s, err := c.login(ctx)
 	if err != nil {

@@ -70,7 +70,8 @@ func readAccount(cfg Config) (account, error) {
 	return a, nil
 }
 
-// readEntries reports only the line of a mistake: the parser's messages quote values.
+// readEntries parses the clouds of a YAML file. Its error gives only the line number, because
+// the parser's messages quote values, which may be secrets.
 func readEntries(file string, content []byte) (map[string]clouds.Cloud, error) {
 	var all clouds.Clouds
 	if err := yaml.Unmarshal(content, &all); err != nil {

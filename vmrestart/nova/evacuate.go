@@ -11,7 +11,7 @@ import (
 	"github.com/haven-ha/haven/vmrestart/internal/rest"
 )
 
-// The ledger stores these names.
+// The steps of a recovery through Nova. The ledger stores these names, so they must not change.
 const (
 	stepForceDown vmrestart.Step = "force-down"
 	stepForceUp   vmrestart.Step = "force-up"

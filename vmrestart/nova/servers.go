@@ -96,8 +96,8 @@ func (c *Client) Guests(ctx context.Context, host string) ([]vmrestart.Guest, er
 	return guests, nil
 }
 
-// servers builds each page's URL itself. Behind a proxy, Nova's links often name an address
-// that is not the catalog's, and the token must not go there.
+// servers lists the servers on a host. It builds each page's URL itself: behind a proxy, Nova's
+// links often name an address that is not the catalog's, and the token must not go there.
 func (c *Client) servers(ctx context.Context, host, version string) ([]server, error) {
 	query := url.Values{"all_tenants": {"1"}, "host": {host}}
 	var all []server

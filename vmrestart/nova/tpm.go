@@ -8,7 +8,8 @@ import (
 // tpmProperty is the image property that gives a server a vTPM.
 const tpmProperty = "hw_tpm_version"
 
-// hasTPM uses the properties that Nova has kept with the server. Those in Glance may have changed since.
+// hasTPM reports whether the server's image, boot volume or flavor asks for a vTPM. It uses
+// Nova's copy of the image properties, because those in Glance may have changed since.
 func (s server) hasTPM() bool {
 	image, _ := s.Image.(map[string]any)
 	properties, _ := image["properties"].(map[string]any)

@@ -1,5 +1,6 @@
-// Package patience extends the timeouts of all storage checks that belong to one request. They are nested,
-// so they grow by one factor, and a share that hangs still leaves time for the others.
+// Package patience lets a request ask, through its context, for longer timeouts in all of its
+// storage checks. The timeouts are nested, so all are multiplied by the same factor. A share
+// that hangs then still leaves time to check the others.
 package patience
 
 import (
